@@ -97,16 +97,27 @@ extension GRPCConnection {
         goOn(with: call)
     }
 
+    /// gRPC's clients ping behind each answer, to measure the line. To acknowledge that by itself costs both sides a packet and a wake-up, as much as the
+    /// answer did: so it goes with the next one, if that comes soon.
     private func takePing(_ head: FrameHead, _ payload: ByteBuffer) {
         guard head.stream == 0 else { return fail(.protocolError) }
         guard payload.readableBytes == 8 else { return fail(.frameSize) }
         if head.has(FrameFlag.endStream) { return }
         guard countIdleFrame() else { return }
+        writeOwedPing()
+        owedPing = payload.getInteger(at: payload.readerIndex)
+        if hasAnswered { server.acknowledgeSoon(self) } else { writeOwedPing() }
+        hasAnswered = false
+        flushSoon()
+    }
+
+    func writeOwedPing() {
+        guard let ping = owedPing else { return }
+        owedPing = nil
         write { out in
             out.writeFrameHead(8, FrameType.ping, FrameFlag.endStream)
-            out.writeImmutableBuffer(payload)
+            out.writeInteger(ping)
         }
-        flushSoon()
     }
 
     private func takeReset(_ head: FrameHead, _ payload: ByteBuffer) {

@@ -71,6 +71,7 @@ extension GRPCConnection {
         window -= count
         moved += count
         sentFrames += 3
+        hasAnswered = true
         remove(call)
         flushSoon()
     }

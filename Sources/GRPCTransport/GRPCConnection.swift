@@ -61,6 +61,12 @@ final class GRPCConnection: ChannelDuplexHandler {
     private var isFlushing = false
     private var isFlushPlanned = false
     private var stuckSince: Int?
+    /// A short answer has gone out since the client's last ping.
+    var hasAnswered = false
+    /// What a ping said whose acknowledgement waits for company.
+    var owedPing: UInt64?
+    /// Among those that the server looks after for that.
+    var isPingPlanned = false
 
     /// No new call is taken; the connection ends with the last one.
     private(set) var isDraining = false
@@ -187,9 +193,10 @@ final class GRPCConnection: ChannelDuplexHandler {
         let bytesMax = guest.isEncrypted ? GRPCLimits.sealedWriteBytes : GRPCLimits.writeBytes
         while isTaking {
             fill(until: bytesMax)
-            let count = out.readableBytes
-            if count == 0 { break }
-            turn -= count
+            if out.readableBytes == 0 { break }
+            // Behind the answers: the client pings again for the first that comes after it.
+            writeOwedPing()
+            turn -= out.readableBytes
             let written = out
             out = ByteBuffer()
             context.writeAndFlush(wrapOutboundOut(written), promise: nil)

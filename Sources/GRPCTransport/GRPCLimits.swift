@@ -31,6 +31,8 @@ package struct GRPCLimits: Sendable {
     /// What is given to the socket at a time; encryption keeps a buffer as long as the longest write.
     static let writeBytes = 64 << 10
     static let sealedWriteBytes = 24 << 10
+    /// So long the acknowledgement of a ping may wait for an answer to go with; clients wait for seconds.
+    static let pingMillisecondsMax: Int64 = 20
     /// Then other connections have a turn.
     static let turnBytes = 1 << 20
 }

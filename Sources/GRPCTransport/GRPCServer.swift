@@ -23,6 +23,8 @@ package final class GRPCServer {
     private var timer: RepeatedTask?
     /// Those with something to send at the end of the loop's turn.
     private var unflushed: [GRPCConnection] = []
+    /// Those that may owe the acknowledgement of a ping.
+    private var pinged: [GRPCConnection] = []
     private var spares: [ByteBuffer] = []
     private var planned: (time: NIODeadline, task: Scheduled<Void>)?
 
@@ -90,6 +92,26 @@ package final class GRPCServer {
             let connections = server.value.unflushed
             server.value.unflushed = []
             for connection in connections { connection.flush() }
+        }
+    }
+
+    /// Its ping is acknowledged after a moment at the latest. One task looks after all of them.
+    func acknowledgeSoon(_ connection: GRPCConnection) {
+        guard !connection.isPingPlanned else { return }
+        connection.isPingPlanned = true
+        pinged.append(connection)
+        guard pinged.count == 1 else { return }
+        let server = NIOLoopBound(self, eventLoop: loop)
+        loop.scheduleTask(in: .milliseconds(GRPCLimits.pingMillisecondsMax)) { server.value.acknowledgePings() }
+    }
+
+    private func acknowledgePings() {
+        let connections = pinged
+        pinged = []
+        for connection in connections {
+            connection.isPingPlanned = false
+            connection.writeOwedPing()
+            connection.flush()
         }
     }
 

@@ -111,6 +111,26 @@ struct FlowTests {
         #expect(client.responder.heard.count == 2 && client.server.heldBytes == 0)
     }
 
+    @Test("A ping behind a short answer is acknowledged with the next one, with the next ping, or after a moment")
+    func pingInCompany() throws {
+        let client = try TestClient()
+        func ping(_ byte: UInt8) throws { try client.send(6, 0, 0, [byte, 0, 0, 0, 0, 0, 0, 9]) }
+        func acknowledged() throws -> [UInt8] { try client.frames(all: true).filter { $0.type == 6 }.map { $0.payload[0] } }
+        for stream: UInt32 in [1, 3] { try client.call("/t/Short", "a", stream: stream) }
+        try ping(1)
+        #expect(try acknowledged() == [])
+        try client.call("/t/Short", "a", stream: 5)
+        #expect(try acknowledged() == [1])
+        for byte: UInt8 in [2, 3] { try ping(byte) }
+        #expect(try acknowledged() == [2, 3])
+        for stream: UInt32 in [7, 9] {
+            try client.call("/t/Short", "a", stream: stream)
+            try ping(4)
+            client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(GRPCLimits.pingMillisecondsMax))
+            #expect(try acknowledged() == [4])
+        }
+    }
+
     @Test("Pings are answered; a flood of them, or of cancelled calls, ends the connection")
     func floods() throws {
         var client = try TestClient()

@@ -18,6 +18,7 @@ final class TestResponder: GRPCResponder {
                 call.send(message)
                 call.finish(0, "")
             }
+        case "/t/Short": call.onMessage = { call.answer($0) }
         case "/t/EchoAll":
             call.onMessage = { call.send($0) }
             call.onInputEnd = { call.finish(0, "") }
