@@ -136,6 +136,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
             var reader = ByteReader(body, from: 1)
             guard let word = reader.readWord(), reader.isAtEnd else { return giveUp("a malformed time") }
             links.handlers.clockTold(Int64(bitPattern: word), member)
+        case .room: links.handlers.event(.hasRoom(member))
         case .addresses:
             guard let addresses = AcceptedConnection.addresses(body) else { return giveUp("malformed addresses") }
             links.told(addresses, on: self)

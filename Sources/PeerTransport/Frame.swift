@@ -21,6 +21,8 @@ enum FrameKind: UInt8, Sendable {
     /// A piece of a body of `messages` without its kind, in order and with nothing else of that sort between: a byte that is 1 with the last
     /// piece, else 0; then the bytes. Sent to those alone whose hello says that they know it.
     case part = 12
+    /// This member could not write, and can again. Nothing follows.
+    case room = 13
 }
 
 /// A frame on the wire: length of the body (u32, little-endian), its CRC32C (likewise), the body.

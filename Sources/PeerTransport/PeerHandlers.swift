@@ -10,6 +10,8 @@ package enum PeerEvent: Equatable, Sendable {
     /// There were connections, all are gone, and a new one was refused by the system: nobody listens there. Said once for each
     /// time that the peer had been there.
     case memberDown(MemberID)
+    /// That peer says that its disk has room again.
+    case hasRoom(MemberID)
     /// That peer says that this member has been removed from the cluster for good.
     case removedFromCluster(by: MemberID)
 }

@@ -78,6 +78,11 @@ extension PeerLink {
         open.flush()
     }
 
+    func tellOfRoom() {
+        open?.write(Frame.wrap(.room) { _ in })
+        links.needsFlush(self)
+    }
+
     /// At the begin of a connection, and when they change.
     func tellAddresses() {
         guard let open, !links.addresses.isEmpty else { return }

@@ -165,6 +165,9 @@ package final class PeerLinks {
     /// Tells all peers the time, if it is this member that tells it. Those that connect later are told at once, and all once a second.
     package func tellTime() { for link in peers.values { link.tellTime() } }
 
+    /// Tells the peers that are connected that this member can write again (`PeerEvent.hasRoom`).
+    package func tellOfRoom() { for link in peers.values { link.tellOfRoom() } }
+
     func needsFlush(_ link: PeerLink) {
         if unflushed.contains(where: { $0 === link }) { return }
         unflushed.append(link)

@@ -86,7 +86,8 @@ extension ReplicaService {
         switch event {
         case .linkUp(let member):
             decideClusterVersion()
-            if snapshots.connected(member) { step(.snapshotSent(member, .origin, succeeded: false)) }
+            offerSnapshotAgain(to: member)
+        case .hasRoom(let member): offerSnapshotAgain(to: member)
         case .linkLost(let member, _): step(.linkLost(member))
         case .memberDown(let member): step(.memberDown(member))
         // To end for good takes the word of a member.

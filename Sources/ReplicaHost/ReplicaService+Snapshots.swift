@@ -34,6 +34,11 @@ extension ReplicaService {
         step(.snapshotSent(member, position, succeeded: outcome.succeeded))
     }
 
+    /// Why it has refused one may be over.
+    func offerSnapshotAgain(to member: MemberID) {
+        if snapshots.endPause(for: member) { step(.snapshotSent(member, .origin, succeeded: false)) }
+    }
+
     func failedToCopy(_ error: StorageError, for member: MemberID) {
         if case .damaged = error { fail(error) }
         notice(.snapshotFailed("for \(member): \(error)"))

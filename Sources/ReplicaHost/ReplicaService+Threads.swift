@@ -153,7 +153,9 @@ extension ReplicaService {
         // The log thread, or the tree thread, looks who it is.
         case .hindered(.locked), nil: break
         case .hindered(.removed): notice(.filesRemoved(directory.member))
-        case .free: notice(.diskHasRoom)
+        case .free:
+            notice(.diskHasRoom)
+            links?.tellOfRoom()
         }
     }
 

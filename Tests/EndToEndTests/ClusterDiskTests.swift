@@ -52,8 +52,29 @@ struct ClusterDiskTests {
             #expect(try eventually(within: 20) { try full.client().put("/room", "2").isSuccess })
         }
         try load.stop()
-        // It has missed much, mostly so much that it needs a snapshot, which is tried again less and less often while its disk is full. Until it has
+        // It has missed much, mostly so much that it needs a snapshot, which comes when it has said that it has room. Until it has
         // caught up, who asks it for all of that hears that it takes too long.
+        #expect(eventually(within: 60) { (try? full.files("/load")) != nil }, "\(full.log.suffix(500))")
+        try cluster.requireNoComplaints(ledger)
+    }
+
+    @Test("A member that has refused snapshots for want of room gets one when it has room, not when the leader's pause is over")
+    func snapshotWithRoom() throws {
+        let place = try Workplace()
+        guard let disk = try SmallDisk(place("disk"), megabytes: 160) else { return print("not tested: a snapshot for a disk that was full") }
+        let cluster = try LocalCluster(["a", "b", "c"], in: place, flags: ["--snapshot-count", "20"], directories: ["c": disk.path + "/data"])
+        try cluster.start()
+        let (full, others) = (try cluster["c"], [try cluster["a"], try cluster["b"]])
+        func refusals() -> Int { others.map { $0.log.components(separatedBy: "was refused: no space").count - 1 }.max() ?? 0 }
+        try disk.fill("filler")
+        let ledger = Ledger()
+        let load = Load(on: others.map(\.port), ledger, .init(writers: 16, keysOfWriter: 10, valueBytesMax: 10_000, isPersistent: true, timeoutSeconds: 10))
+        #expect(eventually(within: 240) { refusals() > 0 })
+        try load.stop()
+        // Behind the seventh the leader pauses for 32 s.
+        try #require(eventually(within: 120) { refusals() >= 7 })
+        Files.remove(disk.path + "/filler")
+        try full.awaitLog("receiving database snapshot", within: 28)
         #expect(eventually(within: 60) { (try? full.files("/load")) != nil }, "\(full.log.suffix(500))")
         try cluster.requireNoComplaints(ledger)
     }

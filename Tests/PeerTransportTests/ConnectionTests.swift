@@ -35,6 +35,16 @@ struct ConnectionTests {
         #expect(try one.onLoop { $0.links.statistics[0].connectsTotal } == 2)
     }
 
+    @Test("A peer tells that it has room again")
+    func room() throws {
+        let (one, two) = (try TestMember(1), try TestMember(2))
+        try two.know(one)
+        #expect(try two.isConnected(one))
+        try two.onLoop { $0.links.tellOfRoom() }
+        let id = two.id
+        #expect(try one.eventually { $0.record.events.contains(.hasRoom(id)) })
+    }
+
     @Test("A peer that has moved tells where it is: when it connects, and when it learns that itself")
     func moved() throws {
         let nowhere = try TestMember(9)

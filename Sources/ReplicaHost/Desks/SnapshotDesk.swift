@@ -46,8 +46,8 @@ struct SnapshotDesk {
         return due.map { ($0.key, $0.value.position) }
     }
 
-    /// Whoever is there now may take what the one before has refused. True when the machine is to be told now.
-    mutating func connected(_ member: MemberID) -> Bool {
+    /// It may take now what it has refused: it is another process, or has room again. True when the machine is to be told now.
+    mutating func endPause(for member: MemberID) -> Bool {
         patience.forget(member)
         return refused.removeValue(forKey: member) != nil
     }
