@@ -14,8 +14,10 @@ typedef struct {
     unsigned char *waiting;
     int waiting_bytes;
     sqlite3_int64 waiting_offset;
-    /* They wait for the sync; else a frame's header waits for its page. */
+    /* They wait for the sync; else for the end of their transaction. */
     int gathers;
+    /* What was written last is the header of a frame that does not end its transaction. */
+    int is_in_frame;
     /* How long it is at least. */
     sqlite3_int64 file_bytes;
     /* Where it was read last. */
@@ -49,6 +51,8 @@ typedef struct vfs_file {
     unsigned int kept_locks;
     /* During a checkpoint that will copy all: what is written waits for what follows it (`wal.waiting`). */
     int gathers_pages;
+    /* Those that wait are pages of an index. */
+    int has_index_pages;
     /* During a checkpoint: a bit for each page that is left out, on both files. */
     unsigned char *left_out;
     int left_out_bytes;

@@ -92,9 +92,16 @@ int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 of
 
 enum { GATHERED_PAGES_BYTES = 16 * 1024 };
 
+/* By its first byte (sqlite.org/fileformat2.html#b_tree_pages); tables without rowid are indexes, too. A wrong guess costs a write. */
+static int is_index_page(const unsigned char *page) { return page[0] == 0x02 || page[0] == 0x0a; }
+
+/* What is written at once the system keeps as one piece, and writes whole when a page of it changes. Pages of keys change again and again, and the
+ * values between them never: they do not go together. */
 static int write_page(vfs_file *file, const void *page, int amount, sqlite3_int64 offset) {
     if (!file->gathers_pages) return file->real->pMethods->xWrite(file->real, page, amount, offset);
-    int result = etclite_write_gathered(file, page, amount, offset);
+    int result = is_index_page(page) == file->has_index_pages ? SQLITE_OK : etclite_wal_flush(file);
+    file->has_index_pages = is_index_page(page);
+    if (result == SQLITE_OK) result = etclite_write_gathered(file, page, amount, offset);
     return result != SQLITE_OK || file->wal.waiting_bytes < GATHERED_PAGES_BYTES ? result : etclite_wal_flush(file);
 }
 

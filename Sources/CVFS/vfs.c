@@ -36,7 +36,10 @@ static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite
     int result = write_any(file, buffer, amount, offset);
     if (result != SQLITE_OK || file->synced_every == 0) return result;
     file->unsynced += amount;
-    return file->unsynced < file->synced_every ? SQLITE_OK : file_sync(base, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+    if (file->unsynced < file->synced_every) return SQLITE_OK;
+    /* It promises nothing: what waits for company waits on. */
+    file->unsynced = 0;
+    return file->real->pMethods->xSync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
 }
 static int file_truncate(sqlite3_file *base, sqlite3_int64 size) {
     int result = etclite_wal_flush(FILE_OF(base));

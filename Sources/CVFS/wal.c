@@ -9,7 +9,7 @@ enum { WAL_HEADER_BYTES = 32, FRAME_HEADER_BYTES = 24 };
 /* What gathers before it goes out unasked. SQLite's own VFS writes no more than 131,071 bytes at a time, and takes a longer write for a full disk. */
 enum { GATHERED_BYTES_MAX = 120 * 1024 };
 
-enum { AROUND_BYTES = 64 * 1024 };
+enum { AROUND_BYTES = 64 * 1024, PIECE_BYTES = 64 * 1024 };
 
 enum { SMALL_COMMIT_BYTES = 2 * 1024, CACHE_PAGE_BYTES = 4096, GROWN_PAGES = 64 };
 
@@ -64,7 +64,9 @@ int etclite_wal_flush(vfs_file *file) {
     if (wal->waiting_bytes == 0) return SQLITE_OK;
     int bytes = wal->waiting_bytes;
     wal->waiting_bytes = wal->has_around = 0;
-    int result = wal->gathers && ends_before(file, wal->waiting_offset + bytes)
+    /* Also while it is being made, and does not gather yet. */
+    int is_synced_at_commits = file->is_wal && file->synced_every == 0;
+    int result = is_synced_at_commits && ends_before(file, wal->waiting_offset + bytes)
         ? write_new_part(file, wal->waiting, bytes, wal->waiting_offset)
         : file->real->pMethods->xWrite(file->real, wal->waiting, bytes, wal->waiting_offset);
     /* Its transaction failed, though it seemed complete. */
@@ -122,17 +124,29 @@ int etclite_write_gathered(vfs_file *file, const void *buffer, int amount, sqlit
     return SQLITE_OK;
 }
 
-/* SQLite writes each frame in two parts, header and page; two writes cost nearly twice as much as one. The page follows at once, so whatever is
- * said of the header's write holds for both: SQLite looks at the result of the second before it counts the frame. */
+/* In pieces that end where those of the system's cache do, so that a sync in the midst of a long transaction leaves none of them to be written again. */
+static int write_in_pieces(vfs_file *file, const unsigned char *buffer, int amount, sqlite3_int64 offset) {
+    int first = PIECE_BYTES - (int)(offset % PIECE_BYTES);
+    if (amount < first) return etclite_write_gathered(file, buffer, amount, offset);
+    int result = etclite_write_gathered(file, buffer, first, offset);
+    if (result == SQLITE_OK) result = etclite_wal_flush(file);
+    return result != SQLITE_OK || amount == first ? result : etclite_write_gathered(file, buffer + first, amount - first, offset + first);
+}
+
+/* SQLite writes each frame in two parts, header and page, and a write costs more than its bytes do. Nobody else sees a frame before the last one of its
+ * transaction is written, and an error of any write ends the transaction: so they may wait until then. */
 int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
     wal_writes *wal = &file->wal;
     /* A header whose sum is written anew, at the end of a transaction, has just been read, and no page follows. */
     int is_frame_header = amount == FRAME_HEADER_BYTES && offset >= WAL_HEADER_BYTES && offset != wal->read_offset;
     wal->is_written = 1;
     note(wal, buffer, amount, offset);
-    int result = etclite_write_gathered(file, buffer, amount, offset);
+    int more_follows = is_frame_header || wal->is_in_frame;
+    wal->is_in_frame = 0;
+    int result = wal->gathers ? etclite_write_gathered(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
     if (result != SQLITE_OK) return result;
-    return is_frame_header || wal->gathers ? SQLITE_OK : etclite_wal_flush(file);
+    wal->is_in_frame = is_frame_header && number((const unsigned char *)buffer + 4) == 0;
+    return more_follows || wal->gathers ? SQLITE_OK : etclite_wal_flush(file);
 }
 
 void etclite_wal_gather(sqlite3 *db) {
