@@ -7,6 +7,12 @@ extension RaftCore {
         var entries: [EntryHeader] = []
     }
 
+    /// Up to here the log is committed, durable, and in the logs of all that this member sends to.
+    package var replicated: Index {
+        let own = min(committed, durable)
+        return role == .leader ? peers.reduce(own) { min($0, $1.match) } : own
+    }
+
     mutating func replicateToAll(into output: inout CoreOutput) {
         var batch = Batch()
         for place in peers.indices { replicate(to: place, batch: &batch, into: &output) }

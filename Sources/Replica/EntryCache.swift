@@ -40,7 +40,12 @@ struct EntryCache: Sendable {
     }
 
     /// Forgets the oldest up to `safe` as long as there is too much.
-    mutating func trim(upTo safe: Index) {
+    mutating func trim(upTo safe: Index) { trim(upTo: safe, bytesMax: bytesMax) }
+
+    /// Nobody is known to need the entries up to here. A few stay, for peers that are a little behind when this member comes to lead.
+    mutating func release(upTo unneeded: Index) { trim(upTo: unneeded, bytesMax: bytesMax / 64) }
+
+    private mutating func trim(upTo safe: Index, bytesMax: Int) {
         guard bytes > bytesMax else { return }
         var removed = 0
         while removed < payloads.count, bytes > bytesMax, first.value + UInt64(removed) <= safe.value {

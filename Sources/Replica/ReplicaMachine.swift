@@ -128,6 +128,7 @@ package struct ReplicaMachine: Sendable {
         guard position.index > applied.index else { return }
         applied = position
         step(.applied(position.index), into: &effects)
+        cache.release(upTo: min(position.index, core.replicated))
         let log = core.log
         forwards.applied(position) { log.term(at: $0) }
     }

@@ -10,7 +10,7 @@ package struct CRC32C: Sendable {
     package var value: UInt32 { ~state }
 
     package mutating func update(_ word: UInt64) {
-        CRC32C.tables.withUnsafeBufferPointer { tables in state = CRC32C.step(state, word, tables) }
+        withUnsafeBytes(of: word.littleEndian) { update($0) }
     }
 
     package mutating func update(_ bytes: [UInt8]) {

@@ -23,16 +23,44 @@ package struct EntryPayload: Equatable, Sendable {
     package var kind: UInt8
     package var version: UInt8
     package var operation: UInt8
-    package var path: [UInt8]
-    package var value: [UInt8]
+    package var path: [UInt8] {
+        get { texts.path }
+        set { texts = Texts(newValue, value, options, client) }
+    }
+    package var value: [UInt8] {
+        get { texts.value }
+        set { texts = Texts(path, newValue, options, client) }
+    }
     /// What has no field of its own, in the form of the kind's codec.
-    package var options: [UInt8]
+    package var options: [UInt8] {
+        get { texts.options }
+        set { texts = Texts(path, value, newValue, client) }
+    }
     /// The proposer's wall clock, nanoseconds since 1970 UTC. The only time that applying may look at.
     package var time: Int64
     /// The address of the client that asked, `127.0.0.1:4711`; empty for the cluster's own entries.
-    package var client: [UInt8]
+    package var client: [UInt8] {
+        get { texts.client }
+        set { texts = Texts(path, value, options, newValue) }
+    }
     /// The proposer's number for it, unlike any other; 0 when nobody waits.
     package var request: UInt64
+    private var texts: Texts
+
+    /// Behind one reference: a payload is copied a dozen times on its way through threads and peers, and each copy counts all that it has.
+    private final class Texts: Equatable, Sendable {
+        let path, value, options, client: [UInt8]
+        let bytes: Int
+
+        init(_ path: [UInt8], _ value: [UInt8], _ options: [UInt8], _ client: [UInt8]) {
+            bytes = path.count + value.count + options.count + client.count
+            (self.path, self.value, self.options, self.client) = (path, value, options, client)
+        }
+
+        static func == (left: Texts, right: Texts) -> Bool {
+            (left.path, left.value, left.options, left.client) == (right.path, right.value, right.options, right.client)
+        }
+    }
 
     package init(
         kind: EntryKind, version: UInt8 = 1, operation: UInt8 = 0, path: [UInt8] = [], value: [UInt8] = [],
@@ -51,18 +79,15 @@ package struct EntryPayload: Equatable, Sendable {
         self.kind = rawKind
         self.version = version
         self.operation = operation
-        self.path = path
-        self.value = value
-        self.options = options
+        texts = Texts(path, value, options, client)
         self.time = time
-        self.client = client
         self.request = request
     }
 
     package static let empty = EntryPayload(kind: .empty)
 
     /// Roughly what it takes in memory and in the log, in bytes.
-    package var size: Int { 64 + path.count + value.count + options.count + client.count }
+    package var size: Int { 64 + texts.bytes }
 }
 
 /// One entry of the log.
@@ -99,7 +124,7 @@ package struct LogEntry: Equatable, Sendable {
     }
 }
 
-/// Here, and by place: in a loop over them each entry would be copied, and four counts of references go up and down, which several threads share.
+/// Here, and by place: in a loop over them each entry would be copied, and a count of references goes up and down, which several threads share.
 extension [LogEntry] {
     /// Of their payloads.
     package var bytes: Int { bytes(indices) }

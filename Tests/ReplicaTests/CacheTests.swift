@@ -44,6 +44,16 @@ struct CacheTests {
         #expect(Self.requests(cache.payloads(from: 41, count: 10)) == Array(41...50))
     }
 
+    @Test("What nobody needs goes long before the bound, but for a few")
+    func released() {
+        var cache = EntryCache(next: 1, bytesMax: 64_000)
+        for index: UInt64 in 1...50 { cache.append(Self.payload(index), at: Index(index)) }
+        cache.release(upTo: 30)
+        #expect(cache.first == 31)
+        cache.release(upTo: 50)
+        #expect(cache.first == 41)
+    }
+
     @Test("Against a dictionary, at random", arguments: 1...20)
     func random(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
