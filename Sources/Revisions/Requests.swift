@@ -80,8 +80,8 @@ package struct Txn: Equatable, Sendable {
     }
 }
 
-package indirect enum Operation: Equatable, Sendable {
-    case range(RangeRequest)
+package enum Operation: Equatable, Sendable {
+    indirect case range(RangeRequest)
     case put(PutRequest)
     case delete(DeleteRequest)
     case txn(Txn)
@@ -97,7 +97,7 @@ package struct RangeResult: Equatable, Sendable {
     package init() {}
 }
 
-package indirect enum OperationResult: Equatable, Sendable {
+package enum OperationResult: Equatable, Sendable {
     case range(RangeResult)
     case put(previous: KeyValue?)
     case deleted(count: Int64, previous: [KeyValue])

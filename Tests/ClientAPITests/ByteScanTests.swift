@@ -33,6 +33,20 @@ struct ByteScanTests {
         }
     }
 
+    @Test("Each byte in a long string is written as it is in a short one", arguments: [0, 100, 255, 256, 511, 600])
+    func longStrings(place: Int) {
+        let (before, behind) = ([UInt8](repeating: 0x78, count: place), [UInt8](repeating: 0x79, count: 600 - place))
+        func written(_ text: [UInt8]) -> [UInt8] {
+            var buffer = ByteBuffer()
+            buffer.writeJSONString(text)
+            return Array(buffer.readableBytesView.dropFirst().dropLast())
+        }
+        for byte in UInt8.min...UInt8.max {
+            let expected: [UInt8] = before + written([byte]) + behind
+            #expect(written(before + [byte] + behind) == expected)
+        }
+    }
+
     @Test("Values in forms")
     func forms() throws {
         for text in Self.texts(["+", "%41", "=", "%26", "*", "$", "'", "é"], seed: 2) {

@@ -9,7 +9,7 @@ extension ByteBuffer {
     mutating func writeJSONString(_ bytes: [UInt8], after lead: StaticString = "") {
         let text = bytes.span
         let quote = UInt8(ascii: "\"")
-        var index = Self.endOfPlain(text, from: 0)
+        var index = Self.endOfPlain(text, from: Self.plainStretches(text))
         if index == text.count {
             return writeWithOutputRawSpan(minimumWritableBytes: lead.utf8CodeUnitCount + text.count + 2) { out in
                 out.append(lead)
@@ -28,6 +28,25 @@ extension ByteBuffer {
         }
         writeBytes(text.extracting(start..<index).bytes)
         writeInteger(quote)
+    }
+
+    /// So many bytes at the beginning of a long value need no second look.
+    private static func plainStretches(_ text: Span<UInt8>) -> Int {
+        var start = 0
+        while text.count - start >= 256, text.extracting(start..<start + 256).withUnsafeBufferPointer(isPlain(stretch:)) { start += 256 }
+        return start
+    }
+
+    /// What `marks` finds, in the highest bit. Without a branch or a comparison: only then does the compiler take sixteen bytes at a time.
+    @inline(never)
+    private static func isPlain(stretch: UnsafeBufferPointer<UInt8>) -> Bool {
+        var found: UInt8 = 0
+        for byte in stretch {
+            let (quote, bracket, backslash) = ((byte | 4) ^ UInt8(ascii: "&"), (byte | 2) ^ UInt8(ascii: ">"), byte ^ UInt8(ascii: "\\"))
+            found |= byte | (byte &- 0x20)
+            found |= (quote &- 1) | (bracket &- 1) | (backslash &- 1)
+        }
+        return found < 0x80
     }
 
     /// Bytes from `start` up to there are sent as they are.

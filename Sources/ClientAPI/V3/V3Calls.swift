@@ -12,6 +12,8 @@ package final class V3Calls: GRPCResponder {
     /// Calls that have come before, in their order; each waits no longer than its client.
     private var held: [GRPCCall] = []
     private var isRefusing = false
+    /// Calls come in runs of one method.
+    private var latest: (path: String, method: V3Method?)?
 
     private static let heldMax = 1024
 
@@ -34,38 +36,27 @@ package final class V3Calls: GRPCResponder {
     func refuseAll() {
         isRefusing = true
         server?.serve()
-        for call in held { refuse(call, .stopped) }
+        for call in held { call.refuse(.stopped) }
         held = []
     }
 
     package func begin(_ call: GRPCCall) {
         guard let services else { return hold(call) }
-        guard let method = services.methods[call.path] else { return refuse(call, .unknownMethod(call.path)) }
+        if latest?.path != call.path { latest = (call.path, services.methods[call.path]) }
+        guard let method = latest?.method else { return call.refuse(.unknownMethod(call.path)) }
         let caller = caller(of: call)
         call.onEnd = { caller.leave() }
         switch method.shape {
         case .unary(let serve):
-            call.onInputEnd = { self.refuse(call, .noRequest) }
+            call.onInputEnd = { call.refuse(.noRequest) }
             // What it sets now, nobody would take back.
             if call.isOver { return }
-            call.onMessage = { message in
+            call.onMessage = { [kind = method.kind] message in
                 // There is only one.
                 call.onInputEnd = nil
                 call.onMessage = { _ in }
-                let serve = { (message: ByteBuffer) in
-                    serve(message, caller) { result in
-                        caller.forget()
-                        switch result {
-                        case .success(let answer):
-                            // Something may have been changed: this error leaves that open.
-                            guard call.hasRoom(for: answer.readableBytes) else { return self.refuse(call, .timedOut) }
-                            call.answer(answer)
-                        case .failure(let error): call.finish(Int(error.code.rawValue), error.message)
-                        }
-                    }
-                }
-                guard let kind = method.kind else { return serve(message) }
-                call.whenThereIsRoom(for: message, kind(message), serve)
+                guard let kind else { return serve(message, caller, Self.answer(to: call, of: caller)) }
+                call.whenThereIsRoom(for: message, kind(message)) { serve($0, caller, Self.answer(to: call, of: caller)) }
             }
         case .stream(let open):
             let outlet = CallOutlet(call, caller)
@@ -73,6 +64,19 @@ package final class V3Calls: GRPCResponder {
             call.onWritable = { inlet.takesMore() }
             call.onMessage = { inlet.receive($0) }
             call.onInputEnd = { inlet.inputEnded() }
+        }
+    }
+
+    private static func answer(to call: GRPCCall, of caller: V3Caller) -> UnaryAnswer {
+        { result in
+            caller.forget()
+            switch result {
+            case .success(let answer):
+                // Something may have been changed: this error leaves that open.
+                guard call.hasRoom(for: answer.readableBytes) else { return call.refuse(.timedOut) }
+                call.answer(answer)
+            case .failure(let error): call.refuse(error)
+            }
         }
     }
 
@@ -91,13 +95,15 @@ package final class V3Calls: GRPCResponder {
     }
 
     private func hold(_ call: GRPCCall) {
-        guard !isRefusing else { return refuse(call, .stopped) }
-        guard held.count < Self.heldMax else { return refuse(call, .tooManyRequests) }
+        guard !isRefusing else { return call.refuse(.stopped) }
+        guard held.count < Self.heldMax else { return call.refuse(.tooManyRequests) }
         held.append(call)
         call.onEnd = { [weak self] in self?.held.removeAll { $0 === call } }
     }
+}
 
-    private func refuse(_ call: GRPCCall, _ error: V3Error) { call.finish(Int(error.code.rawValue), error.message) }
+extension GRPCCall {
+    fileprivate func refuse(_ error: V3Error) { finish(Int(error.code.rawValue), error.message) }
 }
 
 /// The answers of a call as its messages.

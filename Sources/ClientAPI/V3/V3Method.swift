@@ -30,8 +30,8 @@ extension Inlet {
     func takesMore() {}
 }
 
-/// A method of the API: who serves it, and how it is spelled in JSON.
-struct V3Method {
+/// A method of the API: who serves it, and how it is spelled in JSON. A class, so that looking one up copies nothing.
+final class V3Method {
     enum Shape {
         case unary((ByteBuffer, V3Caller, @escaping UnaryAnswer) -> Void)
         case stream((V3Caller, any Outlet) -> any Inlet)
@@ -45,4 +45,12 @@ struct V3Method {
     let json: JSONSpelling
     /// Of the answer to a message that may be large; nil: none ever is.
     let kind: ((ByteBuffer) -> AnswerKind)?
+
+    init(name: String, paths: [String], shape: Shape, json: JSONSpelling, kind: ((ByteBuffer) -> AnswerKind)?) {
+        self.name = name
+        self.paths = paths
+        self.shape = shape
+        self.json = json
+        self.kind = kind
+    }
 }
