@@ -44,13 +44,14 @@ struct ProposalDesk {
     private var gathered: [EntryPayload] = []
     /// A task at the end of the loop's turn takes what is gathered.
     private var isArranged = false
+    /// When the last group left, it was not the only proposal that waited.
+    private var hadCompany = false
     private var lastRequest: UInt64
     private let bytesMax: Int
 
     private static let administrationsMax = 64
     /// What a proposal takes beside its value and its path.
     private static let overhead = 256
-    private static let loneGroup = 16
     private static let group = 512
 
     /// - Parameters:
@@ -91,14 +92,11 @@ struct ProposalDesk {
 
     // MARK: Groups
 
-    /// Alone, a member proposes at once while its log thread is idle, else in small groups, and at the latest at the end of the
-    /// loop's turn. What waits for the log shares its next commit either way; but if all requests of a turn travelled
-    /// together, loop, log and apply thread would wait for each other instead of working side by side.
-    ///
-    /// With others, each group costs every member a turn of all its threads: the requests of a turn travel together.
+    /// The requests of a turn of the loop travel together: each group costs a commit, and every member a turn of all its threads. Only where one client
+    /// writes by itself to a member that is alone there is nobody to wait for.
     mutating func gather(_ payload: EntryPayload, isAlone: Bool, isLogIdle: Bool) -> Due {
         gathered.append(payload)
-        if isAlone ? isLogIdle || gathered.count >= Self.loneGroup : gathered.count >= Self.group { return .now }
+        if isAlone && isLogIdle && !hadCompany || gathered.count >= Self.group { return .now }
         if isArranged { return .alreadyArranged }
         isArranged = true
         return .atTheEndOfTheTurn
@@ -111,6 +109,8 @@ struct ProposalDesk {
     mutating func takeGathered() -> [EntryPayload] {
         var taken: [EntryPayload] = []
         swap(&taken, &gathered)
+        gathered.reserveCapacity(taken.count)
+        hadCompany = taken.count > 1 || book.count > 1
         return taken
     }
 

@@ -71,18 +71,22 @@ struct ProposalDeskTests {
         #expect(desk.applied(requests[0], .nothing) == nil)
     }
 
-    @Test("Alone and idle, each goes at once; alone and busy, in small groups; with others, those of a turn together")
+    @Test("One client of a lone member waits for nobody; else those of a turn go together, up to a bound")
     mutating func groups() {
         func payload(_ request: UInt64) -> EntryPayload { CommandCodec.encode(command(1), time: 0, client: [], request: request) }
         var now = 0
         func isNow(_ due: ProposalDesk.Due) -> Bool { if case .now = due { true } else { false } }
         #expect(isNow(desk.gather(payload(1), isAlone: true, isLogIdle: true)))
         #expect(desk.takeGathered().count == 1)
-        for number in 0..<32 where isNow(desk.gather(payload(UInt64(number)), isAlone: true, isLogIdle: false)) {
+        for number in 0..<1024 where isNow(desk.gather(payload(UInt64(number)), isAlone: true, isLogIdle: false)) {
             now += 1
-            #expect(desk.takeGathered().count == 16)
+            #expect(desk.takeGathered().count == 512)
         }
         #expect(now == 2)
+        for expected in [false, true] {
+            #expect(isNow(desk.gather(payload(1), isAlone: true, isLogIdle: true)) == expected, "behind a group more are expected, behind a single one not")
+            #expect(desk.takeGathered().count == 1)
+        }
         var arranged = 0
         for number in 0..<100 {
             if case .atTheEndOfTheTurn = desk.gather(payload(UInt64(number)), isAlone: false, isLogIdle: true) { arranged += 1 }
