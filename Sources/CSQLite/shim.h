@@ -3,6 +3,9 @@
 
 static inline sqlite3_destructor_type etclite_sqlite_transient(void) { return SQLITE_TRANSIENT; }
 
+/* A text that lasts, so that SQLite makes no copy of it. */
+static inline int etclite_sqlite_bind_empty_text(sqlite3_stmt *statement, int position) { return sqlite3_bind_text(statement, position, "", 0, SQLITE_STATIC); }
+
 /* The connection refuses what could damage its file: writing the schema table, shadow tables. */
 static inline int etclite_sqlite_defensive(sqlite3 *db) {
     return sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)0);

@@ -38,9 +38,10 @@ package enum ConnectionProfile: Sendable {
             // Before the first table is made: free pages can be given back a few at a time. (Not for the log: nearly each of its commits takes
             // or frees pages, and would have to write where they belong, too.)
             // A transaction that writes pages before its end writes the headers of all that follow once more: up to 24 MB of pages wait for the commit.
+            // The cache has room for the pages of a whole layer, which would else be freed and allocated anew each time; it is emptied in a pause.
             return always + [
                 ConnectionProfile.freePagesCanBeGivenBack, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL", "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
-                "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-8000", "PRAGMA cache_spill=6144",
+                "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-14000", "PRAGMA cache_spill=6144",
             ]
         case .reader: return always + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]
         case .copier: return always

@@ -50,7 +50,7 @@ package final class Statement {
     private func bind(_ position: Int32, text bytes: UnsafeBufferPointer<UInt8>) -> Int32 {
         // An empty buffer may have no address, and SQLite takes no address for NULL.
         guard let base = bytes.baseAddress, !bytes.isEmpty else {
-            return sqlite3_bind_text64(handle, position, "", 0, etclite_sqlite_transient(), UInt8(SQLITE_UTF8))
+            return etclite_sqlite_bind_empty_text(handle, position)
         }
         if bytes.count <= Self.placeBytes, let place = place(of: position) {
             place.copyMemory(from: base, byteCount: bytes.count)
@@ -112,6 +112,16 @@ package final class Statement {
 
     /// Runs a statement that returns no row.
     package func run() throws(SQLiteError) { while try step() {} }
+
+    /// The same with a long text, which SQLite reads where it lies; the parameter is NULL afterwards.
+    package func run(with position: Int32, text bytes: [UInt8]) throws(SQLiteError) {
+        try bytes.withUnsafeBufferPointer { bytes throws(SQLiteError) in
+            defer { sqlite3_bind_null(handle, position) }
+            let text = UnsafeRawPointer(bytes.baseAddress)?.assumingMemoryBound(to: CChar.self)
+            try check(bytes.isEmpty ? bind(position, text: bytes) : sqlite3_bind_text64(handle, position, text, UInt64(bytes.count), nil, UInt8(SQLITE_UTF8)))
+            try run()
+        }
+    }
 
     /// Ends a query before its last row; a query left open would keep its read transaction.
     package func reset() { sqlite3_reset(handle) }

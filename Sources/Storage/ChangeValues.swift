@@ -94,9 +94,15 @@ struct ChangeValues {
     mutating func put(_ node: TreeNode?, parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>, _ held: Held) throws(SQLiteError) -> Int64? {
         let new = node.flatMap { ChangeValues.isLong($0.value) ? $0.modified : nil }
         if let old = try index(parent: parent, name: name), old != new, !held.hasPrevious(old) { try remove(old) }
-        guard let new, let node else { return nil }
-        _ = try store(node.value, new)
-        return Int64(bitPattern: new)
+        guard let node else { return nil }
+        return try put(new: node)
+    }
+
+    /// The same where there is no row.
+    mutating func put(new node: TreeNode) throws(SQLiteError) -> Int64? {
+        guard ChangeValues.isLong(node.value) else { return nil }
+        _ = try store(node.value, node.modified)
+        return Int64(bitPattern: node.modified)
     }
 
     /// Before the row of an event is written, when the nodes of its layer are. Returns what it gets as `value_index` and
@@ -137,8 +143,7 @@ struct ChangeValues {
     private mutating func store(_ value: [UInt8], _ index: UInt64) throws(SQLiteError) -> Bool {
         hasAny = true
         try insert.bind(1, Int64(bitPattern: index))
-        try insert.bind(2, text: value)
-        try insert.run()
+        try insert.run(with: 2, text: value)
         return connection.changes > 0
     }
 

@@ -78,7 +78,7 @@ package final class LayeredTable: NodeTable {
     package func put(_ node: TreeNode, at path: TreePath, over old: TreeNode?) {
         if let old { hash.remove(path, old) } else { stored.note(path.bytes) }
         hash.add(path, node)
-        set(node, at: path)
+        set(node, at: path, isNew: old == nil)
     }
 
     package func remove(_ old: TreeNode, at path: TreePath) {
@@ -284,10 +284,10 @@ package final class LayeredTable: NodeTable {
         return known
     }
 
-    private func set(_ node: TreeNode?, at path: TreePath) {
+    private func set(_ node: TreeNode?, at path: TreePath, isNew: Bool = false) {
         // Set to expire in the past.
         if let expiration = node?.expiration, expiration < nothingDueBefore { nothingDueBefore = expiration }
-        current.set(node, at: path)
+        current.set(node, at: path, isNew: isNew)
         young[path] = KnownNode(node: node, layer: layer)
     }
 

@@ -47,6 +47,8 @@ package final class LogStore {
     let frames: FrameCounter
     private var backlog = CheckpointBacklog()
     private var isWALLimited = false
+    /// Of the entries written since the WAL was last copied whole; at first, all that it holds.
+    private var bytesUncopied = 0
     /// The last cut is complete, and there was no checkpoint since.
     var isJustCut = false
     package let identity: Identity
@@ -188,6 +190,7 @@ package final class LogStore {
         (insert, saveHardState, deletePrefix, deleteTail, linkAt) = statements
         frames = connection.countFrames()
         frameBytes = try storing { () throws(SQLiteError) in try connection.pageBytes() } + 24
+        bytesUncopied = found.committed * frameBytes
         guard tail.position.index >= cut.position.index else {
             throw .damaged(
                 file: path, place: "table log", reason: "ends at \(tail.position.index), cut at \(cut.position.index)")
@@ -258,6 +261,7 @@ package final class LogStore {
         }
         Failpoint.pass("log.append.after-commit")
         tail = link
+        for change in changes { bytesUncopied += change.entries.bytes }
         if let newHardState {
             hardState = newHardState
             noteCommitted(newHardState.commit)
@@ -301,15 +305,28 @@ package final class LogStore {
     /// either: with a reader in the way the WAL grows on, and how far is the owner's business.
     package func checkpointIfDue() throws(StorageError) {
         try limitWAL()
-        // Just behind a cut there is least to copy, so it is waited for a little.
-        let step = isJustCut ? checkpointFrames : checkpointFrames / 2 * 3
+        // Just behind a cut there is least to copy, so it is waited for a little; and a little more for a cut that leaves less.
+        var step = isJustCut ? checkpointFrames : checkpointFrames / 2 * 3
+        if isJustCut, try bytesUsed() > checkpointBytes / 16 { step = checkpointFrames / 4 * 5 }
+        // What was tried early, and held up, is tried on: else a reader that has left would long be taken for one that stays.
+        if isCheapToCopy || bytesHeldUp > 0 { step = min(step, grownFrames) }
         isJustCut = false
         guard backlog.isDue(frames.frames, every: step) else { return }
         Failpoint.pass("log.checkpoint.begin")
         let result = try storing { () throws(SQLiteError) in try connection.checkpoint(.passive, leavingOutFreePages: true) }
         backlog.tried(at: frames.frames, every: step, isComplete: result.isComplete)
+        if result.isComplete { bytesUncopied = 0 }
         Failpoint.pass("log.checkpoint.end")
     }
+
+    /// Small commits write the same pages again and again, so little of their WAL has to be copied. That is done before it outgrows its first size: a
+    /// commit that makes the file longer waits for the disk twice.
+    private var isCheapToCopy: Bool { bytesUncopied * 2 < frames.frames * frameBytes }
+
+    private var grownFrames: Int { LogStore.grownBytes / frameBytes }
+
+    /// A long WAL is soon to be copied, all but what has been cut by then.
+    package var isCheckpointNear: Bool { bytesUncopied > 0 && frames.frames >= checkpointFrames / 4 * 3 && bytesHeldUp == 0 }
 
     /// On a full disk: the WAL goes into the file if that has room, and what it took is there for all.
     package func makeRoom() throws(StorageError) {
@@ -318,6 +335,7 @@ package final class LogStore {
                 try connection.checkpoint(.truncate, patienceMilliseconds: 50, leavingOutFreePages: true)
             }
             backlog.tried(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
+            if result.isComplete { bytesUncopied = 0 }
         } catch .diskFull {} catch { throw error }
     }
 

@@ -25,7 +25,7 @@ package final class TreeImport {
 
     /// A node of the v2 store.
     package func add(_ node: TreeNode, at path: TreePath) throws(StorageError) {
-        tree.table.put(node, at: path, over: nil)
+        tree.table.put(node, at: path, over: try tree.table.node(at: path))
         try writeLayerIfLarge()
     }
 

@@ -8,6 +8,8 @@ package struct TreeLayer: Sendable {
         package let path: TreePath
         /// Nil: removed.
         package let node: TreeNode?
+        /// Nothing was at its path before it.
+        let isNew: Bool
     }
 
     /// In the order in which they were applied; what a later one says of the same path holds.
@@ -27,6 +29,8 @@ package struct TreeLayer: Sendable {
     package var state = TreeState()
     /// Roughly what it holds, in bytes.
     package var bytes: Int { changeBytes + eventBytes }
+    /// The same with what it holds of the store with revisions.
+    package var allBytes: Int { bytes + (revisions?.bytes ?? 0) }
     private var changeBytes = 0
     private var eventBytes = 0
     /// Nodes that got an expiration here, and which; some may have lost it again, or got another.
@@ -63,23 +67,8 @@ package struct TreeLayer: Sendable {
     /// Changes of nodes; the events come to no more, or will not all be stored.
     package var count: Int { changes.count + cleared.count }
 
-    /// The last word on each path, ordered by path: neighbours share pages, and the file comes out the same wherever layers are cut.
-    package var newest: [Change] {
-        changes.withUnsafeBufferPointer { changes in
-            let order = changes.indices.sorted { left, right in
-                let order = changes[left].path.order(against: changes[right].path)
-                return order == 0 ? left < right : order < 0
-            }
-            var newest: [Change] = []
-            newest.reserveCapacity(order.count)
-            for place in order.indices {
-                let change = changes[order[place]]
-                if place + 1 < order.count, changes[order[place + 1]].path == change.path { continue }
-                newest.append(change)
-            }
-            return newest
-        }
-    }
+    /// The last word on each path.
+    var newest: LastChanges { LastChanges(count: changes.count) { changes[$0].path.bytes } }
 
     /// True when everything that lower layers hold at or below `path` is gone.
     package func isCleared(_ path: TreePath) -> Bool {
@@ -95,8 +84,8 @@ package struct TreeLayer: Sendable {
         return touched[path] ?? []
     }
 
-    mutating func set(_ node: TreeNode?, at path: TreePath) {
-        changes.append(Change(path: path, node: node))
+    mutating func set(_ node: TreeNode?, at path: TreePath, isNew: Bool) {
+        changes.append(Change(path: path, node: node, isNew: isNew))
         changeBytes += 160 + path.bytes.count + (node?.value.count ?? 0)
         if let expiration = node?.expiration { expiring.append((path, expiration)) }
     }
@@ -126,8 +115,12 @@ package struct TreeLayer: Sendable {
         eventBytes += TreeLayer.bytes(event)
         // Only the last ones will be stored; the others need not be kept until then.
         if events.count >= 1024, events[events.count / 2].index < oldest {
-            events.removeAll { $0.index < oldest }
-            eventBytes = events.reduce(0) { $0 + TreeLayer.bytes($1) }
+            var gone = 0
+            while gone < events.count, events[gone].index < oldest {
+                eventBytes -= TreeLayer.bytes(events[gone])
+                gone += 1
+            }
+            events.removeFirst(gone)
         }
     }
 

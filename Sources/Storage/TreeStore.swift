@@ -29,6 +29,7 @@ package final class TreeStore {
 
     private let revisions: RevisionWriter
     private var values: ChangeValues
+    private let insert: RowInserter
     private let upsert: RowInserter
     private let delete: Statement
     private let deleteSubtree: Statement
@@ -87,6 +88,7 @@ package final class TreeStore {
         }
         values = try storing { () throws(SQLiteError) in try ChangeValues(connection) }
         revisions = try storing { () throws(SQLiteError) in try RevisionWriter(connection) }
+        insert = try storing { () throws(SQLiteError) in try RowInserter(connection, into: "nodes", columns: 8) }
         upsert = try storing { () throws(SQLiteError) in
             try RowInserter(
                 connection, into: "nodes", columns: 8,
@@ -198,18 +200,13 @@ package final class TreeStore {
         newState.hash.subtract(counted)
         let held = ChangeValues.Held(layer.events, oldestEvent: layer.oldestEvent)
         // A layer may be given twice; of this part a second time would be too much.
-        let changes = layer.state.applied.index > state.applied.index ? layer.revisions : nil
+        let isFirstTime = layer.state.applied.index > state.applied.index
+        let changes = isFirstTime ? layer.revisions : nil
         try requireRoomBehindReader()
         do {
             try connection.transaction { () throws(SQLiteError) in
                 for path in layer.cleared { try clear(path, held) }
-                // Each path once, so that nobody looks for a row that is bound and not yet inserted.
-                let newest = layer.newest
-                upsert.expect(newest.reduce(0) { $1.node == nil || $1.path.isRoot ? $0 : $0 + 1 })
-                for change in newest {
-                    if let node = change.node { try put(node, at: change.path, held) } else { try remove(change.path, held) }
-                }
-                precondition(upsert.isDone, "tree: every node is written")
+                try putNodes(of: layer, isFirstTime: isFirstTime, held)
                 for event in layer.events where event.index >= layer.oldestEvent { try put(event, held) }
                 if layer.oldestEvent > 0 {
                     try values.trim(before: layer.oldestEvent)
@@ -330,11 +327,28 @@ package final class TreeStore {
         try delete.run()
     }
 
-    private func put(_ node: TreeNode, at path: TreePath, _ held: ChangeValues.Held) throws(SQLiteError) {
+    /// Each path once, so that nobody looks for a row that is bound and not yet inserted. Where the file is known to have none, nobody looks for the value
+    /// that it names, and a plain insert does, for which SQLite need not keep copies of the pages that it changes.
+    private func putNodes(of layer: TreeLayer, isFirstTime: Bool, _ held: ChangeValues.Held) throws(SQLiteError) {
+        let (changes, newest) = (layer.changes, layer.newest.places)
+        func isNew(_ places: LastChanges.Places) -> Bool { isFirstTime && changes[places.first].isNew }
+        let rows = newest.filter { changes[$0.last].node != nil && !changes[$0.last].path.isRoot }
+        let new = rows.count(where: isNew)
+        insert.expect(new)
+        upsert.expect(rows.count - new)
+        for places in newest {
+            let path = changes[places.last].path
+            if let node = changes[places.last].node { try put(node, at: path, isNew: isNew(places), held) } else { try remove(path, held) }
+        }
+        precondition(insert.isDone && upsert.isDone, "tree: every node is written")
+    }
+
+    private func put(_ node: TreeNode, at path: TreePath, isNew: Bool, _ held: ChangeValues.Held) throws(SQLiteError) {
         guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
         let (parent, name) = (path.bytes[..<slash], path.bytes[(slash + 1)...])
-        let valueIndex = try values.put(node, parent: parent, name: name, held)
-        let (row, before) = upsert.next()
+        let valueIndex = try isNew ? values.put(new: node) : values.put(node, parent: parent, name: name, held)
+        let inserter = isNew ? insert : upsert
+        let (row, before) = inserter.next()
         try row.bind(before + 1, text: parent)
         try row.bind(before + 2, text: name)
         try row.bind(before + 3, node.isDirectory ? 1 : 0)
@@ -343,7 +357,7 @@ package final class TreeStore {
         try row.bind(before + 6, Int64(bitPattern: node.modified))
         try row.bind(before + 7, node.expiration)
         try row.bind(before + 8, valueIndex)
-        try upsert.insert()
+        try inserter.insert()
     }
 
     private func put(_ event: Event, _ held: ChangeValues.Held) throws(SQLiteError) {

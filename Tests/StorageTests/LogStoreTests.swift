@@ -39,6 +39,35 @@ struct LogStoreTests {
         #expect(frames < 5, "after a stop in order there is nothing to read again")
     }
 
+    @Test("Small commits stay within the WAL's first size")
+    func smallCommits() throws {
+        let store = try LogStore(path)
+        for index: UInt64 in 1...4000 {
+            try store.write(HardState(term: 5, commit: Index(index)), [Logs.entry(index, value: [UInt8](repeating: 0x78, count: 500))])
+            try store.checkpointIfDue()
+        }
+        #expect(Files.size(path + "-wal") < 9 << 20)
+        #expect(try store.entries(after: 0, limit: 5000).count == 4000)
+    }
+
+    @Test("Large entries are not copied early, nor right after a start; the log says when that is near")
+    func largeCommits() throws {
+        func write(_ indexes: ClosedRange<UInt64>, bytes: Int) throws -> Bool {
+            let store = try LogStore(path, checkpointBytes: 16 << 20)
+            for index in indexes {
+                try store.write(nil, [Logs.entry(index, value: [UInt8](repeating: 0x78, count: bytes))])
+                try store.checkpointIfDue()
+            }
+            return store.isCheckpointNear
+        }
+        let file = try Files.read(path)
+        #expect(try !write(1...10, bytes: 1 << 20))
+        #expect(try !write(11...11, bytes: 1))
+        #expect(try write(12...14, bytes: 1 << 20))
+        let isUntouched = try Files.read(path) == file
+        #expect(isUntouched)
+    }
+
     @Test("What was written is there after a close and after a crash, with the chain and the hard state")
     func reopen() throws {
         let store = try LogStore(path)

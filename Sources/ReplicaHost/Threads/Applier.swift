@@ -424,8 +424,10 @@ final class Applier: @unchecked Sendable {
     private func giveOutLayer(isUrgent: Bool) {
         guard let since = gatheringSince, !applier.isWriting else { return }
         let age = (WallClock.steady - since) / 1_000_000
+        // A few long values share no pages, and gain little by waiting for more.
+        let followsLog = tree.isLogCheckpointNear && applier.gatheredBytes >= max(TreeWriter.closeLayerBytes, applier.gatheredChanges * 4096)
         guard
-            isUrgent || applier.gatheredChanges >= Applier.layerChanges || applier.gatheredBytes >= Applier.layerBytes
+            isUrgent || followsLog || applier.gatheredChanges >= Applier.layerChanges || applier.gatheredBytes >= Applier.layerBytes
                 || age >= Int64(Applier.layerAgeMillisecondsMax)
                 || age >= Int64(Applier.layerAgeMilliseconds) && applier.gatheredChanges < Applier.layerIsSmallBelow
         else { return }

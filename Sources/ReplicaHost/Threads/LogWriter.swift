@@ -136,6 +136,7 @@ final class LogWriter: @unchecked Sendable {
             port.post([.logWasCut(store.cut.position)])
         }
         try checkpointIfDue()
+        applier.tree.isLogCheckpointNear = store.isCheckpointNear
         if goesOn, readers.mustCopy(bytesHeldUp: store.bytesHeldUp) { copyFile() }
         return goesOn
     }

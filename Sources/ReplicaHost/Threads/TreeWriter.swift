@@ -48,6 +48,7 @@ final class TreeWriter: @unchecked Sendable {
     /// The process is about to end, or another tree takes the place of this one: nobody waits for room on a full disk any more.
     private let mustEnd = Atomic<Bool>(false)
     private let mustYield = Atomic<Bool>(false)
+    private let logCheckpointIsNear = Atomic<Bool>(false)
     private let total = Atomic<Int>(0)
     private let free = Atomic<Int>(0)
     /// Somebody waits for the tree to be durable up to here. Without new changes nobody would ask again.
@@ -116,6 +117,15 @@ final class TreeWriter: @unchecked Sendable {
     /// `take` is given the place of a copy of the tree that waits to be put in place.
     func onCopy(_ take: @escaping @Sendable (LogPosition) -> Void) { copied.withLock { $0 = take } }
 
+    /// The log is about to copy its WAL: the closer the durable tree follows it then, the more is cut before, and never copied. Any thread.
+    var isLogCheckpointNear: Bool {
+        get { logCheckpointIsNear.load(ordering: .relaxed) }
+        set { logCheckpointIsNear.store(newValue, ordering: .relaxed) }
+    }
+
+    /// Meanwhile a layer of this size is worth a checkpoint of its own.
+    static let closeLayerBytes = 2 << 20
+
     func endSoon() { mustEnd.store(true, ordering: .relaxed) }
 
     /// Asks for the swap, and waits until the new file is open. The caller has closed its readers.
@@ -152,7 +162,7 @@ final class TreeWriter: @unchecked Sendable {
                         try write(layer)
                         try compact()
                         try giveBack(isAtRest: false)
-                        try checkpoint(force: wanted != nil)
+                        try checkpoint(force: wanted != nil, isWelcome: isLogCheckpointNear && layer.allBytes >= Self.closeLayerBytes && store.bytesHeldUp == 0)
                     case .free: break
                     case .restBegins: isAtRest = true
                     case .makeDurable(let index):
@@ -352,9 +362,10 @@ final class TreeWriter: @unchecked Sendable {
         do { if try store.cutWAL() { port.post([.treeDurable(store.durable.index)]) } } catch .diskFull {} catch { throw error }
     }
 
-    private func checkpoint(force: Bool) throws(StorageError) {
+    /// - Parameter isWelcome: it is tried though it is not due, but unlike a forced one not again.
+    private func checkpoint(force: Bool, isWelcome: Bool = false) throws(StorageError) {
         do {
-            if try store.checkpointIfDue(force: force) {
+            if try store.checkpointIfDue(force: force || isWelcome) {
                 triesAgain = false
                 if let index = wanted, store.durable.index >= index { wanted = nil }
                 port.post([.treeDurable(store.durable.index)])

@@ -26,14 +26,14 @@ package final class LayeredRevisions: RevisionTable {
     let file: TreeReader
     let rows: RevisionRows?
     private var storedKeys = StoredKeys()
-    private var young: KeyGeneration = [:]
-    private var old: KeyGeneration = [:]
+    private var young = KeyGeneration()
+    private var old = KeyGeneration()
     /// Number of the current layer.
     private var layer: UInt64 = 1
     /// What was read from the file into the young generation, in bytes, roughly.
     private var bytesRead = 0
     /// What was read last, whether there was room to keep it or not: mostly it is changed next.
-    private var lastRead: (key: KeyBytes, known: KnownKey)?
+    private var lastRead: LastRead?
     private var secondsOfLeases: [Int64: Int64]
     /// The last answer of `last(upTo:)`: lists of the past come in pages.
     var lastBound: (revision: Int64, change: Int64)?
@@ -47,6 +47,11 @@ package final class LayeredRevisions: RevisionTable {
     var begunCounts: [BegunCount] = []
     /// Of the last change.
     private(set) var newestRevision: Int64
+
+    private struct LastRead {
+        let key: KeyGeneration.Key
+        let known: KnownKey
+    }
 
     /// For each generation.
     private static let bytesReadMax = 2 << 20
@@ -83,7 +88,8 @@ package final class LayeredRevisions: RevisionTable {
         state.value = try value(of: known.change)
         if state.value.count < LayeredRevisions.bytesReadMax / 16 {
             (known.state, known.hasValue) = (state, true)
-            keep(known, at: key)
+            lastRead = nil
+            keep(known, at: KeyGeneration.Key(key))
         }
         return state
     }
@@ -94,16 +100,28 @@ package final class LayeredRevisions: RevisionTable {
     }
 
     /// What memory or the file says of a key now; a longer value of the file is left out.
-    func known(_ key: KeyBytes) throws(StorageError) -> KnownKey {
+    func known(_ key: KeyBytes) throws(StorageError) -> KnownKey { try read(key).known }
+
+    private func read(_ key: KeyBytes) throws(StorageError) -> LastRead {
+        if let lastRead, lastRead.key.bytes == key { return lastRead }
+        let key = KeyGeneration.Key(key)
+        let read = LastRead(key: key, known: try fetch(key))
+        lastRead = read
+        return read
+    }
+
+    /// What has cost a look into the file is kept.
+    private func fetch(_ key: KeyGeneration.Key) throws(StorageError) -> KnownKey {
         if let known = remembered(key) { return known }
-        let known = try stored(key) ?? KnownKey(state: nil, change: RevisionChange.unknown)
-        lastRead = (key, known)
+        let absent = KnownKey(state: nil, change: RevisionChange.unknown)
+        guard storedKeys.mayHold(key.bytes.bytes) else { return absent }
+        let known = try stored(key.bytes) ?? absent
         keep(known, at: key)
         return known
     }
 
     private func stored(_ key: KeyBytes) throws(StorageError) -> KnownKey? {
-        guard let rows, storedKeys.mayHold(key.bytes) else { return nil }
+        guard let rows else { return nil }
         if let known = try storing({ () throws(SQLiteError) in try rows.newest(key) }) { return known }
         try storedKeys.lookedInVain { last, count throws(StorageError) in
             try storing { () throws(SQLiteError) in try rows.keys(behind: last, count: count) }
@@ -115,35 +133,36 @@ package final class LayeredRevisions: RevisionTable {
 
     package func put(_ state: KeyValue, over _: KeyValue?) throws(StorageError) {
         let key = KeyBytes(state.key)
-        let before = try known(key)
+        let before = try read(key)
         let sum = StateHash.sum(of: state.value)
-        forgetDigest(of: before)
+        forgetDigest(of: before.known)
         hash.add(
             key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease, valueSum: sum)
         let change = RevisionChange(
-            key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease, previous: before.change,
-            time: time, client: client, value: state.value, valueSum: sum)
+            key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease, previous: before.known.change,
+            time: time, client: client, value: state.value, valueSum: sum, isNew: !before.known.isThere)
         append(change, over: before, KnownKey(state: state, valueSum: sum, change: current.end, layer: layer))
     }
 
     package func delete(_ old: KeyValue, at revision: Int64) throws(StorageError) {
         let key = KeyBytes(old.key)
-        let before = try known(key)
-        forgetDigest(of: before)
+        let before = try read(key)
+        forgetDigest(of: before.known)
         let change = RevisionChange(
-            key: key, revision: revision, created: 0, version: 0, lease: 0, previous: before.change, time: time, client: client, value: [],
+            key: key, revision: revision, created: 0, version: 0, lease: 0, previous: before.known.change, time: time, client: client, value: [],
             valueSum: 0)
         append(change, over: before, KnownKey(state: nil, change: current.end, layer: layer))
     }
 
-    private func append(_ change: RevisionChange, over before: KnownKey, _ known: KnownKey) {
-        if before.state == nil, known.state != nil { storedKeys.note(change.key.bytes) }
-        if before.layer != layer { current.touch(change.key, wasThere: before.state != nil) }
-        if (before.state == nil) != (known.state == nil) { stretches.note(change.key, isThere: known.state != nil) }
-        current.append(change)
+    private func append(_ change: consuming RevisionChange, over read: LastRead, _ known: consuming KnownKey) {
+        let (wasThere, isThere) = (read.known.isThere, known.isThere)
+        if !wasThere, isThere { storedKeys.note(change.key.bytes) }
+        if read.known.layer != layer { current.touch(change.key, wasThere: wasThere) }
+        if wasThere != isThere { stretches.note(change.key, isThere: isThere) }
         newestRevision = change.revision
         pages.noteChanged(at: change.revision)
-        young[change.key] = known
+        current.append(change)
+        young.set(known, at: read.key)
         lastRead = nil
     }
 
@@ -171,7 +190,7 @@ package final class LayeredRevisions: RevisionTable {
         keys.formUnion(stored)
         var found: [KeyBytes] = []
         // What is not remembered was not changed since the file was written.
-        for key in keys { if let known = remembered(key) { if known.state?.lease == id { found.append(key) } } else { found.append(key) } }
+        for key in keys { if let known = remembered(KeyGeneration.Key(key)) { if known.state?.lease == id { found.append(key) } } else { found.append(key) } }
         return found.sorted().map(\.bytes)
     }
 
@@ -192,9 +211,10 @@ package final class LayeredRevisions: RevisionTable {
         frozen = current
         var given = current
         given.unneeded = old
-        (old, young, bytesRead) = (young, [:], 0)
-        young.reserveCapacity(min(old.count, 1 << 14))
-        current = RevisionLayer(first: given.end)
+        // A few more than last time: to grow just before the end would copy all.
+        let expected = min(given.changes.count, 1 << 14) / 8 * 9
+        (old, young, bytesRead) = (young, KeyGeneration(expected: expected), 0)
+        current = RevisionLayer(first: given.end, expected: expected)
         layer += 1
         return given
     }
@@ -212,7 +232,9 @@ package final class LayeredRevisions: RevisionTable {
     var remembered: Int { young.count + old.count }
 
     func forget() -> [KeyGeneration] {
-        defer { (young, old, bytesRead, lastRead) = ([:], [:], 0, nil) }
+        defer { (young, old, bytesRead, lastRead) = (KeyGeneration(), KeyGeneration(), 0, nil) }
+        // With the room that was made for more of the burst.
+        current = RevisionLayer(first: current.first)
         return [young, old]
     }
 
@@ -224,25 +246,23 @@ package final class LayeredRevisions: RevisionTable {
     // MARK: What memory knows
 
     /// What a layer has changed is always remembered.
-    private func remembered(_ key: KeyBytes) -> KnownKey? {
-        if let known = young[key] { return known }
-        if let known = old[key] {
-            young[key] = known
-            return known
-        }
-        return lastRead?.key == key ? lastRead?.known : nil
+    private func remembered(_ key: KeyGeneration.Key) -> KnownKey? {
+        if let known = young.find(key) { return known }
+        guard let known = old.find(key) else { return nil }
+        young.set(known, at: key)
+        return known
     }
 
-    private func keep(_ known: KnownKey, at key: KeyBytes) {
-        let bytes = 200 + 2 * key.bytes.count + (known.state?.value.count ?? 0)
+    private func keep(_ known: KnownKey, at key: KeyGeneration.Key) {
+        let bytes = 200 + 2 * key.bytes.bytes.count + (known.state?.value.count ?? 0)
         if known.layer == 0 {
             if bytesRead + bytes > LayeredRevisions.bytesReadMax {
                 // Only what the file says too may be forgotten.
                 guard current.isEmpty, frozen == nil else { return }
-                (old, young, bytesRead) = (young, [:], 0)
+                (old, young, bytesRead) = (young, KeyGeneration(), 0)
             }
             bytesRead += bytes
         }
-        young[key] = known
+        young.set(known, at: key)
     }
 }

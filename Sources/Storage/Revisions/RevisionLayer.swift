@@ -15,6 +15,8 @@ struct RevisionChange: Sendable {
     let value: [UInt8]
     /// `StateHash.sum(of: value)`.
     let valueSum: UInt64
+    /// The key was not there before it.
+    var isNew = false
 
     /// The key was not there when it was changed; whether its deletion is kept, whoever needs it asks the file.
     static let unknown: Int64 = -1
@@ -55,7 +57,7 @@ struct RevisionLayer: Sendable {
     /// Roughly what it holds.
     private(set) var bytes = 0
     /// What the table forgets when this layer is given out; it travels along to be freed where nobody waits.
-    var unneeded: KeyGeneration = [:]
+    var unneeded = KeyGeneration()
 
     /// Each changed key once, in the order of the first change; the first `indexed` of them stand in `sorted`, too. Range reads are rarer than changes,
     /// so it is made when one comes.
@@ -63,7 +65,11 @@ struct RevisionLayer: Sendable {
     private var indexed = 0
     private var sorted = SortedKeys()
 
-    init(first: Int64) { self.first = first }
+    /// - Parameter expected: how many changes may come.
+    init(first: Int64, expected: Int = 0) {
+        self.first = first
+        changes.reserveCapacity(expected)
+    }
 
     var isEmpty: Bool { changes.isEmpty && leases.isEmpty }
 
@@ -82,10 +88,10 @@ struct RevisionLayer: Sendable {
         return low == 0 ? nil : first + Int64(low) - 1
     }
 
-    mutating func append(_ change: RevisionChange) {
-        changes.append(change)
+    mutating func append(_ change: consuming RevisionChange) {
         bytes += 240 + change.key.bytes.count + change.value.count
         if change.lease != 0, change.version != 0 { leased[change.lease, default: []].append(change.key) }
+        changes.append(change)
     }
 
     /// - Precondition: this layer has not changed it before.
@@ -103,21 +109,8 @@ struct RevisionLayer: Sendable {
         return sorted
     }
 
-    /// The last change of each key, in the order of the keys: neighbours share pages.
-    var newest: [(number: Int64, change: RevisionChange)] {
-        let order = changes.indices.sorted { left, right in
-            let order = changes[left].key.order(against: changes[right].key)
-            return order == 0 ? left < right : order < 0
-        }
-        var newest: [(number: Int64, change: RevisionChange)] = []
-        newest.reserveCapacity(touched.count)
-        for place in order.indices {
-            let change = changes[order[place]]
-            if place + 1 < order.count, changes[order[place + 1]].key == change.key { continue }
-            newest.append((first + Int64(order[place]), change))
-        }
-        return newest
-    }
+    /// The last change of each key.
+    var newest: LastChanges { LastChanges(count: changes.count) { changes[$0].key.bytes } }
 }
 
 /// The newest state of a key as the table knows it.
@@ -131,6 +124,7 @@ struct KnownKey: Sendable {
     var change: Int64
     /// Number of the layer that changed it last; zero for one that was only read.
     var layer: UInt64 = 0
-}
 
-typealias KeyGeneration = [KeyBytes: KnownKey]
+    /// Comparing `state` with nil would copy it.
+    var isThere: Bool { if case .some = state { true } else { false } }
+}

@@ -6,6 +6,7 @@ final class RevisionWriter {
     private let connection: Connection
     private let insert: RowInserter
     private let pointersOf: Statement
+    private let insertNewest: RowInserter
     private let upsert: RowInserter
     private let delete: Statement
     private let deletionOf: Statement
@@ -35,6 +36,7 @@ final class RevisionWriter {
         self.connection = connection
         insert = try RowInserter(connection, into: "revisions", columns: 12)
         pointersOf = try connection.prepare("SELECT depth, jump FROM revisions WHERE change = ?")
+        insertNewest = try RowInserter(connection, into: "newest", columns: 8)
         upsert = try RowInserter(
             connection, into: "newest", columns: 8,
             onConflict: """
@@ -68,22 +70,22 @@ final class RevisionWriter {
         pointersHere = []
         firstHere = layer.first
         insert.expect(layer.changes.count)
-        for (place, change) in layer.changes.enumerated() { try write(change, layer.first + Int64(place)) }
+        let changes = layer.changes
+        for place in changes.indices { try write(changes[place], layer.first + Int64(place)) }
         pointersHere = []
-        let newest = layer.newest
-        upsert.expect(newest.reduce(0) { $1.change.version == 0 ? $0 : $0 + 1 })
-        for (number, change) in newest {
-            if change.version == 0 {
-                try delete.bind(1, blob: change.key.bytes)
-                try delete.run()
-                try insertDeleted.bind(1, blob: change.key.bytes)
-                try insertDeleted.bind(2, number)
-                try insertDeleted.run()
+        // As in `TreeStore.putNodes`.
+        let newest = layer.newest.places
+        insertNewest.expect(newest.count { changes[$0.last].version != 0 && changes[$0.first].isNew })
+        upsert.expect(newest.count { changes[$0.last].version != 0 && !changes[$0.first].isNew })
+        for places in newest {
+            let number = layer.first + Int64(places.last)
+            if changes[places.last].version == 0 {
+                try putDeletion(of: changes[places.last].key, number)
             } else {
-                try put(change, number)
+                try put(changes[places.last], number, by: changes[places.first].isNew ? insertNewest : upsert)
             }
         }
-        precondition(insert.isDone && upsert.isDone, "revisions: every change is written")
+        precondition(insert.isDone && insertNewest.isDone && upsert.isDone, "revisions: every change is written")
         for (id, seconds) in layer.leases {
             let statement = seconds == nil ? endLease : putLease
             try statement.bind(1, id)
@@ -136,9 +138,9 @@ final class RevisionWriter {
         try insert.insert()
     }
 
-    private func put(_ change: RevisionChange, _ number: Int64) throws(SQLiteError) {
+    private func put(_ change: RevisionChange, _ number: Int64, by inserter: RowInserter) throws(SQLiteError) {
         let isLong = ChangeValues.isLong(change.value)
-        let (row, before) = upsert.next()
+        let (row, before) = inserter.next()
         try row.bind(before + 1, blob: change.key.bytes)
         try row.bind(before + 2, number)
         try row.bind(before + 3, change.revision)
@@ -147,7 +149,15 @@ final class RevisionWriter {
         try row.bind(before + 6, change.lease)
         try row.bind(before + 7, isLong ? Int64(bitPattern: change.valueSum) : nil)
         try row.bind(before + 8, blob: isLong ? [] : change.value)
-        try upsert.insert()
+        try inserter.insert()
+    }
+
+    private func putDeletion(of key: KeyBytes, _ number: Int64) throws(SQLiteError) {
+        try delete.bind(1, blob: key.bytes)
+        try delete.run()
+        try insertDeleted.bind(1, blob: key.bytes)
+        try insertDeleted.bind(2, number)
+        try insertDeleted.run()
     }
 
     private func deletion(of key: KeyBytes) throws(SQLiteError) -> Int64 {
