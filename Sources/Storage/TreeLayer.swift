@@ -67,8 +67,11 @@ package struct TreeLayer: Sendable {
     /// Changes of nodes; the events come to no more, or will not all be stored.
     package var count: Int { changes.count + cleared.count }
 
-    /// The last word on each path.
-    var newest: LastChanges { LastChanges(count: changes.count) { changes[$0].path.bytes } }
+    /// The last word on each path, ordered by path.
+    package var newest: [Change] { lastChanges.places.map { changes[$0.last] } }
+
+    /// The same by places, without a copy.
+    var lastChanges: LastChanges { LastChanges(count: changes.count) { changes[$0].path.bytes } }
 
     /// True when everything that lower layers hold at or below `path` is gone.
     package func isCleared(_ path: TreePath) -> Bool {

@@ -330,7 +330,7 @@ package final class TreeStore {
     /// Each path once, so that nobody looks for a row that is bound and not yet inserted. Where the file is known to have none, nobody looks for the value
     /// that it names, and a plain insert does, for which SQLite need not keep copies of the pages that it changes.
     private func putNodes(of layer: TreeLayer, isFirstTime: Bool, _ held: ChangeValues.Held) throws(SQLiteError) {
-        let (changes, newest) = (layer.changes, layer.newest.places)
+        let (changes, newest) = (layer.changes, layer.lastChanges.places)
         func isNew(_ places: LastChanges.Places) -> Bool { isFirstTime && changes[places.first].isNew }
         let rows = newest.filter { changes[$0.last].node != nil && !changes[$0.last].path.isRoot }
         let new = rows.count(where: isNew)

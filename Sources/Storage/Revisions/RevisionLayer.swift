@@ -110,7 +110,7 @@ struct RevisionLayer: Sendable {
     }
 
     /// The last change of each key.
-    var newest: LastChanges { LastChanges(count: changes.count) { changes[$0].key.bytes } }
+    var lastChanges: LastChanges { LastChanges(count: changes.count) { changes[$0].key.bytes } }
 }
 
 /// The newest state of a key as the table knows it.

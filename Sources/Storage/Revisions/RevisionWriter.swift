@@ -74,7 +74,7 @@ final class RevisionWriter {
         for place in changes.indices { try write(changes[place], layer.first + Int64(place)) }
         pointersHere = []
         // As in `TreeStore.putNodes`.
-        let newest = layer.newest.places
+        let newest = layer.lastChanges.places
         insertNewest.expect(newest.count { changes[$0.last].version != 0 && changes[$0.first].isNew })
         upsert.expect(newest.count { changes[$0.last].version != 0 && !changes[$0.first].isNew })
         for places in newest {
