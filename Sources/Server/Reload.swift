@@ -9,6 +9,8 @@ struct Reload {
     func run(_ read: () -> ServerConfiguration?) {
         let log = Logger(label: "etcdmain")
         log.notice("received hangup signal, reloading...")
+        // What was said up to here belongs into the old file.
+        ProcessLog.flush()
         for problem in ProcessLog.reopen() { log.error("the log goes on in its old file: \(problem)") }
         if let level = read()?.logLevel.loggerLevel, level != LogThreshold.current {
             LogThreshold.current = level
