@@ -16,7 +16,7 @@ let settings: [SwiftSetting] = [
 let migrations = [
     "0001_log_initial", "0002_tree_initial", "0003_log_install", "0004_tree_checksum", "0005_log_row_checksums", "0006_log_access",
     "0007_tree_access", "0008_tree_values", "0009_tree_revisions", "0010_log_revisions", "0011_tree_range_access",
-    "0012_tree_alarms",
+    "0012_tree_alarms", "0013_tree_compaction",
 ]
 
 func room(_ name: String, _ dependencies: [Target.Dependency] = [], path: String? = nil) -> Target {
@@ -102,7 +102,7 @@ let targets: [Target] = [
     frontDoor("etclite", ["Server", "ProcessStart"]),
     frontDoor("etclitectl", ["ControlClient", "ProcessStart"]),
     frontDoor(
-        "etcliteutl", ["Recovery", "Storage", "Keyspace", "HTTPTransport", "TLS", "Manual", "ProcessStart", argumentParser] + nio, path: "tools/etcliteutl"),
+        "etcliteutl", ["Recovery", "Storage", "Keyspace", "Revisions", "HTTPTransport", "TLS", "Manual", "ProcessStart", argumentParser] + nio, path: "tools/etcliteutl"),
     frontDoor("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
     // Tests: one target a room, and the real binaries in EndToEndTests.
     .target(name: "TestSupport", dependencies: ["Raft", "Revisions"], path: "Tests/TestSupport", swiftSettings: settings),
@@ -135,7 +135,7 @@ let targets: [Target] = [
     tests("ServerTests", ["TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Wire", logging] + nio),
     tests("SimulationTests", ["Simulation", "CSimulatedDisk", "Replica", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Wire"]),
     tests("EtcdFilesTests", ["EtcdFiles", "Keyspace", "Revisions"], exclude: ["etcd-3.4.tar.gz"]),
-    tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "Raft", "Keyspace", "Wire"]),
+    tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Wire"]),
     tests("ControlClientTests", ["TestCertificates", "ControlClient", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",

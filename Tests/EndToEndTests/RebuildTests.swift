@@ -77,3 +77,97 @@ struct RebuildTests {
         #expect(check.isClean, "\(check.text)")
     }
 }
+
+// MARK: The store with revisions
+
+extension RebuildTests {
+    private static let long = String(repeating: "long ", count: 2000)
+
+    private struct Status: Decodable {
+        let stateHash: String
+        let revision, compactedRevision, keys, leases: Int
+    }
+
+    /// What a run that went well has printed.
+    private func printed(_ arguments: String...) throws -> String {
+        let run = try Run(Program.offlineTool, arguments)
+        guard run.isClean else { throw Failure("\(arguments): \(run.text)") }
+        return run.text
+    }
+
+    private func status(_ directory: String) throws -> Status {
+        try JSONDecoder().decode(Status.self, from: Data(printed("status", directory, "--json").utf8))
+    }
+
+    /// Revisions 2 to 8, which leave five keys and a lease.
+    private func writeRevisions(_ server: Server) throws {
+        let client = RevisionClient(port: server.port)
+        func call(_ name: String, _ body: [String: Any]) throws {
+            guard try client.call(name, body) != nil else { throw Failure("\(name) was refused") }
+        }
+        func pair(_ key: String, _ value: String) -> [String: String] { ["key": RevisionClient.bytes(key), "value": RevisionClient.bytes(value)] }
+        try call("lease/grant", ["ID": "26", "TTL": "3600"])
+        for (key, value) in [("/k/short", "1"), ("/k/short", "2"), ("/k/long", Self.long), ("\u{1b}c", "reset")] { try call("kv/put", pair(key, value)) }
+        try call("kv/txn", ["success": [["request_put": pair("/k/txn", "t")], ["request_put": pair("/k/gone", "g")]]])
+        try call("kv/deleterange", ["key": RevisionClient.bytes("/k/gone")])
+        try call("kv/compaction", ["revision": "4"])
+        #expect(try client.put("/k/leased", "l", lease: "26") == 8)
+    }
+
+    @Test("With keys of the v3 API a running node, its replay, its restored backup and its compacted copy have one state hash")
+    func revisions() throws {
+        let place = try Workplace()
+        let server = try Server(place("data"))
+        try server.client().put("/node", "v2")
+        let before = try status(place("data"))
+        try writeRevisions(server)
+        let live = try status(place("data"))
+        #expect(live.stateHash != before.stateHash)
+        let counts: [Int] = [live.revision, live.compactedRevision, live.keys, live.leases]
+        #expect(counts == [8, 4, 5, 1])
+        let served = try RevisionClient(port: server.port).range("/k/").states
+        _ = try printed("backup", "--endpoint", "http://127.0.0.1:\(server.port)", place("backup.db"))
+        server.kill()
+
+        #expect(try printed("status", place("data")).contains("5, and 1 leases"))
+        let log = try printed("log", place("data"))
+        for line in ["put /k/short 2", "put /k/long long", "txn /k/", "delete /k/gone", "compact 4", "grant 000000000000001a 3600"] {
+            #expect(log.contains(line), "\(line)")
+        }
+        _ = try printed("replay", place("data"), "--into", place("replayed"))
+        _ = try printed("restore", place("backup.db"), "--data-dir", place("restored"))
+        _ = try printed("compact", place("data"), "--into", place("compacted"))
+        for name in ["replayed", "restored", "compacted"] {
+            let copy = try status(place(name))
+            #expect(copy.stateHash == live.stateHash, "\(name)")
+            #expect(copy.revision == live.revision && copy.leases == live.leases, "\(name)")
+            _ = try printed("check", place(name))
+            let next = try Server(place(name))
+            #expect(try RevisionClient(port: next.port).range("/k/").states == served, "\(name)")
+            next.kill()
+        }
+    }
+
+    @Test("ls and get show keys of the v3 API, of a directory and of a backup, and tell who looks in the wrong store")
+    func listing() throws {
+        let place = try Workplace()
+        let server = try Server(place("data"))
+        try server.client().put("/node", "v2")
+        try writeRevisions(server)
+        server.kill()
+        _ = try printed("backup", place("data"), place("backup.db"))
+        let leased = #"{"createRevision":8,"key":"/k/leased","lease":"000000000000001a","modRevision":8,"value":"l","version":1}"# + "\n"
+        for source in [place("data"), place("backup.db")] {
+            #expect(try printed("ls", source, "--v3") == "X'1B63'\n/k/leased\n/k/long\n/k/short\n/k/txn\n")
+            #expect(try printed("ls", source, "--v3", "/k/le", "--json") == leased)
+            #expect(try printed("get", source, "--v3", "/k/leased", "--json") == leased)
+            #expect(try printed("get", source, "--v3", "/k/long") == Self.long + "\n")
+            #expect(try printed("get", source, "--v3", "X'1B63'") == "reset\n")
+            #expect(try printed("ls", source).hasSuffix("--v3 lists them\n/node\n"))
+        }
+        let without = try Program.etcliteutl("get", place("data"), "/k/short")
+        #expect(without.ending == .exit(1) && without.text.contains("add --v3"), "\(without.text)")
+        let with = try Program.etcliteutl("get", place("data"), "--v3", "/node")
+        #expect(with.ending == .exit(1) && with.text.contains("leave out --v3"), "\(with.text)")
+    }
+}

@@ -6,7 +6,7 @@ import Testing
 struct UpgradeTests {
     private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Releases/"
     /// By the newest migration that they know.
-    static let releases = ["schema-4", "schema-7", "schema-8"]
+    static let releases = ["schema-4", "schema-7", "schema-8", "schema-12"]
 
     private func unpack(_ release: String, to directory: String) throws {
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -20,6 +20,11 @@ struct UpgradeTests {
         // Seconds that are left become fewer.
         func timeless(_ answer: String) -> String { answer.replacing(/"ttl":\d+/, with: "") }
         for line in stride(from: 0, to: lines.count, by: 2) {
+            if lines[line].hasPrefix("{") {
+                let range = try Run("curl", ["-s", "http://127.0.0.1:\(server.port)/v3/kv/range", "-d", lines[line]]).text
+                #expect(range.contains(lines[line + 1]), "\(lines[line])")
+                continue
+            }
             let answer = try client.request("GET", lines[line]).text.trimmingCharacters(in: .newlines)
             #expect(timeless(answer) == timeless(lines[line + 1]), "\(lines[line])")
         }
@@ -41,6 +46,18 @@ struct UpgradeTests {
         try server.stop()
         let check = try Program.etcliteutl("check", server.directory)
         #expect(check.isClean, "\(check.text)")
+    }
+
+    @Test("Before their first start they list their nodes, and no keys of the v3 API", arguments: releases.prefix(3))
+    func listed(_ release: String) throws {
+        let place = try Workplace()
+        try unpack(release, to: place("data"))
+        let nodes = try Program.etcliteutl("ls", place("data"))
+        #expect(nodes.isClean && nodes.text.hasPrefix("/"), "\(nodes.text)")
+        let keys = try Program.etcliteutl("ls", place("data"), "--v3")
+        #expect(keys.isClean && keys.text.isEmpty, "\(keys.text)")
+        let key = try Program.etcliteutl("get", place("data"), "--v3", "nothing")
+        #expect(key.ending == .exit(1) && key.text.contains("key not found"), "\(key.text)")
     }
 
     @Test("Where the disk is full, the first start serves or says why it ends, and loses nothing", arguments: [0, 64, 700])

@@ -202,5 +202,6 @@ struct RevisionStorageTests {
             try text("SELECT group_concat(revision || action || key || ifnull(value, '-') || time || client, ' ') FROM v3_history WHERE revision > 2")
                 == "3putX'6100'X'FF'1970-01-01T00:00:03.000000000Zu@1.2.3.4:5 4deleteX'6100'-1970-01-01T00:00:04.000000000Zu@1.2.3.4:5")
         #expect(try text("SELECT lease || seconds || keys FROM v3_leases") == "000000000000002a601")
+        #expect(try text("SELECT revision || compacted || removed FROM v3_compaction") == "400")
     }
 }

@@ -152,6 +152,28 @@ struct SnapshotTests {
         }
     }
 
+    @Test("One of an older schema is taken, upgraded, and holds keys of the v3 API from then on")
+    func olderSchema() throws {
+        let older = try OlderDirectory(in: place, schema: 7, Logs.entries(1...90, term: 2))
+        _ = try SnapshotFile.make(tree: older.directory.tree, log: sender.directory.log, cluster: Logs.identity.cluster, to: file)
+        let manifest = try SnapshotFile.verify(file, cluster: Logs.identity.cluster)
+        #expect(manifest.schema == 7 && manifest.stateHash == older.state.hash.hex)
+        let data = try MemberBench(place.file("receiver")).directory
+        let log = try LogStore(data.log)
+        try SnapshotInstall.stage(file, in: data)
+        try log.beginInstall(manifest)
+        #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.position)
+        let tree = try TreeBench(data.tree)
+        #expect(try dump(data.tree) == older.rows)
+        let next = Logs.put(91, term: 2)
+        try log.write(nil, [next])
+        _ = try tree.applier.apply(next)
+        try tree.flush()
+        let check = FullVerification(data)
+        #expect(check.findings == [])
+        #expect(check.keys == 1)
+    }
+
     @Test("The term of a newer snapshot is not forgotten, and no vote is taken along into it")
     func newerTerm() throws {
         let receiver = try MemberBench(place.file("receiver"))

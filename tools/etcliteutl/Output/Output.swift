@@ -6,6 +6,12 @@ import Recovery
 enum Output {
     static func print(_ text: String) { write(Array((text + "\n").utf8)) }
 
+    /// The bytes and a line break. For a terminal they are escaped, unless they are lines of text.
+    static func print(value: [UInt8]) {
+        if isatty(STDOUT_FILENO) != 0, !KeyText.isText(value, allowing: ["\n", "\t"]) { return print(visible(value)) }
+        write(value + [UInt8(ascii: "\n")])
+    }
+
     /// Ends the process with 2 when they cannot be written: a full disk must not make half of an answer look like all of it.
     static func write(_ bytes: [UInt8]) {
         let code = write(bytes, to: STDOUT_FILENO)
