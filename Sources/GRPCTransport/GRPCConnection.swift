@@ -74,6 +74,8 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// In this second: frames that brought nothing, and frames sent.
     private var idleFrames = 0
     private var secondsClosing = 0
+    /// Ticks since the last sign of the client.
+    private var silentSeconds = 0
     var sentFrames = 0
 
     /// For the last bytes to be taken.
@@ -103,6 +105,7 @@ final class GRPCConnection: ChannelDuplexHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isClosing { return }
+        silentSeconds = 0
         var arrived = unwrapInboundIn(data)
         if input.readableBytes == 0 { input = arrived } else { withInput { $0.writeBuffer(&arrived) } }
         isReading = true
@@ -280,5 +283,21 @@ final class GRPCConnection: ChannelDuplexHandler {
         } else {
             stuckSince = server.second
         }
+        keepAlive()
+    }
+
+    /// A client that hangs keeps its connection, its watches and its place among those who wait for a lock: its system answers for it.
+    private func keepAlive() {
+        let (interval, timeout) = (server.limits.keepAliveSeconds, server.limits.keepAliveTimeoutSeconds)
+        // A ping would not get through to one that takes nothing, for which there is `writeSecondsMax`.
+        guard interval > 0, timeout > 0, isTaking, !isClosing else { return silentSeconds = 0 }
+        defer { silentSeconds += 1 }
+        if silentSeconds - interval >= timeout { return guest.close() }
+        guard silentSeconds == interval else { return }
+        write { out in
+            out.writeFrameHead(8, FrameType.ping)
+            out.writeInteger(UInt64(0))
+        }
+        flushSoon()
     }
 }

@@ -14,6 +14,10 @@ package struct GRPCLimits: Sendable {
     package var writeSecondsMax = 60
     /// Frames in a second that bring nothing (pings, settings, cancelled calls), beside four for each frame that was sent.
     package var idleFramesMax = 2_000
+    /// A client of which nothing has come for so many seconds is sent a ping (`--grpc-keepalive-interval`); 0: never.
+    package var keepAliveSeconds = 7200
+    /// And is closed when nothing comes for so many more (`--grpc-keepalive-timeout`); 0: no pings either, as in etcd.
+    package var keepAliveTimeoutSeconds = 20
 
     package init() {}
 

@@ -127,6 +127,7 @@ final class Assembly: @unchecked Sendable {
         let log = embed
         var calls = GRPCLimits()
         calls.messageBytesMax = api.v3.messageBytesMax
+        (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds)
         let clientsMax = min(configuration.limits.connectionsMax, shares.clients)
         self.clientsMax = clientsMax
         if clientsMax < configuration.limits.connectionsMax {

@@ -1,4 +1,7 @@
+import Glibc
+import HTTPTransport
 import NIOCore
+import NIOEmbedded
 import Testing
 
 @testable import GRPCTransport
@@ -119,6 +122,45 @@ struct CallTests {
         client.channel.close(promise: nil)
         client.channel.embeddedEventLoop.run()
         #expect(client.responder.ended == 1)
+    }
+
+    @Test("The server itself ends each call whose grpc-timeout is over, and no other")
+    func deadline() throws {
+        let (channel, responder) = (EmbeddedChannel(), TestResponder())
+        let loop = channel.embeddedEventLoop
+        // Deadlines are by the real clock: the loop's must be there before the server counts seconds on it.
+        loop.advanceTime(to: .now())
+        let server = GRPCServer(responder: responder, limits: GRPCLimits(), loop: loop)
+        defer {
+            channel.close(promise: nil)
+            server.close()
+            loop.run()
+        }
+        try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+        try server.adopt(channel, Guest(isEncrypted: false, commonName: []) {})
+        var bytes = TestClient.frame(4, 0, 0, []) + TestClient.frame(1, 4, 1, TestClient.head("/t/Hold"))
+        for (stream, time) in [(3, "1H"), (5, "1m"), (7, "100m")] {
+            bytes += TestClient.frame(1, 4, UInt32(stream), TestClient.head("/t/Hold", [("grpc-timeout", time)]))
+        }
+        try channel.writeInbound(ByteBuffer(bytes: bytes))
+        for _ in 0..<1000 where responder.ended < 2 {
+            usleep(10_000)
+            loop.advanceTime(to: .now())
+        }
+        #expect(responder.ended == 2)
+        #expect(responder.held.map(\.isOver) == [false, false, true, true])
+        var written = ""
+        while let buffer = try channel.readOutbound(as: ByteBuffer.self) { written += String(buffer: buffer) }
+        let status = "grpc-status\u{01}4\0\u{0c}grpc-message\u{19}context deadline exceeded"
+        #expect(written.ranges(of: status).count == 2)
+    }
+
+    @Test("A grpc-timeout that is no time is refused before any service hears of the call")
+    func malformedTimeout() throws {
+        let client = try TestClient()
+        try client.send(1, 5, 1, TestClient.head("/t/Hold", [("grpc-timeout", "soon")]))
+        #expect(TestClient.answer(try client.frames(), stream: 1).trailers.hasSuffix("malformed grpc-timeout"))
+        #expect(client.responder.heard.isEmpty)
     }
 
     @Test("All calls hear of the end of their connection")

@@ -131,6 +131,23 @@ struct FlowTests {
         }
     }
 
+    @Test("A silent client is pinged, and closed unless it answers", arguments: [true, false])
+    func keepAlive(answers: Bool) throws {
+        var limits = GRPCLimits()
+        (limits.keepAliveSeconds, limits.keepAliveTimeoutSeconds) = (5, 2)
+        let client = try TestClient(limits)
+        func pings(after seconds: Int64) throws -> [TestFrame] {
+            client.channel.embeddedEventLoop.advanceTime(by: .seconds(seconds))
+            return try client.frames(all: true).filter { $0.type == 6 && $0.flags == 0 }
+        }
+        #expect(try pings(after: 5).isEmpty)
+        let ping = try #require(try pings(after: 2).first)
+        #expect(!client.isCut)
+        if answers { try client.send(6, 1, 0, ping.payload) }
+        client.channel.embeddedEventLoop.advanceTime(by: .seconds(1))
+        #expect(client.isCut == !answers)
+    }
+
     @Test("Pings are answered; a flood of them, or of cancelled calls, ends the connection")
     func floods() throws {
         var client = try TestClient()

@@ -203,9 +203,9 @@ struct StartupChecksTests {
     @Test("Tuning flags without effect are accepted with a warning")
     func inert() {
         let outcome = Outcome([
-            "--max-wals=9", "--backend-batch-limit", "-5", "--enable-pprof", "--grpc-keepalive-timeout=1h2.5s",
+            "--max-wals=9", "--backend-batch-limit", "-5", "--enable-pprof", "--grpc-keepalive-min-time=1h2.5s",
         ])
-        for name in ["max-wals", "backend-batch-limit", "enable-pprof", "grpc-keepalive-timeout"] {
+        for name in ["max-wals", "backend-batch-limit", "enable-pprof", "grpc-keepalive-min-time"] {
             #expect(outcome.notices.contains("W | etcdmain: --\(name) has no effect in this version of etclite"))
         }
     }

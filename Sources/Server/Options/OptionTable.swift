@@ -44,8 +44,8 @@ enum OptionTable {
         Option(
             "max-concurrent-streams", .unsigned(.uint32), "4294967295", .inert, in: .member, "HTTP/2 streams a client."),
         Option("grpc-keepalive-min-time", .duration, "5s", .inert, in: .member, "Shortest time between client pings."),
-        Option("grpc-keepalive-interval", .duration, "2h", .inert, in: .member, "Time between pings to clients."),
-        Option("grpc-keepalive-timeout", .duration, "20s", .inert, in: .member, "Wait for the answer to a ping."),
+        Option("grpc-keepalive-interval", .duration, "2h", in: .member, "A client that is silent for so long is sent a ping; 0: never."),
+        Option("grpc-keepalive-timeout", .duration, "20s", in: .member, "Wait for the answer to a ping."),
         Option("socket-reuse-port", .boolean, "false", .inert, in: .member, "Set SO_REUSEPORT on listeners."),
         Option("socket-reuse-address", .boolean, "false", .inert, in: .member, "Set SO_REUSEADDR on listeners."),
         Option(

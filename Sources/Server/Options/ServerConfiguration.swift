@@ -56,6 +56,9 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var hostWhitelist = ["*"]
     /// Accepted for v3; v2 requests obey `limits.requestBodyBytesMax`.
     package var requestBytesMax: UInt64 = 1_572_864
+    /// Whole seconds; see `GRPCLimits`.
+    package var keepAliveSeconds = 7200
+    package var keepAliveTimeoutSeconds = 20
     package var txnOperationsMax: UInt64 = 128
     package var etcdVersion = BuildVersion.etcdCompatibility
     /// Of the v3 store.
@@ -183,6 +186,8 @@ extension ServerConfiguration {
         // To etcd 0 means the default, and nothing is less than a tenth of a second.
         let progress = OptionValue.nanoseconds(text("experimental-watch-progress-notify-interval")) ?? 0
         if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }
+        func seconds(_ name: String) -> Int { Int((Double(OptionValue.nanoseconds(text(name)) ?? 0) / 1e9).rounded(.up)) }
+        (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")
         enableV2 = settings.boolean("enable-v2")
         enableJSON = settings.boolean("enable-grpc-gateway")
