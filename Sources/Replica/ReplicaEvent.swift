@@ -9,6 +9,9 @@ package enum ReplicaEvent: Sendable {
     case time
     /// Payloads of this member's clients that want into the log, in order. A request number is unlike any other, or 0.
     case proposed([EntryPayload])
+    /// What this member has decided by what it knows as the leader: it gets into the log now or never. Unlike a proposal it is not passed on to the
+    /// next leader, who may know better (etcd#15247). No changes of the membership.
+    case decided([EntryPayload])
     case received(PeerMessage)
     /// A persist request is done, in the order in which they were given out.
     case persisted(PersistTicket)

@@ -20,6 +20,10 @@ extension ReplicaMachine {
         forwards.wait(payloads)
     }
 
+    mutating func decide(_ payloads: [EntryPayload], into effects: inout ReplicaEffects) {
+        if core.role == .leader, !payloads.isEmpty { _ = append(payloads, isOwn: false, into: &effects) }
+    }
+
     /// Puts them into the log, if the core takes them, and not too much in it waits to be committed: while too few members have it on disk
     /// (because theirs are full, or very slow), it is kept in memory, and so more has to wait with whoever wants it.
     private mutating func append(_ payloads: [EntryPayload], isOwn: Bool, into effects: inout ReplicaEffects) -> Bool {

@@ -67,6 +67,7 @@ package struct ReplicaMachine: Sendable {
         case .started: if core.isLoneVoter { step(.campaign, into: &effects) } else { step(.tick, into: &effects) }
         case .time: step(.tick, into: &effects)
         case .proposed(let payloads): propose(payloads, into: &effects)
+        case .decided(let payloads): decide(payloads, into: &effects)
         case .received(let message): receive(message, into: &effects)
         case .persisted(let ticket): step(.persisted(ticket), into: &effects)
         case .applied(let position, let requests, let members): follow(position, requests, members, into: &effects)

@@ -1,5 +1,6 @@
 import NIOCore
 import Raft
+import Replica
 import Revisions
 import Wire
 
@@ -124,10 +125,9 @@ extension ReplicaService {
         let due = leaseBook.takeDue(at: WallClock.steady, countMax: Self.leasesEndedMax)
         figures.counters.revisions.leasesExpired += UInt64(due.count)
         // One entry for each: its keys go at one revision, and a lease with very many holds up nobody else's end.
-        for lease in due {
-            gather(
-                RevisionCodec.encode(.revoke(leases: [lease], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest()))
-        }
+        let ends = due.map { RevisionCodec.encode(.revoke(leases: [$0], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest()) }
+        // The majority's word may have lain here during a pause, in which the leases were kept alive with another leader.
+        step(.decided(ends))
     }
 
     /// In a quarter of a second.

@@ -222,6 +222,24 @@ struct ForwardTests {
         #expect(cluster.complaints.isEmpty)
     }
 
+    @Test("What a leader decides after another has taken its place never happens; what its clients propose does")
+    func decided() {
+        var cluster = Cluster(3)
+        let old = cluster.elect()
+        cluster.handle(old, .decided([Cluster.set(1)]))
+        #expect(cluster.run { $0.isApplied([1]) })
+        cluster.cutOff = [cluster.members[old].id]
+        cluster.handle(old, .decided([Cluster.set(2)]))
+        cluster.handle(old, .proposed([Cluster.set(3)]))
+        let others = [(old + 1) % 3, (old + 2) % 3]
+        cluster.handle(others[0], .decided([Cluster.set(4)]))
+        cluster.handle(others[0], .proposed([Cluster.set(5)]))
+        #expect(cluster.run { $0.isApplied([5], on: others) })
+        cluster.cutOff = []
+        #expect(cluster.run { $0.isApplied([3]) })
+        #expect(cluster.members[old].history == [1, 5, 3] && cluster.complaints.isEmpty)
+    }
+
     @Test("What nobody waits for any more is not proposed; others are, and nothing stalls behind it")
     func abandoned() {
         var cluster = Cluster(3)
