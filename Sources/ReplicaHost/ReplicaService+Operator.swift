@@ -126,7 +126,10 @@ extension ReplicaService: OperatorDoor {
         _ sum: CRC32C, from key: [UInt8], _ result: RevisionHash, _ answer: @escaping (RevisionResult<RevisionHash>) -> Void
     ) {
         var request = RangeRequest(KeyRange(key, .open))
-        (request.revision, request.limit) = (result.revision, Self.hashedAtOnce)
+        (request.revision, request.limit, request.pieceBytesMax) = (result.revision, Self.hashedAtOnce, Self.bytesHashedAtOnce)
+        // A compaction meanwhile does not end it.
+        request.isLaterPiece = key != [0]
+        request.hasBegun = request.isLaterPiece
         read(.range(request), isSerializable: true) { [weak self] found in
             switch found {
             case .done(.range(let page), let revision):
@@ -153,4 +156,5 @@ extension ReplicaService: OperatorDoor {
     }
 
     private static let hashedAtOnce: Int64 = 512
+    private static let bytesHashedAtOnce = 1 << 20
 }

@@ -61,11 +61,17 @@ struct RevisionCompactionTests {
             found.withLock { $0 = states?.map(\.value) ?? [] }
         }
         reader.start()
+        let hashed = Mutex<Bool?>(nil)
+        Thread {
+            let isAnswered = (try? RevisionClient(port: port, timeoutSeconds: 60).call("maintenance/hashkv", ["revision": "\(old)"])) != nil
+            hashed.withLock { $0 = isAnswered }
+        }.start()
         Thread.sleep(forTimeInterval: 0.03)
         #expect(try client.call("kv/compaction", ["revision": "\(new)"]) != nil)
         #expect(found.withLock { $0 } == nil, "the answer was complete before the compaction: this shows nothing")
         #expect(eventually(within: 60) { found.withLock { $0 } != nil })
         #expect(found.withLock { $0 } == [String](repeating: "old", count: 20_000))
+        #expect(eventually(within: 60) { hashed.withLock { $0 } != nil } && hashed.withLock { $0 } == true)
         // Who asks now is told at once.
         #expect(try client.call("kv/range", ["key": RevisionClient.bytes("/k/1"), "revision": "\(old)"]) == nil)
         let rows = { (try? Program.sqlite3(place("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }

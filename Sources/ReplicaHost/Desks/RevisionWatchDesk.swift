@@ -51,7 +51,7 @@ struct RevisionWatchDesk {
         var (all, behind) = (0, 0)
         for stream in streams.values {
             all += stream.watches.count
-            for watch in stream.watches.values where !watch.isLive { behind += 1 }
+            behind += stream.behind.count
         }
         return (UInt64(streams.count), UInt64(all), UInt64(behind))
     }
@@ -69,13 +69,15 @@ struct RevisionWatchDesk {
         guard let stream = streams.removeValue(forKey: token.number) else { return }
         stream.isOver = true
         for watch in stream.watches.values { forget(watch) }
-        stream.watches = [:]
+        // They hold the stream.
+        (stream.watches, stream.asked) = ([:], [])
     }
 
     mutating func add(_ watch: RevisionWatch, to token: WatchStreamToken, at now: Int64, into deliveries: inout [Delivery]) {
         guard let stream = streams[token.number], stream.watches[watch.id] == nil else { return }
         let watched = WatchedRange(watch, of: stream, next: watch.since > 0 ? watch.since : revisions.current + 1, toldAt: now)
         stream.watches[watch.id] = watched
+        stream.behind[watch.id] = watched
         if watch.wantsPrevious { wantingPrevious += 1 }
         let current = revisions.current
         deliveries.append(.other { if !stream.isOver { stream.sink.created(watch: watch.id, revision: current) } })
@@ -99,7 +101,7 @@ struct RevisionWatchDesk {
     }
 
     private mutating func forget(_ watch: WatchedRange) {
-        if watch.isLive { live.remove(watch.name, watch.wanted.range) }
+        if watch.isLive { live.remove(watch.name, watch.wanted.range) } else { watch.stream.notBehind(watch) }
         watch.isOver = true
         if watch.wanted.wantsPrevious { wantingPrevious -= 1 }
     }
@@ -143,6 +145,7 @@ struct RevisionWatchDesk {
         guard !watch.isOver else { return }
         if watch.isLive {
             watch.isLive = false
+            watch.stream.behind[watch.id] = watch
             live.remove(watch.name, watch.wanted.range)
         } else if watch.next <= revision {
             return
@@ -154,7 +157,7 @@ struct RevisionWatchDesk {
     mutating func question(of number: UInt64, into deliveries: inout [Delivery]) -> Question? {
         guard let stream = streams[number], stream.asked.isEmpty else { return nil }
         var behind: [WatchedRange] = []
-        for watch in stream.watches.values.filter({ !$0.isLive }).sorted(by: { $0.id < $1.id }) {
+        for watch in stream.behind.values.sorted(by: { $0.id < $1.id }) {
             if watch.next < revisions.compacted {
                 end(watch, compacted: revisions.compacted, into: &deliveries)
             } else {
@@ -188,6 +191,7 @@ struct RevisionWatchDesk {
             }
             if next > revisions.current {
                 watch.isLive = true
+                stream.notBehind(watch)
                 live.insert(watch.name, watch.wanted.range)
             }
         }
@@ -239,7 +243,7 @@ struct RevisionWatchDesk {
     mutating func endAll(_ reason: Unavailable, into deliveries: inout [Delivery]) {
         for stream in streams.values.sorted(by: { $0.number < $1.number }) {
             for watch in stream.watches.values { watch.isOver = true }
-            (stream.watches, stream.asked) = ([:], [])
+            (stream.watches, stream.behind, stream.asked) = ([:], [:], [])
             deliveries.append(
                 .other {
                     guard !stream.isOver else { return }
@@ -259,6 +263,8 @@ final class RevisionWatchStream {
     let number: UInt64
     let sink: any RevisionWatchSink
     fileprivate(set) var watches: [Int64: WatchedRange] = [:]
+    /// Those that are not live: each new one is among them, and must not cost a look at all others.
+    fileprivate var behind: [Int64: WatchedRange] = [:]
     /// The apply thread looks into the past for these.
     fileprivate var asked: [WatchedRange] = []
     /// By this question.
@@ -273,7 +279,13 @@ final class RevisionWatchStream {
         self.sink = sink
     }
 
-    var isUpToDate: Bool { watches.values.allSatisfy(\.isLive) }
+    var isUpToDate: Bool { behind.isEmpty }
+
+    fileprivate func notBehind(_ watch: WatchedRange) {
+        behind[watch.id] = nil
+        // A table that was large once takes as long to look through when it is empty.
+        if behind.isEmpty { behind = [:] }
+    }
 }
 
 /// One watch of a stream.
