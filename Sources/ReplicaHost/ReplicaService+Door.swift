@@ -38,13 +38,27 @@ extension ReplicaService {
         case .atTheEndOfTheTurn:
             loop.execute {
                 self.proposals.turnEnds()
-                self.turn { self.proposeGathered() }
+                self.turn { self.proposeOrHold() }
             }
         }
     }
 
+    func proposeOrHold() {
+        let now = WallClock.steady
+        guard let deadline = proposals.hold(isAlone: isLoneVoter, at: now) else { return proposeGathered() }
+        if let groupAlarm {
+            if groupAlarm.at <= deadline { return }
+            groupAlarm.task.cancel()
+        }
+        let task = loop.scheduleTask(in: .nanoseconds(deadline - now)) {
+            self.groupAlarm = nil
+            if self.proposals.isHolding { self.turn { self.proposeOrHold() } }
+        }
+        groupAlarm = (deadline, task)
+    }
+
     private func proposeGathered() {
-        let payloads = proposals.takeGathered()
+        let payloads = proposals.takeGathered(at: WallClock.steady)
         if !payloads.isEmpty { step(.proposed(payloads)) }
     }
 

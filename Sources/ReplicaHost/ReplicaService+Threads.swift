@@ -82,9 +82,11 @@ extension ReplicaService {
         followRevisions(batch)
         // Behind the events, so that no client is answered before those that watch are told.
         proposals.applied(results, into: &turns.deliveries)
+        proposals.answersLeave(at: WallClock.steady)
         tellOutcomes(of: batch)
         let requests = machine.wantsAppliedRequests ? results.map(\.request) : []
         step(.applied(batch.upTo, requests: requests, members: batch.members))
+        if proposals.isHolding { proposeOrHold() }
         if !reads.hasCaughtUp, isLeadingInFull { caughtUp() }
         publishIfReady()
         // The next slice, if this was not the last.

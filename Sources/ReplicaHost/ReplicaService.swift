@@ -60,6 +60,8 @@ package final class ReplicaService: ReplicaDoor, @unchecked Sendable {
     let fileLock = TreeFileLock()
     var ticker: RepeatedTask?
     var alarm: (at: UInt64, task: Scheduled<Void>)?
+    /// For proposals that wait for company; steady nanoseconds.
+    var groupAlarm: (at: Int64, task: Scheduled<Void>)?
     /// Called once, when clients may be served.
     var onPublished: (() -> Void)?
     package var onAccessChange: (() -> Void)?

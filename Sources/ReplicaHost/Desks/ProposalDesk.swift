@@ -42,6 +42,8 @@ struct ProposalDesk {
     private(set) var bytes = 0
     private var administrations = 0
     private var gathered: [EntryPayload] = []
+    private var bytesGathered = 0
+    private var policy = GroupPolicy()
     /// A task at the end of the loop's turn takes what is gathered.
     private var isArranged = false
     /// When the last group left, it was not the only proposal that waited.
@@ -96,6 +98,7 @@ struct ProposalDesk {
     /// writes by itself to a member that is alone there is nobody to wait for.
     mutating func gather(_ payload: EntryPayload, isAlone: Bool, isLogIdle: Bool) -> Due {
         gathered.append(payload)
+        bytesGathered += payload.size
         if isAlone && isLogIdle && !hadCompany || gathered.count >= Self.group { return .now }
         if isArranged { return .alreadyArranged }
         isArranged = true
@@ -105,11 +108,24 @@ struct ProposalDesk {
     /// The end of the turn is here.
     mutating func turnEnds() { isArranged = false }
 
+    /// Until when what has gathered waits for more (`GroupPolicy`); nil: it is due.
+    mutating func hold(isAlone: Bool, at now: Int64) -> Int64? {
+        policy.hold(count: gathered.count, bytes: bytesGathered, waiting: book.count, isAlone: isAlone, at: now)
+    }
+
+    /// `hold` is to be asked again when proposals were answered, and when its time has come.
+    var isHolding: Bool { policy.isHolding }
+
+    /// Behind `applied`.
+    mutating func answersLeave(at now: Int64) { if book.count <= gathered.count { policy.answered(at: now) } }
+
     /// The group that is due; empty when there is none.
-    mutating func takeGathered() -> [EntryPayload] {
+    mutating func takeGathered(at now: Int64) -> [EntryPayload] {
         var taken: [EntryPayload] = []
         swap(&taken, &gathered)
         gathered.reserveCapacity(taken.count)
+        bytesGathered = 0
+        policy.left(waiting: book.count, at: now)
         hadCompany = taken.count > 1 || book.count > 1
         return taken
     }
@@ -155,6 +171,7 @@ struct ProposalDesk {
         let taken = forget(book.takeAll())
         let requests = Set(taken.map(\.request))
         gathered.removeAll { requests.contains($0.request) }
+        bytesGathered = gathered.reduce(0) { $0 + $1.size }
         return taken
     }
 
@@ -176,7 +193,7 @@ struct ProposalDesk {
     mutating func withdraw(_ request: UInt64) -> Withdrawn {
         guard take(request) != nil else { return .gone }
         guard let place = gathered.lastIndex(where: { $0.request == request }) else { return .proposed }
-        gathered.remove(at: place)
+        bytesGathered -= gathered.remove(at: place).size
         return .notYetProposed
     }
 

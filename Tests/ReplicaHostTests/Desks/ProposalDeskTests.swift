@@ -58,14 +58,14 @@ struct ProposalDeskTests {
         #expect(desk.takeAll().count == 2)
         #expect(desk.applied(three, .nothing) == nil)
         // Told that it will not happen, or may not; then nobody should make it happen.
-        #expect(!desk.takeGathered().contains { $0.request == three })
+        #expect(!desk.takeGathered(at: 0).contains { $0.request == three })
     }
 
     @Test("Withdrawn before its group leaves, it is not proposed; afterwards the machine is to know")
     mutating func withdrawal() {
         let requests = (0..<3).map { _ in add() }
         guard case .notYetProposed = desk.withdraw(requests[1]) else { return #expect(Bool(false)) }
-        #expect(desk.takeGathered().map(\.request) == [requests[0], requests[2]])
+        #expect(desk.takeGathered(at: 0).map(\.request) == [requests[0], requests[2]])
         guard case .proposed = desk.withdraw(requests[0]) else { return #expect(Bool(false)) }
         guard case .gone = desk.withdraw(requests[0]) else { return #expect(Bool(false)) }
         #expect(desk.applied(requests[0], .nothing) == nil)
@@ -77,15 +77,15 @@ struct ProposalDeskTests {
         var now = 0
         func isNow(_ due: ProposalDesk.Due) -> Bool { if case .now = due { true } else { false } }
         #expect(isNow(desk.gather(payload(1), isAlone: true, isLogIdle: true)))
-        #expect(desk.takeGathered().count == 1)
+        #expect(desk.takeGathered(at: 0).count == 1)
         for number in 0..<1024 where isNow(desk.gather(payload(UInt64(number)), isAlone: true, isLogIdle: false)) {
             now += 1
-            #expect(desk.takeGathered().count == 512)
+            #expect(desk.takeGathered(at: 0).count == 512)
         }
         #expect(now == 2)
         for expected in [false, true] {
             #expect(isNow(desk.gather(payload(1), isAlone: true, isLogIdle: true)) == expected, "behind a group more are expected, behind a single one not")
-            #expect(desk.takeGathered().count == 1)
+            #expect(desk.takeGathered(at: 0).count == 1)
         }
         var arranged = 0
         for number in 0..<100 {
@@ -93,7 +93,7 @@ struct ProposalDeskTests {
         }
         #expect(arranged == 0, "the task of the last turn has not run yet")
         desk.turnEnds()
-        #expect(desk.takeGathered().count == 100)
+        #expect(desk.takeGathered(at: 0).count == 100)
         if case .atTheEndOfTheTurn = desk.gather(payload(1), isAlone: false, isLogIdle: true) { arranged += 1 }
         #expect(arranged == 1)
     }
