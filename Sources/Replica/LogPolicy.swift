@@ -39,7 +39,7 @@ package struct LogPolicy: Sendable {
         self.partAlone = partAlone
         self.cutAt = cutAt
         self.durable = durable
-        sizes = LogSizes(bytes: bytes, last: last, bytesPerMark: bytesKept / 64)
+        sizes = LogSizes(bytes: bytes, last: last, bytesPerMark: bytesKept / 256)
     }
 
     /// So many bytes were written, and the log is durable up to `index`.
@@ -75,7 +75,7 @@ package struct LogPolicy: Sendable {
     private func due(_ end: Index, isAlone: Bool = false) -> Index? {
         let entries = end.value - min(cutAt.value, end.value)
         var target = entries > entriesKept ? Index(end.value - entriesKept) : cutAt
-        if let large = sizes.newest(with: isAlone ? bytesKept / (4 * partAlone) : bytesKept) { target = max(target, min(large, end)) }
+        if let large = sizes.newest(with: isAlone ? bytesKept / (16 * partAlone) : bytesKept) { target = max(target, min(large, end)) }
         guard target > cutAt else { return nil }
         let count = target.value - cutAt.value
         // Without others nobody could need an entry that the tree holds, and one that goes soon is never copied by a checkpoint of the log.

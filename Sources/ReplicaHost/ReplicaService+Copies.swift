@@ -29,10 +29,13 @@ extension ReplicaService {
         let (tree, identity, loop, fileLock) = (directory.tree, identity, loop, fileLock)
         let bound = NIOLoopBound((service: self, job: job), eventLoop: loop)
         let abandonment = job.abandonment
+        // To prove the copy is most of the work. A lower priority alone still leaves clients waiting for whole time slices.
+        if let applier = threads?.applier, !copies.isMemberWaiting { abandonment.pace { if applier.isUnderLoad { WorkerThread.giveWay() } } }
         let start = WallClock.steady
         WorkerThread(name: "backup") {
+            WorkerThread.stepBack()
             let made = Result { () throws(StorageError) in
-                try BackupFile.make(tree: tree, identity: identity, to: path, lock: fileLock, abandonment: abandonment)
+                try BackupFile.make(tree: tree, identity: identity, to: path, lock: fileLock, isKept: false, abandonment: abandonment)
             }
             let size = UInt64(FileOperations.size(path) ?? 0)
             loop.execute {

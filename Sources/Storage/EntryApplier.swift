@@ -218,7 +218,7 @@ package final class EntryApplier {
     /// Entries were applied since the last freeze.
     package var isHashLate: Bool { tree.table.isHashLate }
     package var hasChanges: Bool { applied != frozenUpTo }
-    package var isWriting: Bool { tree.table.frozen != nil }
+    package var isWriting: Bool { tree.table.hasFrozen }
     package var gatheredChanges: Int { tree.table.current.count + revisionStore.table.current.changes.count }
     /// Roughly what is applied and not yet committed to the file.
     package var bytesUnwritten: Int { gatheredBytes + (tree.table.frozen?.bytes ?? 0) + (revisionStore.table.frozen?.bytes ?? 0) }

@@ -39,15 +39,32 @@ struct LogStoreTests {
         #expect(frames < 5, "after a stop in order there is nothing to read again")
     }
 
-    @Test("Small commits stay within the WAL's first size")
+    @Test("Small commits stay within the WAL's first size, and are copied in small portions")
     func smallCommits() throws {
         let store = try LogStore(path)
         for index: UInt64 in 1...4000 {
             try store.write(HardState(term: 5, commit: Index(index)), [Logs.entry(index, value: [UInt8](repeating: 0x78, count: 500))])
             try store.checkpointIfDue()
+            guard index == 1000 else { continue }
+            let copied = try Connection(path, as: .immutable).integer("SELECT count(*) FROM log") ?? 0
+            #expect(copied > 500)
         }
         #expect(Files.size(path + "-wal") < 9 << 20)
         #expect(try store.entries(after: 0, limit: 5000).count == 4000)
+    }
+
+    @Test("A reader that is in the way of an early checkpoint is noticed long before a late one would be due")
+    func heldUpEarly() throws {
+        let store = try LogStore(path)
+        let reader = try Connection(path, as: .reader)
+        defer { reader.close() }
+        try reader.execute("BEGIN; SELECT count(*) FROM log")
+        for index: UInt64 in 1...1400 {
+            let value = [UInt8](repeating: 0x78, count: index <= 1000 ? 500 : 50_000)
+            try store.write(HardState(term: 5, commit: Index(index)), [Logs.entry(index, value: value)])
+            try store.checkpointIfDue()
+        }
+        #expect(store.bytesHeldUp > 0)
     }
 
     @Test("Large entries are not copied early, nor right after a start; the log says when that is near")

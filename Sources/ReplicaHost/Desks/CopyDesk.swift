@@ -46,7 +46,13 @@ struct CopyDesk {
 
     // MARK: Asking
 
-    mutating func ask(for member: MemberID) { if !members.contains(member) { members.append(member) } }
+    mutating func ask(for member: MemberID) {
+        if !members.contains(member) { members.append(member) }
+        // A backup takes its time only while no member waits behind it.
+        if case .making(let job, _) = phase { job.abandonment.pace(by: nil) }
+    }
+
+    var isMemberWaiting: Bool { !members.isEmpty }
 
     /// Nil when too many wait.
     mutating func ask(_ answer: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> UInt64? {

@@ -52,6 +52,8 @@ final class Applier: @unchecked Sendable {
     /// Roughly what is applied and not yet in the file.
     private let unwritten = Atomic<Int>(0)
     var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
+    /// More has changed lately than a trickle does. Any thread.
+    var isUnderLoad: Bool { bytesUnwritten > 256 << 10 }
     /// Held while the tree is worked on.
     private let lane = Mutex<Void>(())
     var applier: EntryApplier
@@ -95,18 +97,7 @@ final class Applier: @unchecked Sendable {
     /// Nodes that expire with one entry, or a few more.
     private static let expirySlice = 500
 
-    /// With so many changes behind a layer that is being written, what expires waits.
-    private static let expiryBehind = layerChanges / 4
-
-    /// A layer is written when it is so old, which bounds what a plain SQL shell lags behind. Under load it goes on gathering up to the
-    /// larger bounds: neighbours share pages, so a large layer costs less a change, for the processor and for the disk.
-    private static let layerAgeMilliseconds = 200
-    private static let layerIsSmallBelow = 1024
-    private static let layerAgeMillisecondsMax = 1000
-    private static let layerChanges = 16384
-    private static let layerBytes = 8 << 20
-    /// With so many layers' worth waiting behind the one being written, applying waits for the disk.
-    private static let layersBehind = 2
+    private var gathered: LayerPolicy { LayerPolicy(changes: applier.gatheredChanges, bytes: applier.gatheredBytes) }
 
     init(
         applier: EntryApplier, file: TreeReader, treePath: String, logPath: String, historyEvents: Int, tree: TreeWriter,
@@ -152,11 +143,13 @@ final class Applier: @unchecked Sendable {
     }
 
     /// While changes gather, the thread must wake to give them out in time.
-    private var waitMilliseconds: Int? { gatheringSince == nil ? nil : Applier.layerAgeMilliseconds }
+    private var waitMilliseconds: Int? { gatheringSince == nil ? nil : LayerPolicy.ageMilliseconds }
 
     /// Called by the log thread: applies `entries` there and then when they are few and nothing else waits, else queues them.
-    func applyHere(_ entries: [LogEntry], _ messages: [LoopMessage]) throws(StorageError) {
-        guard entries.count <= Applier.entriesOnTheSpot, inbox.isIdle else { return submit(.entries(entries, messages)) }
+    ///
+    /// - Parameter hasTime: nothing waits to be written either.
+    func applyHere(_ entries: [LogEntry], _ messages: [LoopMessage], hasTime: Bool) throws(StorageError) {
+        guard entries.count <= (hasTime ? Applier.entriesWithTime : Applier.entriesOnTheSpot), inbox.isIdle else { return submit(.entries(entries, messages)) }
         let isDone: Void? = try lane.withLockIfAvailable { _ throws(StorageError) in
             let wasGathering = gatheringSince != nil
             waiting.add(entries.bytes, ordering: .relaxed)
@@ -167,6 +160,7 @@ final class Applier: @unchecked Sendable {
     }
 
     private static let entriesOnTheSpot = 2
+    private static let entriesWithTime = 24
 
     /// Works off `items`. Returns true when one of them was the order to stop.
     private func work(_ items: [Item]) throws(StorageError) -> Bool {
@@ -278,9 +272,8 @@ final class Applier: @unchecked Sendable {
         }
     }
 
-    /// What expires need not hurry: while the file takes its time, there must be room in memory for what clients want.
     private func tellExpirySlice(_ messages: inout [LoopMessage]) throws(StorageError) {
-        guard let time = expiryAsked, !applier.isWriting || applier.gatheredChanges < Applier.expiryBehind else { return }
+        guard let time = expiryAsked, !applier.isWriting || !gathered.holdsExpiry else { return }
         expiryAsked = nil
         try file.hold()
         messages.append(.expirySlice(try applier.tree.table.endOfSlice(Applier.expirySlice, upTo: time)))
@@ -371,7 +364,7 @@ final class Applier: @unchecked Sendable {
 
     /// Between two pieces: what is done leaves for the loop and for the file, and if that is slow, the rest waits.
     private func makeRoom(_ messages: inout [LoopMessage]) throws(StorageError) {
-        guard applier.gatheredBytes >= Applier.layerBytes else { return }
+        guard gathered.hasAllBytes else { return }
         try file.release()
         if let counted = tree.takeCommit() { settle(counted) }
         giveOutLayer(isUrgent: false)
@@ -424,24 +417,14 @@ final class Applier: @unchecked Sendable {
     private func giveOutLayer(isUrgent: Bool) {
         guard let since = gatheringSince, !applier.isWriting else { return }
         let age = (WallClock.steady - since) / 1_000_000
-        // A few long values share no pages, and gain little by waiting for more.
-        let followsLog = tree.isLogCheckpointNear && applier.gatheredBytes >= max(TreeWriter.closeLayerBytes, applier.gatheredChanges * 4096)
-        guard
-            isUrgent || followsLog || applier.gatheredChanges >= Applier.layerChanges || applier.gatheredBytes >= Applier.layerBytes
-                || age >= Int64(Applier.layerAgeMillisecondsMax)
-                || age >= Int64(Applier.layerAgeMilliseconds) && applier.gatheredChanges < Applier.layerIsSmallBelow
-        else { return }
-        guard let layer = applier.freeze() else { return }
+        guard isUrgent || gathered.isDue(age: age, isLogCheckpointNear: tree.isLogCheckpointNear), let layer = applier.freeze() else { return }
         gatheringSince = nil
         tree.submit(.write(layer))
     }
 
     private func waitForTheDisk() {
         // On a full disk the loop refuses new changes, so little more can gather; reads must go on.
-        while applier.isWriting, !tree.isDiskFull,
-            applier.gatheredChanges >= Applier.layersBehind * Applier.layerChanges
-                || applier.gatheredBytes >= Applier.layersBehind * Applier.layerBytes
-        {
+        while applier.isWriting, !tree.isDiskFull, gathered.holdsApplying {
             if let counted = tree.takeCommit() { settle(counted) } else { sleepAMillisecond() }
         }
     }

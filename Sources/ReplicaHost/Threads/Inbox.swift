@@ -130,6 +130,9 @@ final class WorkerThread: Sendable {
     /// machine that is busy with other things too it would hardly have a turn, and in the end somebody waits for it.
     static func stepBack() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 4) }
 
+    /// Called by a thread itself between small pieces of its work: for about as long as one takes, the processor is the others'.
+    static func giveWay() { usleep(400) }
+
     func join() { pthread_join(handle, nil) }
 
     /// Nobody will join it: the system takes its stack back when it ends.

@@ -269,7 +269,7 @@ final class LogWriter: @unchecked Sendable {
         if let start = committed.first?.index { try handOver(after: first.handedOn, upTo: start.previous) }
         waitForApplier()
         // The messages for the loop travel along: one wake-up instead of two.
-        try applier.applyHere(committed, messages)
+        try applier.applyHere(committed, messages, hasTime: inbox.count == 0)
         return true
     }
 

@@ -117,14 +117,11 @@ final class TreeWriter: @unchecked Sendable {
     /// `take` is given the place of a copy of the tree that waits to be put in place.
     func onCopy(_ take: @escaping @Sendable (LogPosition) -> Void) { copied.withLock { $0 = take } }
 
-    /// The log is about to copy its WAL: the closer the durable tree follows it then, the more is cut before, and never copied. Any thread.
+    /// The log is about to copy its WAL; see `LayerPolicy`. Any thread.
     var isLogCheckpointNear: Bool {
         get { logCheckpointIsNear.load(ordering: .relaxed) }
         set { logCheckpointIsNear.store(newValue, ordering: .relaxed) }
     }
-
-    /// Meanwhile a layer of this size is worth a checkpoint of its own.
-    static let closeLayerBytes = 2 << 20
 
     func endSoon() { mustEnd.store(true, ordering: .relaxed) }
 
@@ -162,7 +159,8 @@ final class TreeWriter: @unchecked Sendable {
                         try write(layer)
                         try compact()
                         try giveBack(isAtRest: false)
-                        try checkpoint(force: wanted != nil, isWelcome: isLogCheckpointNear && layer.allBytes >= Self.closeLayerBytes && store.bytesHeldUp == 0)
+                        let isWelcome = LayerPolicy.wantsCheckpoint(bytes: layer.allBytes, isLogCheckpointNear: isLogCheckpointNear)
+                        try checkpoint(force: wanted != nil, isWelcome: isWelcome && store.bytesHeldUp == 0)
                     case .free: break
                     case .restBegins: isAtRest = true
                     case .makeDurable(let index):

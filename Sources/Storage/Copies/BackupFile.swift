@@ -29,13 +29,14 @@ package enum BackupFile {
     ///
     /// - Parameters:
     ///   - lock: held while the tree is copied, not while the copy is verified.
+    ///   - isKept: false for one that is only sent and removed. It is not synced: commits of the log would wait behind all of it.
     ///   - abandonment: ends the work early, which throws.
     package static func make(
-        tree: String, identity: Identity, to path: String, lock: TreeFileLock = TreeFileLock(),
+        tree: String, identity: Identity, to path: String, lock: TreeFileLock = TreeFileLock(), isKept: Bool = true,
         abandonment: Abandonment = Abandonment()
     ) throws(StorageError) -> BackupManifest {
-        try write(to: path, identity: identity, abandonment) { (partial: String) throws(StorageError) in
-            try TreeCopy.make(beside: tree, to: partial, lock: lock, abandonment: abandonment)
+        try write(to: path, identity: identity, isKept: isKept, abandonment) { (partial: String) throws(StorageError) in
+            try TreeCopy.make(beside: tree, to: partial, lock: lock, isSynced: false, abandonment: abandonment)
         }
     }
 
@@ -71,7 +72,8 @@ package enum BackupFile {
     }
 
     private static func write(
-        to path: String, identity: Identity, _ abandonment: Abandonment = Abandonment(), _ makeCopy: (String) throws(StorageError) -> Void
+        to path: String, identity: Identity, isKept: Bool = true, _ abandonment: Abandonment = Abandonment(),
+        _ makeCopy: (String) throws(StorageError) -> Void
     ) throws(StorageError) -> BackupManifest {
         guard FileOperations.kind(path) == nil else { throw .refused("\(path) exists; choose another name") }
         let partial = path + ".partial"
@@ -80,7 +82,7 @@ package enum BackupFile {
             try makeCopy(partial)
             Failpoint.pass("backup.copied")
             try writeManifest(partial, identity)
-            return try accept(partial, as: path, abandonment)
+            return try accept(partial, as: path, isKept: isKept, abandonment)
         } catch {
             for suffix in ["", "-wal", "-shm"] { try? FileOperations.remove(partial + suffix) }
             throw error
@@ -93,13 +95,14 @@ package enum BackupFile {
     ///   - isReplacing: in the place of another file, if there is one.
     ///   - stateHash: what it must hold; nil: whatever it says itself.
     package static func accept(
-        _ partial: String, as path: String, isReplacing: Bool = false, stateHash: String? = nil, _ abandonment: Abandonment = Abandonment()
+        _ partial: String, as path: String, isReplacing: Bool = false, stateHash: String? = nil, isKept: Bool = true,
+        _ abandonment: Abandonment = Abandonment()
     ) throws(StorageError) -> BackupManifest {
         let manifest = try verify(partial, abandonment)
         guard stateHash == nil || stateHash == manifest.stateHash else {
             throw .damaged(file: path, place: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
         }
-        try FileOperations.synchronize(partial)
+        if isKept { try FileOperations.synchronize(partial) }
         Failpoint.pass("backup.before-rename")
         if isReplacing { try FileOperations.rename(partial, to: path) } else { try FileOperations.renameIfFree(partial, to: path) }
         return manifest

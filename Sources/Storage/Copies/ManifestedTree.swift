@@ -12,7 +12,7 @@ enum ManifestedTree {
         _ path: String, manifest: String, madeBy sql: String, _ abandonment: Abandonment = Abandonment()
     ) throws(StorageError) -> Connection? {
         let connection = try storing { () throws(SQLiteError) in try Connection(path, as: .immutable) }
-        connection.interrupt { abandonment.isAbandoned }
+        connection.interrupt { abandonment.isAbandonedAfterPause() }
         do throws(StorageError) {
             // The schema comes first: a strange one must not get to run.
             let found = try storing { () throws(SQLiteError) in
@@ -47,7 +47,7 @@ enum ManifestedTree {
         let schema: Int
     }
 
-    /// Reads every node. Throws when what the file says of itself is not what it holds.
+    /// Reads every node and the history of the keys. Throws when what the file says of itself is not what it holds.
     ///
     /// - Parameter claims: where it says something, what it says there, and what it should say.
     @discardableResult
@@ -64,6 +64,9 @@ enum ManifestedTree {
                 file: connection.path, place: claim.place, reason: "it says \(claim.stored), the contents say \(claim.found)")
         }
         try nodes.require(state, file: connection.path)
+        if let problem = try reader.problemOfRevisions(state) {
+            throw .damaged(file: connection.path, place: "tables newest, deleted and revisions", reason: problem)
+        }
         return contents
     }
 }

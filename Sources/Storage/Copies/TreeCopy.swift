@@ -5,14 +5,17 @@ import SQLite
 /// A `tree.db` of its own, made from a directory that may have a server on it.
 package enum TreeCopy {
     /// Copies the tree as one reader sees it, beside the threads of its server.
-    static func make(beside tree: String, to path: String, lock: TreeFileLock, abandonment: Abandonment) throws(StorageError) {
+    static func make(beside tree: String, to path: String, lock: TreeFileLock, isSynced: Bool = true, abandonment: Abandonment) throws(StorageError) {
         try lock.hold { () throws(StorageError) in
             let source = try storing { () throws(SQLiteError) in try Connection(tree, as: .copier) }
             defer { source.close() }
             source.interrupt { abandonment.isAbandoned }
             try requireRoom(for: source, in: String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
             try FileOperations.makePrivate(path)
-            try storing { () throws(SQLiteError) in try source.copy(to: path) }
+            try storing { () throws(SQLiteError) in
+                if !isSynced { try source.execute("PRAGMA synchronous=OFF") }
+                try source.copy(to: path)
+            }
         }
     }
 

@@ -16,6 +16,9 @@ struct CheckpointBacklog {
         return frames >= max(next, step)
     }
 
+    /// Since the WAL began anew.
+    func wasTried(_ frames: Int) -> Bool { next > 0 && frames >= last }
+
     mutating func tried(at frames: Int, every step: Int, isComplete: Bool) {
         if frames >= step { tries += 1 }
         completeAt = isComplete ? frames : nil

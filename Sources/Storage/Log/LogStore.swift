@@ -309,9 +309,10 @@ package final class LogStore {
         var step = isJustCut ? checkpointFrames : checkpointFrames / 2 * 3
         if isJustCut, try bytesUsed() > checkpointBytes / 16 { step = checkpointFrames / 4 * 5 }
         // What was tried early, and held up, is tried on: else a reader that has left would long be taken for one that stays.
-        if isCheapToCopy || bytesHeldUp > 0 { step = min(step, grownFrames) }
+        if isCheapToCopy || backlog.wasTried(frames.frames) { step = min(step, grownFrames) }
         isJustCut = false
-        guard backlog.isDue(frames.frames, every: step) else { return }
+        let hasPortion = isCheapToCopy && bytesUncopied >= LogStore.portionBytes
+        guard backlog.isDue(frames.frames, every: hasPortion ? 1 : step) else { return }
         Failpoint.pass("log.checkpoint.begin")
         let result = try storing { () throws(SQLiteError) in try connection.checkpoint(.passive, leavingOutFreePages: true) }
         backlog.tried(at: frames.frames, every: step, isComplete: result.isComplete)
@@ -320,8 +321,11 @@ package final class LogStore {
     }
 
     /// Small commits write the same pages again and again, so little of their WAL has to be copied. That is done before it outgrows its first size: a
-    /// commit that makes the file longer waits for the disk twice.
-    private var isCheapToCopy: Bool { bytesUncopied * 2 < frames.frames * frameBytes }
+    /// commit that makes the file longer waits for the disk twice. Once it has grown, what it holds had better wait for its cut.
+    private var isCheapToCopy: Bool { bytesUncopied * 2 < frames.frames * frameBytes && frames.frames < grownFrames / 8 * 9 }
+
+    /// And as soon as their entries come to so much: everybody waits for a checkpoint, a few milliseconds for one of this size.
+    private static let portionBytes = 384 << 10
 
     private var grownFrames: Int { LogStore.grownBytes / frameBytes }
 

@@ -212,7 +212,7 @@ package final class LayeredRevisions: RevisionTable {
         var given = current
         given.unneeded = old
         // A few more than last time: to grow just before the end would copy all.
-        let expected = min(given.changes.count, 1 << 14) / 8 * 9
+        let expected = min(given.changes.count, 1 << 15) / 8 * 9
         (old, young, bytesRead) = (young, KeyGeneration(expected: expected), 0)
         current = RevisionLayer(first: given.end, expected: expected)
         layer += 1

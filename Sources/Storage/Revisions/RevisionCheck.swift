@@ -6,12 +6,14 @@ extension TreeReader {
             """
             SELECT (SELECT count(*) FROM newest LEFT JOIN revisions AS row ON row.change = newest.change
                     WHERE row.change IS NULL OR row.key <> newest.key OR row.revision <> newest.revision OR row.created <> newest.created
-                        OR row.version <> newest.version OR row.version = 0 OR row.lease <> newest.lease),
+                        OR row.version <> newest.version OR row.version = 0 OR row.lease <> newest.lease
+                        OR newest.sum IS NULL AND row.value <> newest.value),
                 (SELECT count(*) FROM deleted LEFT JOIN revisions AS row ON row.change = deleted.change
                     WHERE row.change IS NULL OR row.key <> deleted.key OR row.version <> 0),
                 (SELECT count(*) FROM deleted WHERE key IN (SELECT key FROM newest)),
                 (SELECT count(*) FROM revisions WHERE key NOT IN (SELECT key FROM newest) AND key NOT IN (SELECT key FROM deleted)),
-                (SELECT count(*) FROM (SELECT revision, lag(revision) OVER (ORDER BY change) AS before FROM revisions) WHERE before > revision),
+                (SELECT count(*) FROM revisions AS row
+                    WHERE revision < (SELECT revision FROM revisions WHERE change < row.change ORDER BY change DESC LIMIT 1)),
                 (SELECT count(*) FROM newest WHERE lease <> 0 AND lease NOT IN (SELECT id FROM leases)),
                 (SELECT ifnull(max(revision), 0) FROM revisions), (SELECT ifnull(max(change), 0) FROM revisions)
             """, columns: 8)

@@ -30,6 +30,8 @@ package final class LayeredTable: NodeTable {
 
     package private(set) var current = TreeLayer()
     package private(set) var frozen: TreeLayer?
+    /// Comparing it with nil would copy it.
+    var hasFrozen: Bool { if case .some = frozen { true } else { false } }
     /// Of all nodes; but see `isHashLate`.
     package private(set) var hash: StateHash
     private let file: TreeReader
@@ -246,7 +248,7 @@ package final class LayeredTable: NodeTable {
         current.state = state
         current.unneeded = old
         (old, young, bytesRead) = (young, [:], 0)
-        young.reserveCapacity(min(old.count, 1 << 14))
+        young.reserveCapacity(min(old.count, 1 << 15))
         frozen = current
         current = TreeLayer()
         layer += 1
