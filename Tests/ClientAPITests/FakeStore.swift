@@ -140,7 +140,8 @@ extension FakeReplica: RevisionDoor {
             return known.sink.flush()
         }
         known.watches.append((watch, watch.since > 0 ? watch.since : current + 1))
-        store.feed(stream.number)
+        // Feeding looks at all watches of the stream, and one without a past needs none.
+        if watch.since > 0 { store.feed(stream.number) } else { known.sink.flush() }
     }
 
     func cancel(watch: Int64, of stream: WatchStreamToken) {

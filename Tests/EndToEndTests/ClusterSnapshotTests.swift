@@ -33,6 +33,29 @@ struct ClusterSnapshotTests {
         try expectSound(cluster, ledger)
     }
 
+    @Test("A snapshot brings the keys of the v3 API, their history as far as it is kept, and leases with their keys")
+    func revisions() throws {
+        let (cluster, ledger) = try LaggingSample.take()
+        try cluster.start()
+        let lagging = try cluster["c"]
+        try lagging.awaitLog(Self.received)
+        let client = RevisionClient(port: lagging.port)
+        func states(at revision: Int64) throws -> [String] {
+            try client.range("/", at: revision).states.map { "\($0.key)=\($0.value) \($0.created) \($0.modified)" }
+        }
+        #expect(try client.range("/").revision == 7)
+        #expect(try states(at: 0) == ["/k=3 2 5", "/leased=x 6 6"])
+        #expect(try states(at: 4) == ["/gone=x 4 4", "/k=2 2 3"])
+        let early = try lagging.client().request("POST", "/v3/kv/range", json: #"{"key":"L2s=","revision":"2"}"#)
+        #expect(early.text.contains("required revision has been compacted"), "\(early.text)")
+        // This list is the member's own; about the time of a lease it would ask the leader.
+        let leases = try lagging.client().request("POST", "/v3/lease/leases", json: "{}")
+        #expect(leases.text.contains(#""leases":[{"ID":"7"}]"#), "\(leases.text)")
+        #expect(try client.call("lease/revoke", ["ID": "7"]) != nil)
+        #expect(try states(at: 0) == ["/k=3 2 5"])
+        try expectSound(cluster, ledger)
+    }
+
     @Test("A member that joins gets a snapshot")
     func joining() throws {
         let (cluster, ledger) = try LaggingSample.take()

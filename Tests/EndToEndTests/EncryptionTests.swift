@@ -179,6 +179,38 @@ struct EncryptionTests {
         }
     }
 
+    @Test("Over gRPC the name in etcdctl's certificate is the user, with his rights and no others", .enabled(if: Program.isInstalled("etcdctl"), "needs etcdctl"))
+    func commonNameOverGRPC() throws {
+        let member = try member()
+        for name in ["root", "alice", "nobody"] { try authority.issue(name).write(to: member.certificates, as: name) }
+        try member.start()
+        func etcdctl(as name: String, _ line: String) throws -> Run {
+            let flags = [
+                "--endpoints=\(member.url)", "--dial-timeout=30s", "--command-timeout=30s", "--cacert=\(member.certificates)/ca.pem",
+                "--cert=\(member.certificates)/\(name).pem", "--key=\(member.certificates)/\(name)-key.pem",
+            ]
+            let words = line.split(separator: " ").map { String($0) }
+            return try Run("etcdctl", flags + words, environment: ["ETCDCTL_API": "3"])
+        }
+        for line in [
+            "user add root:r", "user grant-role root root", "user add alice --no-password", "role add app",
+            "role grant-permission app readwrite /app/ --prefix", "user grant-role alice app", "auth enable", "put /other 1",
+        ] {
+            let run = try etcdctl(as: "root", line)
+            try #require(run.isClean, "\(line): \(run.text)")
+        }
+        // A password speaks before the certificate.
+        for line in ["put /app/a 1", "--user root:r put /other 2"] {
+            let run = try etcdctl(as: "alice", line)
+            #expect(run.isClean, "\(line): \(run.text)")
+        }
+        for (name, line) in [("alice", "put /other 3"), ("alice", "user list"), ("nobody", "get /app/a")] {
+            let run = try etcdctl(as: name, line)
+            #expect(!run.isClean && run.text.contains("etcdserver: permission denied"), "\(name), \(line): \(run.text)")
+        }
+        try member.stop()
+    }
+
     @Test("An authority alone asks for certificates, and they name no user")
     func authorityAlone() throws {
         let member = try member()

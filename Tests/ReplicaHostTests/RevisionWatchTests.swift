@@ -39,6 +39,39 @@ struct RevisionWatchTests {
         #expect(told.filter { $0.hasPrefix("progress") }.count == 1)
         try await host.stop()
     }
+
+    @Test("A quiet watch hears of no progress while that of its stream waits for another watch")
+    func progressOfOne() async throws {
+        let host = try await Host(directory.file("data")) { $0.watchProgressNanoseconds = 1 }
+        let key = Array("k".utf8)
+        _ = await host.change(.operation(.put(PutRequest(key: key, value: [1]))))
+        // The witness has a stream of its own, and shows that quiet watches were reminded.
+        let (sink, witness) = (Reluctant(), Reluctant())
+        let stream = try await host.onLoop { host.service.openWatches(sink) }
+        try await host.onLoop {
+            var quiet = RevisionWatch(id: 1, range: KeyRange(Array("quiet".utf8)))
+            quiet.wantsProgress = true
+            for token in [stream, host.service.openWatches(witness)] { host.service.add(quiet, to: token) }
+        }
+        try await eventually { try await host.onLoop { sink.told.last } == "progress 2" }
+        try await host.onLoop {
+            (sink.told, witness.told) = ([], [])
+            sink.takesEvents = false
+            var behind = RevisionWatch(id: 2, range: KeyRange(key))
+            behind.since = 2
+            host.service.add(behind, to: stream)
+            host.service.requestProgress(of: stream)
+        }
+        try await eventually { try await host.onLoop { witness.told.count } >= 2 }
+        try await host.onLoop {
+            sink.takesEvents = true
+            host.service.resume(stream)
+        }
+        try await eventually { try await host.onLoop { sink.told.count } >= 3 }
+        let told = try await host.onLoop { sink.told }
+        #expect(told.prefix(3) == ["created 2", "2: 2", "progress 2"])
+        try await host.stop()
+    }
 }
 
 /// `@unchecked Sendable`: confined to the replica's loop.

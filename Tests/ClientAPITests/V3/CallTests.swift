@@ -106,6 +106,50 @@ struct CallTests {
         #expect(told.map(\.canceled) == [false, true, true, false])
     }
 
+    @Test("A stream has 100,000 watches at a time; one more ends it")
+    func watchesMax() throws {
+        let outlet = Notebook()
+        let call = try open("/etcdserverpb.Watch/Watch", outlet)
+        let request = watch("a")
+        for _ in 0..<100_000 { call.receive(request) }
+        var cancel = Etcdserverpb_WatchRequest()
+        cancel.cancelRequest.watchID = 4
+        call.receive(cancel.encoded)
+        call.receive(request)
+        let told = outlet.messages.count
+        #expect(told == 100_002 && replica.openStreams == 1)
+        call.receive(request)
+        let error: V3Error? = outlet.end ?? nil
+        #expect(error == V3Error.tooManyRequests)
+        #expect(replica.openStreams == 0)
+    }
+
+    @Test("gRPC's health: the server as a whole serves, a learner without a leader too; no service is known by name", arguments: [false, true])
+    func health(isLoneLearner: Bool) throws {
+        replica.store.isLearner = isLoneLearner
+        if isLoneLearner { replica.leader = 0 }
+        guard case .unary(let check)? = services.methods["/grpc.health.v1.Health/Check"]?.shape else { throw V3Error.unknownMethod("Check") }
+        let (checked, watched) = (Notebook(), Notebook())
+        var errors: [V3Error] = []
+        for service in ["", "nosuch"] {
+            var request = Grpc_Health_V1_HealthCheckRequest()
+            request.service = service
+            check(request.encoded, V3Caller(address: [])) { result in
+                switch result {
+                case .success(let body): checked.send(body)
+                case .failure(let error): errors.append(error)
+                }
+            }
+            try open("/grpc.health.v1.Health/Watch", watched).receive(request.encoded)
+        }
+        let answers = try checked.take(as: Grpc_Health_V1_HealthCheckResponse.self).map(\.status)
+        #expect(answers == [.serving])
+        #expect(errors == [V3Error(.notFound, "unknown service")])
+        let told = try watched.take(as: Grpc_Health_V1_HealthCheckResponse.self).map(\.status)
+        #expect(told == [.serving, .serviceUnknown])
+        #expect(watched.end == nil)
+    }
+
     @Test("Who is refused is looked at once more when the member has caught up, and what came behind waits in order, within bounds")
     func secondLook() throws {
         let root = Array("root".utf8)

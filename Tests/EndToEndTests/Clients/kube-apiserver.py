@@ -320,10 +320,10 @@ check([], 'the future is refused in the words that clients know', seen == ('OUT_
 def streamed(**request):
     return [chunk.range_response for chunk in one.stream_(RangeRequest(key=pods, range_end=end(pods), **request), timeout=20)]
 seen = refusal(streamed)
-if seen[0] == 'UNIMPLEMENTED':
-    print('ok       - a list in one stream: not served, so kube-apiserver goes on with pages')
+if isinstance(seen, tuple):
+    check([21], 'a list in one stream', False, seen)
 else:
-    check([], 'a list in one stream', [kv.key for part in seen for kv in part.kvs] == names[1:] and 0 < len(seen[0].kvs) <= 10 and seen[-1].count == 9999
+    check([21], 'a list in one stream', [kv.key for part in seen for kv in part.kvs] == names[1:] and 0 < len(seen[0].kvs) <= 10 and seen[-1].count == 9999
         and seen[-1].header.revision == newest and not any(part.HasField('header') or part.count for part in seen[:-1]), [len(part.kvs) for part in seen])
 
 # MARK: Everything at once: a connection and a watch for each kind of object, writers in each other's way, long lists, progress, compaction, a lease
@@ -400,7 +400,7 @@ def guarded(action, *arguments):
     thread.start()
     return thread
 
-kinds, pod = [Kind(n, b'/registry/kind-%02d/' % n) for n in range(100)], Kind(1, pods)
+kinds, pod = [Kind(n, b'/registry/kind-%03d/' % n) for n in range(300)], Kind(1, pods)
 joint, leased = Watch(Client(1)), Watch(Client(2)).create(b'/registry/events/', b'/registry/events0', newest + 1)
 for kind in kinds[:20]: joint.create(kind.prefix, end(kind.prefix), kind.start + 1)
 trail = Watch(Client()).create(b'compact_rev_key', start=newest + 1)
@@ -427,7 +427,7 @@ def complaints(kind):
         if event.prev_kv.mod_revision != there.get(event.kv.key, 0): return kind.prefix, 'previous', event
         there[event.kv.key] = 0 if event.type else event.kv.mod_revision
 found = list(filter(None, map(complaints, kinds + [pod])))
-check([5, 9], 'a hundred watches have heard of everything, once and in its order, with what was there before', not found, (len(found), found[:2]))
+check([5, 9], 'three hundred watches have heard of everything, once and in its order, with what was there before', not found, (len(found), found[:2]))
 wanted = [[change for change in ledger if change[1].startswith(kind.prefix) and change[0] > kind.start] for kind in kinds[:20]]
 events = joint.hear(sum(map(len, wanted)))
 seen = [[(event.kv.mod_revision, event.kv.key, None if event.type else event.kv.value) for event in events if event.kv.key.startswith(kind.prefix)] for kind in kinds[:20]]

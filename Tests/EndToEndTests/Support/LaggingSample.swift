@@ -43,6 +43,7 @@ final class LaggingSample {
         let lagging = try cluster["c"]
         // What its files say last is in their WALs: an installation must not leave those of the old tree to the new one.
         lagging.kill()
+        try Self.makeRevisions(RevisionClient(port: try cluster.leader().port))
         let load = Load(on: [try cluster.leader().port], ledger, .init(writers: 32, keysOfWriter: 8, valueBytesMax: 900, postEvery: 40, round: 2))
         _ = eventually(within: 60) { ledger.acknowledged >= Self.writes }
         try load.stop()
@@ -55,5 +56,18 @@ final class LaggingSample {
         for member in cluster.running { member.child?.send(SIGTERM) }
         for member in cluster.running { try member.stop() }
         for member in cluster.members { try Files.copy(member.directory, to: place("kept-\(member.name)")) }
+    }
+
+    /// Revisions 2 to 7, compacted at 3, and lease 7: `c` can learn of them from a snapshot only.
+    private static func makeRevisions(_ client: RevisionClient) throws {
+        func call(_ name: String, _ body: [String: Any]) throws {
+            guard try client.call(name, body) != nil else { throw Failure("\(name) \(body) was not done") }
+        }
+        try call("lease/grant", ["ID": "7", "TTL": "3600"])
+        for (key, value, lease) in [("/k", "1", "0"), ("/k", "2", "0"), ("/gone", "x", "0"), ("/k", "3", "0"), ("/leased", "x", "7")] {
+            try call("kv/put", ["key": RevisionClient.bytes(key), "value": RevisionClient.bytes(value), "lease": lease])
+        }
+        try call("kv/deleterange", ["key": RevisionClient.bytes("/gone")])
+        try call("kv/compaction", ["revision": "3"])
     }
 }

@@ -170,16 +170,17 @@ final class LocalCluster {
 
     // MARK: Members that come and go
 
-    /// `POST /v2/members`, and the member to start; it is not in `members` before `join`.
-    func add(_ name: String, by member: Member, flags: [String] = []) throws -> Member {
+    /// `POST /v2/members` (a learner by the v3 API), and the member to start; it is not in `members` before `join`.
+    func add(_ name: String, by member: Member, flags: [String] = [], isLearner: Bool = false) throws -> Member {
         let new = try make(name, place(name), flags + ["--initial-cluster-state", "existing"])
+        let (path, more, success) = isLearner ? ("/v3/cluster/member/add", ",\"isLearner\":true", 200) : ("/v2/members", "", 201)
         var answer = HTTPClient.Response()
         // Refused for five seconds after a member has come.
         _ = try eventually(within: 20) {
-            answer = try member.client().request("POST", "/v2/members", json: "{\"peerURLs\":[\"\(new.peerURL)\"]}")
-            return answer.status == 201
+            answer = try member.client().request("POST", path, json: "{\"peerURLs\":[\"\(new.peerURL)\"]\(more)}")
+            return answer.status == success
         }
-        guard answer.status == 201 else { throw Failure("member add: \(answer.status) \(answer.text)") }
+        guard answer.status == success else { throw Failure("member add: \(answer.status) \(answer.text)") }
         let all = members + [new]
         new.initialCluster = all.map { "\($0.name)=\($0.peerURL)" }
         members = all

@@ -38,7 +38,7 @@ struct RevisionWatchDeskTests {
                 case .revisions(let watch, let events, _): if watch.takes(events) { give(events, to: watch) }
                 case .pastRevisions(let watch, let events, _): give(events, to: watch)
                 case .progress(let stream, let watch, let revision):
-                    if stream.isUpToDate { stream.sink.progress(watch: watch, revision: revision) } else { stream.wantsProgress = true }
+                    if stream.isUpToDate { stream.sink.progress(watch: watch, revision: revision) } else if watch == nil { stream.wantsProgress = true }
                 case .feed(let stream):
                     guard stream.sink.takesEvents, let question = desk.question(of: stream.number, into: &deliveries) else { continue }
                     asked.append(question)
@@ -93,9 +93,10 @@ struct RevisionWatchDeskTests {
     private let corridor = Corridor()
     private let sink = Heard()
 
-    private func watch(_ id: Int64, since: Int64 = 0, key: String = "/k", on stream: WatchStreamToken) {
+    private func watch(_ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false, on stream: WatchStreamToken) {
         var watch = RevisionWatch(id: id, range: KeyRange(Array(key.utf8)))
         watch.since = since
+        watch.wantsProgress = wantsProgress
         corridor.desk.add(watch, to: stream, at: 0, into: &corridor.deliveries)
         corridor.deliver()
     }
@@ -221,6 +222,22 @@ struct RevisionWatchDeskTests {
         corridor.desk.wantProgress(of: stream, into: &corridor.deliveries)
         corridor.deliver()
         #expect(sink.told == ["created 1@10"])
+    }
+
+    @Test("Progress of one watch neither overtakes nor replaces that of the whole stream, which waits for another watch")
+    func progressOfOne() throws {
+        let stream = corridor.desk.open(sink)
+        watch(1, key: "/quiet", wantsProgress: true, on: stream)
+        corridor.answer(upTo: 10)
+        watch(2, since: 9, on: stream)
+        corridor.desk.wantProgress(of: stream, into: &corridor.deliveries)
+        corridor.desk.remind(at: 100, into: &corridor.deliveries)
+        corridor.deliver()
+        try #require(sink.told == ["created 1@10", "created 2@10"])
+        corridor.answer(upTo: 10)
+        for now: Int64 in [200, 299] { corridor.desk.remind(at: now, into: &corridor.deliveries) }
+        corridor.deliver()
+        #expect(sink.told.dropFirst(2) == ["events 2: 9 10", "progress all@10", "progress 1@10"])
     }
 
     @Test("A watch that is added while the past is looked at for others asks for its own")
