@@ -37,14 +37,14 @@ final class TreeWriter: @unchecked Sendable {
     /// Up to where the stored tree is.
     private let stored: Atomic<UInt64>
     /// Gets the copy to put in place; any thread.
-    private let copied = Mutex<(@Sendable (LogPosition) -> Void)?>(nil)
+    private let copied = Hook<LogPosition>()
     private let fileLock: TreeFileLock
     private let port: LoopPort
     private let fail: @Sendable (StorageError) -> Never
     /// Of layers committed and not yet taken note of by the apply thread, what was taken out of their hashes.
     private let committed = Mutex<[StateHash]>([])
     private let full = Mutex<Bool>(false)
-    private let noticed = Mutex<(@Sendable () -> Void)?>(nil)
+    private let noticed = Hook<Void>()
     /// The process is about to end, or another tree takes the place of this one: nobody waits for room on a full disk any more.
     private let mustEnd = Atomic<Bool>(false)
     private let mustYield = Atomic<Bool>(false)
@@ -109,13 +109,13 @@ final class TreeWriter: @unchecked Sendable {
     private static let freesMax = 8
 
     /// `wake` is called after each commit.
-    func onCommit(_ wake: @escaping @Sendable () -> Void) { noticed.withLock { $0 = wake } }
+    func onCommit(_ wake: @escaping @Sendable () -> Void) { noticed.set { _ in wake() } }
 
     /// Once for each committed layer: what `TreeStore.write` has returned for it.
     func takeCommit() -> StateHash? { committed.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
 
     /// `take` is given the place of a copy of the tree that waits to be put in place.
-    func onCopy(_ take: @escaping @Sendable (LogPosition) -> Void) { copied.withLock { $0 = take } }
+    func onCopy(_ take: @escaping @Sendable (LogPosition) -> Void) { copied.set(take) }
 
     /// The log is about to copy its WAL; see `LayerPolicy`. Any thread.
     var isLogCheckpointNear: Bool {
@@ -288,7 +288,7 @@ final class TreeWriter: @unchecked Sendable {
                 let position = try TreeReplacement.prepare(
                     tree: tree, log: log, historyEvents: historyEvents, applied: { Index(stored.load(ordering: .acquiring)) },
                     copying: { (body: () throws(StorageError) -> Void) throws(StorageError) in try fileLock.hold(body) })
-                copied.withLock { $0 }?(position)
+                copied.call(position)
             } catch {
                 // The thread that writes may wait for just this room; it tries once more, and says what is wrong.
                 try? FileReplacement.clear(tree)
@@ -336,7 +336,7 @@ final class TreeWriter: @unchecked Sendable {
                 }
                 port.post(messages)
                 committed.withLock { $0.append(counted) }
-                noticed.withLock { $0 }?()
+                noticed.call(())
                 return
             } catch {
                 guard let reason = error.hindrance else { throw error }
