@@ -106,6 +106,10 @@ package final class EntryApplier {
         guard let command = CommandCodec.decode(entry.payload) else {
             throw .refused("log index \(entry.index) is a keys entry of a form that this version does not know")
         }
+        // No member proposes one, and the file has no place for its node.
+        guard command.path.isRoot || command.path.bytes.first == UInt8(ascii: "/") else {
+            throw .refused("log index \(entry.index) is a keys entry whose path does not begin with a slash")
+        }
         guard isAllowed(command, entry.payload) else { return .denied }
         if command.operation == .expire {
             let events = try tree.expire(at: entry.payload.time, watched: watched)

@@ -145,6 +145,17 @@ struct HostileTests {
         }
     }
 
+    @Test("An entry that sets a path without a slash")
+    func pathWithoutSlash() throws {
+        let place = Workplace()
+        let sample = try SampleDirectory(place("d"), .init(entries: 30, unstored: 5))
+        let log = try LogStore(sample.directory.log)
+        let payload = CommandCodec.encode(Command(.set, TreePath("no slash")), time: 1, client: [], request: 1)
+        try log.write(HardState(term: 3, commit: 31), [LogEntry(index: 31, term: 3, payload: payload)])
+        try log.close()
+        #expect(tryEverything(sample.path, place).contains { $0.contains("does not begin with a slash") })
+    }
+
     private func withKnownSeed(_ seed: UInt64, _ body: () -> Void) {
         // Printed before, because a trap leaves no time after.
         print("hostile entries, seed \(seed)")
