@@ -63,6 +63,8 @@ package final class V3Calls: GRPCResponder {
             let inlet = services.open(open, caller, outlet)
             call.onWritable = { inlet.takesMore() }
             call.onMessage = { inlet.receive($0) }
+            // A message that came early may have ended it.
+            if call.isOver { return }
             call.onInputEnd = { inlet.inputEnded() }
         }
     }

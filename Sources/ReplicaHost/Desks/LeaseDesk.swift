@@ -10,8 +10,10 @@ struct LeaseDesk {
     private var seconds: [Int64: Int64]
     /// Steady nanoseconds at which each is over; empty unless this member leads.
     private var ends: [Int64: Int64] = [:]
-    /// Each lease once, maybe with an end that was put off since.
+    /// Each lease, maybe with an end that was put off since; and what revoked ones have left behind.
     private var order = Heap<End>()
+    /// The time of the one entry in `order` that counts, by id: an id may be granted again.
+    private var places: [Int64: Int64] = [:]
     private(set) var isLeading = false
 
     private struct End: Comparable {
@@ -23,6 +25,8 @@ struct LeaseDesk {
 
     /// An end that was proposed is proposed again after this time, if the lease is still there.
     private static let againAfter: Int64 = 3_000_000_000
+    /// So few entries of revoked leases are not worth a new heap.
+    private static let leftBehindMax = 1024
 
     init(_ leases: [(id: Int64, seconds: Int64)]) {
         seconds = Dictionary(leases.map { ($0.id, $0.seconds) }) { first, _ in first }
@@ -30,6 +34,9 @@ struct LeaseDesk {
 
     /// Those that end first come first, where that is known; else ordered by id.
     var ids: [Int64] { seconds.keys.map { End(at: ends[$0] ?? .max, lease: $0) }.sorted().map(\.lease) }
+
+    /// Entries that are kept for finding ends, those of revoked leases too.
+    var orderCount: Int { order.count }
 
     // MARK: What is applied
 
@@ -42,7 +49,10 @@ struct LeaseDesk {
         for lease in leases {
             seconds[lease] = nil
             ends[lease] = nil
+            places[lease] = nil
         }
+        // Nothing can be taken from the middle of a heap, and a lease may have had years left.
+        if order.count > 2 * places.count + Self.leftBehindMax { order = Heap(places.map { End(at: $0.value, lease: $0.key) }) }
     }
 
     /// A snapshot has taken the place of everything.
@@ -63,13 +73,19 @@ struct LeaseDesk {
         guard isLeading else { return }
         isLeading = false
         ends = [:]
+        places = [:]
         order = Heap()
     }
 
     private mutating func begin(_ lease: Int64, _ given: Int64, at now: Int64, grace: Int64 = 0) {
         let end = Self.end(given, from: now, grace)
         let isNew = ends.updateValue(end, forKey: lease) == nil
-        if isNew { order.insert(End(at: end, lease: lease)) }
+        if isNew { place(lease, at: end) }
+    }
+
+    private mutating func place(_ lease: Int64, at time: Int64) {
+        places[lease] = time
+        order.insert(End(at: time, lease: lease))
     }
 
     private static func end(_ seconds: Int64, from now: Int64, _ grace: Int64 = 0) -> Int64 {
@@ -98,9 +114,9 @@ struct LeaseDesk {
         var due: [Int64] = []
         while due.count < countMax, let first = order.min, first.at <= now {
             _ = order.popMin()
-            guard let end = ends[first.lease] else { continue }
+            guard places[first.lease] == first.at, let end = ends[first.lease] else { continue }
             if end <= now { due.append(first.lease) }
-            order.insert(End(at: end <= now ? now + Self.againAfter : end, lease: first.lease))
+            place(first.lease, at: end <= now ? now + Self.againAfter : end)
         }
         return due
     }

@@ -14,12 +14,16 @@ import Testing
 /// Takes answers as long as it likes.
 private final class Notebook: Outlet {
     var takesMore = true
+    var onFinish: () -> Void = {}
     private(set) var messages: [ByteBuffer] = []
     private(set) var end: V3Error??
 
     func send(_ message: ByteBuffer) { messages.append(message) }
     func flush() {}
-    func finish(_ error: V3Error?) { end = .some(error) }
+    func finish(_ error: V3Error?) {
+        end = .some(error)
+        onFinish()
+    }
 
     func take<Answer: SwiftProtobuf.Message>(as _: Answer.Type) throws -> [Answer] {
         defer { messages = [] }
@@ -172,6 +176,62 @@ struct CallTests {
         let told = try outlet.take(as: Etcdserverpb_WatchResponse.self)
         #expect(told.count > 500 && told.allSatisfy { $0.canceled && $0.cancelReason.contains("user name is empty") })
         #expect(replica.store.heldCatchUps?.count ?? 0 < 10)
+    }
+
+    @Test("Who sends too much before he is known is refused, and nothing is opened for him later; one message is never too much")
+    func lateInlet() {
+        let cases: [(Int, Int, Bool)] = [(1000, 1, true), (1001, 1, false), (1, 2_000_000, true), (2, 600_000, false)]
+        for (count, bytes, isServed) in cases {
+            let outlet = Notebook()
+            var isOpened = false
+            let late = LateInlet(outlet) {
+                isOpened = true
+                return HealthWatchCall(Notebook())
+            }
+            for _ in 0..<count { late.receive(ByteBuffer(repeating: 0, count: bytes)) }
+            late.begin()
+            let error: V3Error? = outlet.end ?? nil
+            let wanted: V3Error? = isServed ? nil : V3Error.tooManyRequests
+            #expect(isOpened == isServed && error == wanted, "\(count) of \(bytes) bytes")
+        }
+    }
+
+    @Test("A snapshot that is refused at once is not kept by its caller")
+    func refusedSnapshot() {
+        let (outlet, caller) = (Notebook(), V3Caller(address: []))
+        // As the transports do.
+        outlet.onFinish = { caller.forget() }
+        weak var kept: SnapshotCall?
+        do {
+            let call = SnapshotCall(services.core, caller, outlet)
+            kept = call
+            call.receive(ByteBuffer())
+        }
+        let isFreed = kept == nil
+        #expect(isFreed && outlet.end != nil)
+    }
+
+    @Test("Keep-alives go on when the token of their stream is over, but not when the password has changed")
+    func keepAliveOutlivesToken() throws {
+        let root = Array("root".utf8)
+        for command in [RangeAccessCommand.addUser(root, password: [1]), .addRole(root), .grantRole(root, to: root), .enable] {
+            replica.changeRangeAccess(command, client: []) { _ in }
+        }
+        let secret = SimpleToken.random()
+        replica.tokens[SimpleToken.mark(Array(secret.utf8))] = root
+        let (method, token) = ("/etcdserverpb.Lease/LeaseKeepAlive", Array("\(secret).1".utf8))
+        let (outlet, other) = (Notebook(), Notebook())
+        let call = try open(method, outlet, V3Caller(address: [], token: token))
+        call.receive(ByteBuffer())
+        replica.tokens = [:]
+        call.receive(ByteBuffer())
+        #expect(outlet.messages.count == 2 && outlet.end == nil)
+        try open(method, other, V3Caller(address: [], token: token)).receive(ByteBuffer())
+        #expect(other.messages.isEmpty && other.end != nil, "no new stream with it")
+        replica.changeRangeAccess(.changePassword([2], of: root), client: Array("root@x".utf8)) { _ in }
+        call.receive(ByteBuffer())
+        let error: V3Error? = outlet.end ?? nil
+        #expect(outlet.messages.count == 2 && error == V3Error.tokenInvalid)
     }
 
     @Test("Large revisions come in pieces to those who want that")

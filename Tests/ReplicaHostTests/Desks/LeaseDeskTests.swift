@@ -35,6 +35,23 @@ struct LeaseDeskTests {
         #expect(desk.ids == [7])
     }
 
+    @Test("Revoked leases are not kept until their time, and an id that was granted again ends once")
+    func revoking() {
+        var desk = LeaseDesk([(1, 5)])
+        desk.lead(at: 0, grace: 0)
+        for lease in Int64(100)..<10_000 {
+            desk.granted(lease, seconds: 1_000_000, at: 0)
+            desk.revoked([lease])
+        }
+        #expect(desk.orderCount < 2000)
+        for seconds: Int64 in [5, 9, 6, 6] {
+            desk.revoked([7])
+            desk.granted(7, seconds: seconds, at: 0)
+        }
+        #expect(desk.takeDue(at: 5 * Self.second, countMax: 10) == [1])
+        #expect(desk.takeDue(at: 10 * Self.second, countMax: 10) == [7, 1])
+    }
+
     @Test("As many as are wanted at a time, the oldest first; times beyond all counting do not trap")
     func bounds() {
         var desk = LeaseDesk([])

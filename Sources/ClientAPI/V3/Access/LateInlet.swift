@@ -6,9 +6,13 @@ final class LateInlet: Inlet {
     private let outlet: any Outlet
     private var inlet: (any Inlet)?
     private var messages: [ByteBuffer] = []
+    private var bytes = 0
     private var isInputOver = false
+    private var hasEnded = false
 
     private static let messagesMax = 1000
+    /// One message alone may have more.
+    private static let bytesMax = 1 << 20
 
     init(_ outlet: any Outlet, _ open: @escaping () -> any Inlet) {
         self.outlet = outlet
@@ -16,6 +20,8 @@ final class LateInlet: Inlet {
     }
 
     func begin() {
+        // Nobody would close what is opened now.
+        if hasEnded { return }
         let inlet = open()
         self.inlet = inlet
         for message in messages { inlet.receive(message) }
@@ -25,7 +31,15 @@ final class LateInlet: Inlet {
 
     func receive(_ message: ByteBuffer) {
         if let inlet { return inlet.receive(message) }
-        if messages.count < Self.messagesMax { messages.append(message) } else { outlet.finish(.tooManyRequests) }
+        if hasEnded { return }
+        bytes += message.readableBytes
+        guard messages.count < Self.messagesMax, messages.isEmpty || bytes <= Self.bytesMax else {
+            hasEnded = true
+            messages = []
+            return outlet.finish(.tooManyRequests)
+        }
+        // A part of what was read would keep all of that.
+        messages.append(ByteBuffer(bytes: message.readableBytesView))
     }
 
     func inputEnded() {

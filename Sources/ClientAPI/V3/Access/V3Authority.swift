@@ -85,6 +85,17 @@ final class V3Authority {
         !access.isRangeAccessEnabled || isSame(identity) && access.rangeAccess.allows(identity?.user, .read, range)
     }
 
+    /// His token has named him before on this call, and that holds beyond the token's time.
+    ///
+    /// - Throws: when that user is gone, or has another password.
+    func isStillKnown(_ caller: V3Caller) throws(V3Error) -> Bool {
+        guard access.isRangeAccessEnabled, caller.identity != nil, !caller.token.isEmpty else { return false }
+        guard isSame(caller.identity) else { throw .tokenInvalid }
+        // A random token lives for as long as it is used, and his other calls count on that.
+        if key == nil, let token = SimpleToken(Self.bare(caller.token)) { _ = access.user(ofToken: token.mark) }
+        return true
+    }
+
     /// A user whose password changed is another one: who has the old one may not go on.
     private func isSame(_ identity: V3Caller.Identity?) -> Bool {
         guard let identity, let user = access.rangeAccess.user(identity.user) else { return false }

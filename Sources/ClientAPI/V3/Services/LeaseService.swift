@@ -145,7 +145,9 @@ final class KeepAliveCall: Inlet {
             var lease: Int64 = 0
             var reader = ProtobufReader(message)
             while let (field, value) = try reader.next() { if field == 1 { lease = value.signed } }
-            try core.authorize(caller, .known)
+            // A stream cannot be given a new token, and its leases would end with it.
+            let isKnown = try core.authority.isStillKnown(caller)
+            try core.authorize(caller, isKnown ? .anybody : .known)
             guard asked.count < Self.askedMax else { throw .tooManyRequests }
             let number = first + asked.count
             asked.append(Asked(lease: lease))

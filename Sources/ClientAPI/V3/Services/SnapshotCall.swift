@@ -15,6 +15,7 @@ final class SnapshotCall: Inlet {
     private let core: V3Core
     private let caller: V3Caller
     private let outlet: any Outlet
+    private var token: RequestToken?
     private var copy: BackupCopy?
     private var descriptor: Int32 = -1
     private var sentBytes: UInt64 = 0
@@ -40,15 +41,17 @@ final class SnapshotCall: Inlet {
         } catch {
             return outlet.finish(error)
         }
-        let token = core.replica.backup { [self] result in
+        // Before asking: the answer may come at once, and what is set after the end nobody takes back.
+        caller.whenLeft { [self] in
+            if let token { core.replica.withdraw(token) }
+            if !isReading { end() }
+        }
+        if caller.hasLeft { return }
+        token = core.replica.backup { [self] result in
             switch result {
             case .failure(let reason): outlet.finish(V3Error(reason))
             case .success(let copy): begin(copy)
             }
-        }
-        caller.whenLeft { [self] in
-            core.replica.withdraw(token)
-            if !isReading { end() }
         }
     }
 
