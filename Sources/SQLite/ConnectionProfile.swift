@@ -41,7 +41,7 @@ package enum ConnectionProfile: Sendable {
             // The cache has room for the pages of a whole layer, which would else be freed and allocated anew each time; it is emptied in a pause.
             return always + [
                 ConnectionProfile.freePagesCanBeGivenBack, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL", "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
-                "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-14000", "PRAGMA cache_spill=6144",
+                "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-18000", "PRAGMA cache_spill=6144",
             ]
         case .reader: return always + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]
         case .copier: return always

@@ -31,16 +31,16 @@ struct ReaderTests {
         let passages = Passages()
         var next: UInt64 = 1
         try Failpoint.$observer.withValue({ passages.note($0) }) {
-            // 160 MiB of WAL. A wait of 100 ms for each of the later ones came to minutes.
-            for _ in 0..<3200 {
+            // 200 MiB of WAL. A wait of 100 ms for each of the later ones came to minutes.
+            for _ in 0..<4000 {
                 try store.write(nil, [Logs.entry(next, value: [UInt8](repeating: 0x76, count: 48_000))])
                 try store.checkpointIfDue()
                 next += 1
             }
         }
-        #expect(store.bytesHeldUp > 150 << 20)
-        #expect(passages.count(of: "log.checkpoint.begin") < 40)
-        #expect(passages.count(of: "log.append.before-commit") == 3200)
+        #expect(store.bytesHeldUp > 190 << 20)
+        #expect(passages.count(of: "log.checkpoint.begin") < 45)
+        #expect(passages.count(of: "log.append.before-commit") == 4000)
         reader.close()
         for _ in 0..<400 where store.bytesHeldUp > 0 {
             try store.write(nil, [Logs.entry(next, value: [UInt8](repeating: 0x76, count: 48_000))])
@@ -49,7 +49,7 @@ struct ReaderTests {
         }
         #expect(store.bytesHeldUp == 0, "nobody is in the way any more")
         try store.write(nil, [Logs.entry(next)])
-        #expect(Files.size(path + "-wal") <= 129 << 20, "and the WAL is cut")
+        #expect(Files.size(path + "-wal") <= 177 << 20, "and the WAL is cut")
     }
 
     @Test("A log that is replaced holds the same, and goes on; what was written meanwhile is in it")

@@ -68,6 +68,7 @@ final class Applier: @unchecked Sendable {
     private let fail: @Sendable (StorageError) -> Never
     /// When the oldest change that is not yet on its way to the file was made; steady nanoseconds.
     private var gatheringSince: Int64?
+    private var lastAppliedAt: Int64 = 0
     /// What waits for the file to have everything up to an entry; in order.
     private var waitingForFile: [(upTo: Index, what: WaitingForFile)] = []
 
@@ -407,7 +408,8 @@ final class Applier: @unchecked Sendable {
             let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
             results.append(AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome))
         }
-        if gatheringSince == nil { gatheringSince = WallClock.steady }
+        lastAppliedAt = WallClock.steady
+        if gatheringSince == nil { gatheringSince = lastAppliedAt }
         tell()
     }
 
@@ -416,8 +418,9 @@ final class Applier: @unchecked Sendable {
 
     private func giveOutLayer(isUrgent: Bool) {
         guard let since = gatheringSince, !applier.isWriting else { return }
-        let age = (WallClock.steady - since) / 1_000_000
-        guard isUrgent || gathered.isDue(age: age, isLogCheckpointNear: tree.isLogCheckpointNear), let layer = applier.freeze() else { return }
+        let now = WallClock.steady
+        let (age, quiet) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
+        guard isUrgent || gathered.isDue(age: age, quiet: quiet, isLogCheckpointNear: tree.isLogCheckpointNear), let layer = applier.freeze() else { return }
         gatheringSince = nil
         tree.submit(.write(layer))
     }

@@ -243,6 +243,7 @@ final class LogWriter: @unchecked Sendable {
         let requests = orders.map(\.0)
         let entries = LogWriter.entries(of: requests)
         let changes = requests.map { LogChange(hardState: $0.hardState, truncateFrom: $0.truncateFrom, entries: $0.entries) }
+        if !entries.isEmpty { store.isAlone = requests.contains { $0.durableIsCommitted } }
         var messages: [LoopMessage] = []
         // An order without contents only waits for those before it.
         if changes.contains(where: { $0.hardState != nil || $0.truncateFrom != nil || !$0.entries.isEmpty }) {

@@ -77,7 +77,7 @@ final class TreeWriter: @unchecked Sendable {
 
     private static let retryMilliseconds = 250
     /// So long nobody has asked for anything: then memory is given back. Under load layers come as seldom as that.
-    private static let pauseMilliseconds = 1000
+    private static let pauseMilliseconds = LayerPolicy.ageMillisecondsMax
     private static let pauseAtRestMilliseconds = 250
     /// And so much longer: then the file is tidied.
     private static let restMilliseconds = 4000

@@ -144,8 +144,9 @@ package enum WALFile {
         private let descriptor: Int32
         private var (block, start): ([UInt8], Int) = ([], 0)
 
-        /// - Parameter bytesAhead: read at a time. Of a WAL many frames: there may be tens of thousands.
-        init?(_ path: String, bytesAhead: Int = 1 << 20) {
+        /// - Parameter bytesAhead: read at a time. Of a WAL many frames: there may be tens of thousands. But so few that they stay in the
+        ///   processor's cache, and that the allocator does not ask the system for new pages each time.
+        init?(_ path: String, bytesAhead: Int = 64 << 10) {
             (self.path, self.bytesAhead) = (path, bytesAhead)
             descriptor = FileSystem.simulated == nil ? open(path, O_RDONLY | O_CLOEXEC) : -1
             if descriptor < 0, FileSystem.simulated == nil { return nil }
@@ -376,17 +377,18 @@ package enum WALFile {
         }
 
         mutating func add(_ bytes: ArraySlice<UInt8>, isBigEndian: Bool) {
-            bytes.withUnsafeBytes { buffer in
+            // In registers: for all that the compiler knows, `self` could lie among the bytes.
+            self = bytes.withUnsafeBytes { [self] buffer in
+                var (first, second) = (self.first, self.second)
                 var position = 0
-                while position + 8 <= buffer.count {
-                    var one = buffer.loadUnaligned(fromByteOffset: position, as: UInt32.self)
-                    var two = buffer.loadUnaligned(fromByteOffset: position + 4, as: UInt32.self)
-                    one = isBigEndian ? UInt32(bigEndian: one) : UInt32(littleEndian: one)
-                    two = isBigEndian ? UInt32(bigEndian: two) : UInt32(littleEndian: two)
-                    first = first &+ one &+ second
-                    second = second &+ two &+ first
-                    position += 8
+                while position &+ 8 <= buffer.count {
+                    let one = buffer.loadUnaligned(fromByteOffset: position, as: UInt32.self)
+                    let two = buffer.loadUnaligned(fromByteOffset: position &+ 4, as: UInt32.self)
+                    first = first &+ (isBigEndian ? UInt32(bigEndian: one) : UInt32(littleEndian: one)) &+ second
+                    second = second &+ (isBigEndian ? UInt32(bigEndian: two) : UInt32(littleEndian: two)) &+ first
+                    position &+= 8
                 }
+                return Sum(first, second)
             }
         }
 

@@ -51,6 +51,8 @@ package final class LogStore {
     private var bytesUncopied = 0
     /// The last cut is complete, and there was no checkpoint since.
     var isJustCut = false
+    /// No other member has a vote; checkpoints are timed by it.
+    package var isAlone = false
     package let identity: Identity
     package internal(set) var hardState: HardState
     /// What lies before the first entry that is kept.
@@ -69,9 +71,7 @@ package final class LogStore {
 
     /// Rows whose chain is checked at every start, whatever the size of the log.
     package static let quickCheckRows: UInt64 = 512
-    /// The WAL is written to this size once, when the file is made, and from then on only overwritten.
-    private static let grownBytes = 8 << 20
-    /// A checkpoint is due from here on. By then the tree holds most of what was written, it is cut, and its pages are not copied.
+    /// The usual size of the WAL at a checkpoint; see `LogCheckpointPolicy`.
     package static let checkpointBytes = Failpoint.bound("ETCLITE_LOG_CHECKPOINT_BYTES", otherwise: 64 << 20)
     private let checkpointBytes: Int
     /// Of a page in the WAL; an old file has larger pages.
@@ -142,7 +142,7 @@ package final class LogStore {
     /// The WAL gets its size, once: overwriting it later is a third cheaper than letting it grow.
     private static func grow(_ connection: Connection) throws(SQLiteError) {
         let pageBytes = try connection.pageBytes()
-        let frames = FileSystem.simulated?.logFrames ?? grownBytes / pageBytes
+        let frames = FileSystem.simulated?.logFrames ?? LogCheckpointPolicy.grown / pageBytes
         try connection.transaction { () throws(SQLiteError) in
             try connection.execute("CREATE TABLE growth(filler BLOB)")
             try connection.execute("INSERT INTO growth VALUES (zeroblob(\((frames - 64) * pageBytes)))")
@@ -205,7 +205,7 @@ package final class LogStore {
         // is copied when that is due anyway; a start that waited for it would take twice as long.
         guard framesDropped > 0, FileOperations.hasRoomForWAL(of: path) else { return }
         do {
-            try storing { () throws(SQLiteError) in _ = try connection.checkpoint(.restart, patienceMilliseconds: 200) }
+            try storing { () throws(SQLiteError) in _ = try connection.checkpoint(.restart, patienceMilliseconds: 200, leavingOutFreePages: true) }
         } catch .diskFull {} catch { throw error }
     }
 
@@ -305,32 +305,23 @@ package final class LogStore {
     /// either: with a reader in the way the WAL grows on, and how far is the owner's business.
     package func checkpointIfDue() throws(StorageError) {
         try limitWAL()
-        // Just behind a cut there is least to copy, so it is waited for a little; and a little more for a cut that leaves less.
-        var step = isJustCut ? checkpointFrames : checkpointFrames / 2 * 3
-        if isJustCut, try bytesUsed() > checkpointBytes / 16 { step = checkpointFrames / 4 * 5 }
-        // What was tried early, and held up, is tried on: else a reader that has left would long be taken for one that stays.
-        if isCheapToCopy || backlog.wasTried(frames.frames) { step = min(step, grownFrames) }
+        let policy = checkpointPolicy
+        let step = policy.due(leftByCut: isJustCut ? try bytesUsed() : nil, wasHeldUp: backlog.wasTried(frames.frames)) / frameBytes
         isJustCut = false
-        let hasPortion = isCheapToCopy && bytesUncopied >= LogStore.portionBytes
-        guard backlog.isDue(frames.frames, every: hasPortion ? 1 : step) else { return }
+        guard backlog.isDue(frames.frames, every: policy.hasPortion ? 1 : step) else { return }
         Failpoint.pass("log.checkpoint.begin")
         let result = try storing { () throws(SQLiteError) in try connection.checkpoint(.passive, leavingOutFreePages: true) }
-        backlog.tried(at: frames.frames, every: step, isComplete: result.isComplete)
+        backlog.tried(at: frames.frames, every: min(step, LogCheckpointPolicy.betweenTriesMax / frameBytes), isComplete: result.isComplete)
         if result.isComplete { bytesUncopied = 0 }
         Failpoint.pass("log.checkpoint.end")
     }
 
-    /// Small commits write the same pages again and again, so little of their WAL has to be copied. That is done before it outgrows its first size: a
-    /// commit that makes the file longer waits for the disk twice. Once it has grown, what it holds had better wait for its cut.
-    private var isCheapToCopy: Bool { bytesUncopied * 2 < frames.frames * frameBytes && frames.frames < grownFrames / 8 * 9 }
-
-    /// And as soon as their entries come to so much: everybody waits for a checkpoint, a few milliseconds for one of this size.
-    private static let portionBytes = 384 << 10
-
-    private var grownFrames: Int { LogStore.grownBytes / frameBytes }
+    private var checkpointPolicy: LogCheckpointPolicy {
+        LogCheckpointPolicy(wal: frames.frames * frameBytes, entries: bytesUncopied, usual: checkpointFrames * frameBytes, isAlone: isAlone)
+    }
 
     /// A long WAL is soon to be copied, all but what has been cut by then.
-    package var isCheckpointNear: Bool { bytesUncopied > 0 && frames.frames >= checkpointFrames / 4 * 3 && bytesHeldUp == 0 }
+    package var isCheckpointNear: Bool { checkpointPolicy.isNear && bytesHeldUp == 0 }
 
     /// On a full disk: the WAL goes into the file if that has room, and what it took is there for all.
     package func makeRoom() throws(StorageError) {
@@ -365,7 +356,7 @@ package final class LogStore {
         }
     }
 
-    private static let walBytesKept = 128 << 20
+    private static let walBytesKept = 176 << 20
 
     /// What has gathered in the WAL though checkpoints were tried; 0 when nobody is in their way.
     package var bytesHeldUp: Int { backlog.bytesHeldUp(frames.frames, frameBytes: frameBytes) }
@@ -388,7 +379,7 @@ package final class LogStore {
     package func bytesToSpare() throws(StorageError) -> Int {
         let free = try storing { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") ?? 0 }
         let wal = FileOperations.size(connection.path + "-wal") ?? 0
-        return Int(free) * frameBytes + max(0, Int(wal) - LogStore.grownBytes)
+        return Int(free) * frameBytes + max(0, Int(wal) - LogCheckpointPolicy.grown)
     }
 
     static func record(_ link: ChainLink, _ connection: Connection) throws(SQLiteError) {

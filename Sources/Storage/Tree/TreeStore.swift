@@ -39,7 +39,7 @@ package final class TreeStore {
     private let saveState: Statement
 
     /// A checkpoint is due from here on: pages that change again and again are copied once for all of it.
-    private static let checkpointFrames = Failpoint.bound("ETCLITE_TREE_CHECKPOINT_BYTES", otherwise: 24 << 20) / 4096
+    private static let checkpointFrames = Failpoint.bound("ETCLITE_TREE_CHECKPOINT_BYTES", otherwise: 32 << 20) / 4096
 
     /// Makes or upgrades the file.
     ///
