@@ -139,7 +139,8 @@ let targets: [Target] = [
     tests("ControlClientTests", ["TestCertificates", "ControlClient", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",
-        ["TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "etclite", "etclitectl", "etcliteutl"] + nio, exclude: ["Clients", "Releases"]),
+        ["TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "Storage", "SQLite", "Keyspace", "Wire", "etclite", "etclitectl", "etcliteutl"] + nio,
+        exclude: ["Clients", "Releases"]),
     tests("TidyTests", []),
 ]
 

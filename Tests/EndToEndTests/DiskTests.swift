@@ -78,6 +78,18 @@ struct DiskTests {
         #expect(check.isClean, "\(check.text)")
     }
 
+    @Test(
+        "The disk gets full in the middle of a checkpoint of the log: nothing is lost, and it goes on when there is room",
+        .enabled(if: Program.isInstalled("clang")), arguments: [false, true])
+    func fullInCheckpoint(isKilled: Bool) throws {
+        let place = try Workplace()
+        let (directory, ledger) = try Sample.short().copy(to: place("data"))
+        // Only a checkpoint writes to the file itself.
+        let disk = try FillingDisk(at: "log.db", after: 1, in: place)
+        let server = try Server(directory, environment: disk.environment.merging(["ETCLITE_LOG_CHECKPOINT_BYTES": "\(4 << 20)"]) { $1 })
+        try disk.requireSurvival(of: server, ledger, isKilled: isKilled)
+    }
+
     /// Makes one fsync of one file fail once, 300 ms after it was asked for: by then every honest acknowledgement has arrived.
     /// A program that tries again would get away with it.
     private static let shim = """

@@ -144,6 +144,19 @@ struct ReaderTests {
         try ledger.requireNoComplaints(about: server)
     }
 
+    /// At the first byte of the copy, at its first commit, and when it has taken the place and is not open yet.
+    @Test(
+        "The disk gets full while the log is replaced: nothing is lost, and it goes on when there is room", .enabled(if: Program.isInstalled("clang")),
+        arguments: ["log.db.next.partial", "log.db.next.partial-wal", "log.db.next"], [false, true])
+    func fullDisk(at file: String, isKilled: Bool) throws {
+        let place = try Workplace()
+        let (directory, ledger) = try Sample.short().copy(to: place("data"))
+        let disk = try FillingDisk(at: file, in: place)
+        let server = try Server(directory, environment: Self.bounds.merging(disk.environment) { $1 })
+        let reader = try OpenReader(directory + "/member/log.db", Self.books[0].query, in: place)
+        try disk.requireSurvival(of: server, ledger, isKilled: isKilled) { try reader.quit() }
+    }
+
     @Test("It dies while the file is replaced: the next start has everything", arguments: failpoints, books)
     func dies(failpoint: String, book: Book) throws {
         guard !failpoint.contains("-copied") || failpoint.contains(book.name.dropLast(3)) else { return }

@@ -96,3 +96,71 @@ struct UpgradeTests {
         try requireAnswers(release, try Server(place("data")))
     }
 }
+
+extension UpgradeTests {
+    /// `ETCLITE_UPGRADE_KEYS=1000000`, with a release build in `ETCLITE_BIN`, measures a large upgrade.
+    private static let many = OlderKeys(count: ProcessInfo.processInfo.environment["ETCLITE_UPGRADE_KEYS"].flatMap { Int($0) } ?? 20_000)
+
+    private func listing(_ number: Int, _ client: HTTPClient) throws -> HTTPClient.Response { try client.get("/many\(number)", "sorted=true") }
+
+    /// Looks at each key. Returns a hash of each listing, which is quicker to compare.
+    private func requireManyKeys(_ server: Server) throws -> [Int] {
+        let client = server.client()
+        var hashes: [Int] = []
+        for number in 0..<Self.many.directories {
+            let response = try listing(number, client)
+            let files = try response.answer().node?.files ?? [:]
+            let wrong = stride(from: number, to: Self.many.count, by: Self.many.directories).first { key in
+                Int(files["/many\(number)/key\(key)"]?.value ?? "") != key
+            }
+            try #require(wrong == nil)
+            hashes.append(response.text.hashValue)
+        }
+        return hashes
+    }
+
+    /// Stops the server and looks at its files.
+    private func requireUpgraded(_ server: Server, hash: String) throws {
+        try requireAnswers("schema-7", server)
+        #expect(try server.stop() == .exit(0), "\(server.log)")
+        let check = try Run(Program.offlineTool, ["check", server.directory], seconds: 600)
+        #expect(check.isClean && check.text.contains("state hash \(hash)"), "\(check.text)")
+    }
+
+    @Test("With many keys, killed at ten moments of its first start: a later one serves them all, with the same state hash")
+    func manyKeys() throws {
+        let place = try Workplace()
+        try unpack("schema-7", to: place("older"))
+        let hash = try Self.many.add(to: place("older"))
+        func freshCopy() throws {
+            Files.remove(place("data"))
+            try Files.copy(place("older"), to: place("data"))
+            // Else the server's first fsync would write the copy.
+            for file in ["log.db", "log.db-wal", "tree.db"] { try FileHandle(forUpdatingAtPath: place("data/member/\(file)"))?.synchronize() }
+        }
+        try freshCopy()
+        let start = steadySeconds
+        let first = try Server(place("data"))
+        #expect(try first.client().get("/many0/key0").status == 200)
+        let seconds = steadySeconds - start
+        let (file, memory) = (Files.size(place("older/member/tree.db")) >> 20, try first.child.bytes(of: .peak) >> 20)
+        print("upgrade of \(Self.many.count) keys (\(file) MB) to the first GET: \(Int(seconds * 1000)) ms, at most \(memory) MB of memory")
+        let listings = try requireManyKeys(first)
+        try requireUpgraded(first, hash: hash)
+        var early = 0
+        for step in 0..<10 {
+            try freshCopy()
+            let server = try Server(spawning: place("data"))
+            Thread.sleep(forTimeInterval: seconds * (Double(step) + 0.5) / 10)
+            server.kill()
+            #expect(server.child.ended == .signal(SIGKILL), "\(server.log)")
+            if !server.log.contains("ready to serve client requests") { early += 1 }
+            try server.restart()
+            let client = server.client()
+            let changed = try listings.indices.filter { try listing($0, client).text.hashValue != listings[$0] }
+            #expect(changed.isEmpty, "moment \(step)")
+            try requireUpgraded(server, hash: hash)
+        }
+        print("kill -9 during the upgrade: \(early) of 10 came before the server was ready")
+    }
+}
