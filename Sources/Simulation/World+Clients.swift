@@ -71,11 +71,14 @@ extension World {
         for number in workload.clients.indices where workload.clients[number].pending?.member == member { finish(number, .unknown) }
     }
 
+    /// Between two requests of a client in a quiet stretch.
+    static let quietPauses: ClosedRange<UInt64> = 100_000...60_000_000
+
     private func finish(_ number: Int, _ outcome: KeyOperation.Outcome) {
         workload.end(number, outcome, at: now)
         if isCalm, outcome != .unknown { servedInCalm += 1 }
         if isQuiet, outcome != .unknown { servedInQuiet += 1 }
-        let pauses: ClosedRange<UInt64> = isCalm ? 1_000...500_000 : isQuiet ? 100_000...60_000_000 : settings.thinkTime
+        let pauses: ClosedRange<UInt64> = isCalm ? 1_000...500_000 : isQuiet ? World.quietPauses : settings.thinkTime
         let pause = isQuiet ? workload.clients[number].chance.within(pauses) : workload.clients[number].chance.skewed(pauses)
         schedule(after: pause, .client(number))
     }

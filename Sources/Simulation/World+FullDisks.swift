@@ -48,7 +48,9 @@ extension World {
             schedule(after: 9_000_000, .lookAtFullLeader(id, faults: faultsBefore, moment: next))
         case .end(let served, let hadFound):
             count("full leaders looked at")
-            if workload.succeeded == served { checks.report("progress", "nobody was served while one disk of many was full: \(state)") }
+            // In a quiet stretch clients ask seldom, and some sleep on beyond its end.
+            let areClientsAwake = quietUntil == 0 || now > quietUntil + World.quietPauses.upperBound + 9_000_000
+            if workload.succeeded == served, areClientsAwake { checks.report("progress", "nobody was served while one disk of many was full: \(state)") }
             guard hadFound else { return }
             count("full leaders that had found it")
             if leader == nil || leader?.id == id { checks.report("full leader", "\(id) still leads, or nobody does: \(state)") }

@@ -66,6 +66,13 @@ package final class World {
         self.chance = chance
     }
 
+    /// Whether the seed draws a run of hours, with quiet stretches between its faults.
+    package static func isLong(seed: UInt64) -> Bool {
+        var chance = SimulatedChance(seed: seed)
+        var drawing = chance.branch()
+        return SimulationSettings(drawnFrom: &drawing).quiet != nil
+    }
+
     // MARK: Time
 
     package var now: UInt64 { time.now }

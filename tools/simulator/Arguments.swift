@@ -9,6 +9,8 @@ struct Arguments {
     /// These alone, in a cluster with default timings; nil: drawn from the seed, as all else.
     var settings: SimulationSettings?
     var faults: String?
+    /// Seeds of short runs are left out.
+    var isLongOnly = false
     /// Tell what happens.
     var isTraced = false
     var tellsMessages = false
@@ -16,12 +18,13 @@ struct Arguments {
     var isTalkative = false
 
     static let help = """
-        usage: tools/simulate [--seeds N] [--seed S] [--hours H] [--faults LIST] [--verbose] [--trace] [--messages]
+        usage: tools/simulate [--seeds N] [--seed S] [--hours H] [--long] [--faults LIST] [--verbose] [--trace] [--messages]
 
         Runs a whole cluster in one thread and virtual time, once for each seed, and checks what must never break.
           --seeds N   so many seeds (default 20, or 1 with --seed)
           --seed S    the first seed (default 1)
           --hours H   as many seeds as it takes to simulate H hours
+          --long      only those seeds that last two hours, quiet for the most part: more hours in the same time, and fewer faults
           --faults LIST   not what the seed says, but three members with default timings and these faults alone, separated by commas,
                       half a minute apart and more; of silentDeath the time to the next write is told:
                       \(FaultKind.allCases.map { "\($0)" }.joined(separator: ", "))
@@ -40,6 +43,7 @@ struct Arguments {
             switch word {
             case "--trace": isTraced = true
             case "--messages": (isTraced, tellsMessages) = (true, true)
+            case "--long": isLongOnly = true
             case "--verbose": isTalkative = true
             case "--seeds", "--seed", "--hours", "--faults":
                 guard let value = words.popFirst() else { return nil }

@@ -17,6 +17,7 @@ struct Simulator {
         var failed: [UInt64] = []
         var seed = arguments.first
         while UInt64(report.seeds) < arguments.seeds, report.hours < arguments.hours ?? .infinity, failed.count < failuresMax {
+            while arguments.isLongOnly, !World.isLong(seed: seed) { seed += 1 }
             let trace: ((String) -> Void)? = arguments.isTraced ? { say($0) } : nil
             let outcome = World.run(seed: seed, settings: arguments.settings, tellsMessages: arguments.tellsMessages, trace: trace)
             report.add(outcome)
