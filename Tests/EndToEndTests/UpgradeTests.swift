@@ -122,7 +122,7 @@ extension UpgradeTests {
     /// Stops the server and looks at its files.
     private func requireUpgraded(_ server: Server, hash: String) throws {
         try requireAnswers("schema-7", server)
-        #expect(try server.stop() == .exit(0), "\(server.log)")
+        #expect(try server.stop() == .signal(SIGTERM), "\(server.log)")
         let check = try Run(Program.offlineTool, ["check", server.directory], seconds: 600)
         #expect(check.isClean && check.text.contains("state hash \(hash)"), "\(check.text)")
     }
