@@ -25,7 +25,9 @@ extension World {
             faults.toRemove.append(id)
             return id
         }
-        guard voters.count < 7 else { return nil }
+        // The new one counts before it runs: with one more that is lost, nobody might ever have a majority again.
+        let unsure = machines.count { voters.contains($0.id) && $0.isSuspect }
+        guard voters.count < 7, unsure == 0 || unsure + 1 <= voters.count / 2 else { return nil }
         let id = addMachine()
         faults.toAdd.append(id)
         return id
