@@ -39,7 +39,7 @@ struct ReaderTests {
             }
         }
         #expect(store.bytesHeldUp > 190 << 20)
-        #expect(passages.count(of: "log.checkpoint.begin") < 45)
+        #expect(passages.count(of: "log.checkpoint.begin") < 40)
         #expect(passages.count(of: "log.append.before-commit") == 4000)
         reader.close()
         for _ in 0..<400 where store.bytesHeldUp > 0 {
