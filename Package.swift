@@ -135,7 +135,7 @@ let targets: [Target] = [
     tests("ServerTests", ["TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Wire", logging] + nio),
     tests("SimulationTests", ["Simulation", "CSimulatedDisk", "Replica", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Wire"]),
     tests("EtcdFilesTests", ["EtcdFiles", "Keyspace", "Revisions"], exclude: ["etcd-3.4.tar.gz"]),
-    tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Wire"]),
+    tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "Keyspace", "Revisions", "Wire"]),
     tests("ControlClientTests", ["TestCertificates", "ControlClient", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",

@@ -6,8 +6,12 @@ static inline sqlite3_destructor_type etclite_sqlite_transient(void) { return SQ
 /* A text that lasts, so that SQLite makes no copy of it. */
 static inline int etclite_sqlite_bind_empty_text(sqlite3_stmt *statement, int position) { return sqlite3_bind_text(statement, position, "", 0, SQLITE_STATIC); }
 
-/* The connection refuses what could damage its file: writing the schema table, shadow tables. */
+/* The connection refuses what could damage its file: writing the schema table, shadow tables. Triggers never fire, so one in a
+   hostile file cannot run during a migration, before the schema is compared (sqlite.org/security.html). */
 static inline int etclite_sqlite_defensive(sqlite3 *db) {
+    sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, (int *)0);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, (int *)0);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, (int *)0);
     return sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)0);
 }
 

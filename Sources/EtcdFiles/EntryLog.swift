@@ -5,6 +5,8 @@ import Wire
 package struct EntryLog {
     package private(set) var node: UInt64 = 0
     package private(set) var cluster: UInt64 = 0
+    /// The commit index of the last hard state. A lower bound: etcd does not sync a change of the commit index alone.
+    package private(set) var commit: UInt64 = 0
     /// Those behind a snapshot, without a gap.
     private var entries: [Etcdfiles_Entry] = []
     private let folder: String
@@ -36,8 +38,8 @@ package struct EntryLog {
         }
     }
 
-    /// The last entry; zeros when there is none.
-    package var end: (index: UInt64, term: UInt64) { entries.last.map { ($0.index, $0.term) } ?? (0, 0) }
+    /// The index and term of an entry, counted from 0.
+    package func position(of place: Int) -> (index: UInt64, term: UInt64) { (entries[place].index, entries[place].term) }
 
     package var count: Int { entries.count }
 
@@ -64,6 +66,12 @@ package struct EntryLog {
             }
             entries.removeSubrange(Int(place)...)
             entries.append(entry)
+        case .state:
+            // Raft's HardState (term, vote, commit) has the wire format of the first three fields of an entry.
+            guard let state = try? Etcdfiles_Entry(serializedBytes: record.data) else {
+                throw .damaged(file: path, place: "a hard state", reason: "it cannot be decoded")
+            }
+            commit = state.index
         case .snapshot:
             // A leader has sent it, when there are no entries before.
             if let mark = try? Etcdfiles_SnapshotMark(serializedBytes: record.data) { newest = max(newest, mark.index) }

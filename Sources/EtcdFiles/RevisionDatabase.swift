@@ -34,7 +34,9 @@ package struct RevisionDatabase {
     /// Each key as it is now. The file has all changes since the last compaction, in the order of their revisions; so it is read twice.
     package func keys() throws(EtcdFilesError) -> Keys { try Keys(file, leases: Set(leases.map(\.id))) }
 
-    /// The keys that are there, in the order of their revisions.
+    /// The live keys in revision order, ending with every change of the newest revision. A deletion has version 0.
+    ///
+    /// An imported store is compacted at its newest revision, and a watch that starts there must still get all events of it.
     package struct Keys {
         /// The newest, also when its key is gone.
         package private(set) var revision: Int64
@@ -58,7 +60,8 @@ package struct RevisionDatabase {
         package mutating func next() throws(EtcdFilesError) -> KeyValue? {
             while let (place, change) = try changes.next() {
                 let key = Array(change.key)
-                guard newest[key] == place else { continue }
+                guard newest[key] == place || place.revision == revision else { continue }
+                if place.isDeletion { return KeyValue(key: key, modified: revision) }
                 return KeyValue(
                     key: key, value: Array(change.value), created: change.createRevision, modified: change.modRevision, version: change.version,
                     lease: leases.contains(change.lease) ? change.lease : 0)

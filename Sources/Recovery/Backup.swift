@@ -3,14 +3,16 @@ import Storage
 
 /// Backups of a directory: one file that plain `sqlite3` opens.
 package enum Backup {
-    /// Copies the tree of a directory, with what its log has beyond it, to a new file. A server may be running there.
+    /// Copies the committed state of a directory to a new file. A server may be running there.
+    ///
+    /// - Parameter leftOut: called when the log has entries that the backup lacks.
     package static func make(
-        of path: String, to file: String, progress: ProgressReport? = nil
+        of path: String, to file: String, progress: ProgressReport? = nil, leftOut: (UncommittedTail) -> Void = { _ in }
     ) throws(RecoveryError) -> BackupManifest {
-        let directory = try Looking.directory(path)
-        return try recovering { () throws(StorageError) in
-            try BackupFile.make(of: directory, to: file, progress: progress)
-        }
+        let reader = try Looking.reader(path)
+        let manifest = try recovering { () throws(StorageError) in try BackupFile.make(of: reader, to: file, progress: progress) }
+        if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) { leftOut(tail) }
+        return manifest
     }
 
     /// From `tree.db` alone, for a directory whose log cannot be read. The last changes may be missing: the manifest says up to where it goes.
@@ -23,6 +25,14 @@ package enum Backup {
     package static func look(at file: String) throws(RecoveryError) -> (manifest: BackupManifest, revision: Int64) {
         try Looking.file(file)
         return try recovering { () throws(StorageError) in try BackupFile.look(at: file) }
+    }
+}
+
+extension UncommittedTail {
+    /// The note of a command whose result lacks these entries.
+    package var leftOutNotice: String {
+        "\(self): left out, although acknowledged writes may be among them. To include those, repeat this while the member "
+            + "runs with a quorum, or after a start with --force-new-cluster if the cluster is lost"
     }
 }
 

@@ -9,17 +9,22 @@ package enum Compaction {
         package let state: TreeState
         /// Entries that the source keeps and the new directory does not.
         package let entriesCut: UInt64
+        /// Kept in the new log, and not applied.
+        package let uncommittedTail: UncommittedTail?
         package let bytesBefore: Int
         package let bytesAfter: Int
     }
 
-    /// The tree is brought up to the end of the log first, so nothing acknowledged is lost. Its state hash is counted in the
-    /// source and in the copy.
+    /// The tree is brought up to the commit index, and the log is cut there. Later entries, the term and the vote are kept as
+    /// they are: the cluster decides about those entries. The state hash is computed in the source and in the copy.
     package static func run(
         _ path: String, into new: String, progress: ProgressReport? = nil
     ) throws(RecoveryError) -> Report {
-        let source = try Looking.reader(path)
-        let directory = source.directory
+        let directory = try Looking.directory(path)
+        let source = try recovering { () throws(StorageError) in
+            try Looking.requireStopped(directory)
+            return try DirectoryReader(directory)
+        }
         let built = try NewDirectory.build(
             new,
             { (target: DataDirectory) throws(StorageError) in
@@ -28,25 +33,24 @@ package enum Compaction {
                 let expected = try source.currentTree(progress).state
                 if source.hasTree { try TreeCopy.make(of: directory, to: target.tree) }
                 let state = try TreeCopy.bringUp(
-                    target.tree, with: source.log, upTo: source.tail.position.index, historyEvents: source.historyEvents,
+                    target.tree, with: source.log, upTo: source.committed, historyEvents: source.historyEvents,
                     progress: progress)
                 Failpoint.pass("compact.tree-made")
-                // A server that writes on meanwhile has taken its tree further than the log that was looked at.
-                guard state == expected || state.applied.index > expected.applied.index else {
+                try Looking.requireStopped(directory)
+                guard state == expected else {
                     throw .damaged(
                         file: target.tree, place: "table state, state_hash",
                         reason: "it is \(state.hash.hex), and was \(expected.hash.hex) before")
                 }
-                let link =
-                    state.applied == source.tail.position
-                    ? source.tail : ChainLink(position: state.applied, checksum: 0)
-                try LogCopy.makeEmpty(
-                    from: source.log, behind: link, to: target.log, origin: source.log.identity.origin)
+                try LogCopy.make(
+                    of: source.log, behind: source.log.link(at: source.committed), upTo: source.tail.position.index,
+                    to: target.log, origin: source.log.identity.origin, progress: progress)
+                try LogCopy.shrink(target.log)
                 return state
             }, pass: { Failpoint.pass("compact.before-rename") })
         return Report(
-            directory: new, state: built, entriesCut: source.entryCount, bytesBefore: bytes(directory.path),
-            bytesAfter: bytes(new))
+            directory: new, state: built, entriesCut: source.entryCount - (source.uncommittedTail?.count ?? 0),
+            uncommittedTail: source.uncommittedTail, bytesBefore: bytes(directory.path), bytesAfter: bytes(new))
     }
 
     private static func bytes(_ path: String) -> Int {

@@ -7,8 +7,11 @@ extension Restore {
     ) throws(RecoveryError) -> Report {
         let between = try FileBetween(beside: path)
         defer { between.remove() }
-        _ = try Backup.make(of: directory, to: between.path, progress: progress)
-        return try aNewMember().run(between.path, into: path)
+        var notices: [String] = []
+        _ = try Backup.make(of: directory, to: between.path, progress: progress, leftOut: { notices.append($0.leftOutNotice) })
+        var report = try aNewMember().run(between.path, into: path)
+        report.notices += notices
+        return report
     }
 
     /// The same of a server that sends its backup: `receive` puts the pieces into the file and returns the state hash that was announced.
@@ -26,7 +29,7 @@ extension Restore {
 
     /// As `etcdctl backup` leaves it: ids drawn anew, no name, and the peer URL that a lone member has by default (cluster.md §12).
     private static func aNewMember() -> Restore {
-        Restore(name: "", peerURLs: ["http://localhost:2380"], token: String(UInt64.random(in: 0...UInt64.max), radix: 16))
+        Restore(name: "", peerURLs: ["http://localhost:2380"], token: randomToken())
     }
 }
 

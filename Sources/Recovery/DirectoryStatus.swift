@@ -3,8 +3,7 @@ import Raft
 import Storage
 import Wire
 
-/// What a data directory is and how far it has come, as a server would start from it: the rest of the log is applied in
-/// memory first.
+/// The identity and state of a data directory, with the entries that are known to be committed applied in memory.
 package struct DirectoryStatus: Sendable {
     package struct File: Sendable {
         package let name: String
@@ -20,16 +19,17 @@ package struct DirectoryStatus: Sendable {
     package let term: Term
     /// What the disk knows to be committed; a lower bound.
     package let commit: Index
+    package let uncommittedTail: UncommittedTail?
     /// The first entry that is kept; nil when none is.
     package let first: Index?
     package let last: Index
-    /// Entries up to here are in `tree.db`; the rest is applied at the next start.
+    /// Entries up to here are in `tree.db`.
     package let stored: Index
-    /// After the rest of the log.
+    /// The entry at the commit index.
     package let applied: LogPosition
-    /// The v2 index after the rest of the log.
+    /// The v2 index at the commit index.
     package let keysIndex: UInt64
-    /// Of the store with revisions, after the rest of the log, as the next two.
+    /// Of the store with revisions, at the commit index, as the next two.
     package let revisions: RevisionCounters
     package let keys: Int64
     package let leases: Int
@@ -52,7 +52,8 @@ package struct DirectoryStatus: Sendable {
         holder = directory.holder
         identity = reader.log.identity
         term = max(reader.log.hardState.term, reader.tail.position.term)
-        commit = reader.log.hardState.commit
+        commit = reader.committed
+        uncommittedTail = reader.uncommittedTail
         entries = reader.entryCount
         first = entries == 0 ? nil : reader.log.cut.position.index.next
         last = reader.tail.position.index

@@ -10,6 +10,8 @@ package enum EtcdExport {
         package let backup: BackupManifest
         package let revision: Int64
         package let summary: SnapshotSummary
+        /// The entries of a directory's log that the snapshot lacks.
+        package let leftOut: UncommittedTail?
     }
 
     /// - Parameters:
@@ -20,9 +22,10 @@ package enum EtcdExport {
         guard !EtcdImport.isFor(source) else { throw .refused("\(source) is of an etcd already") }
         return try PrivateFolder.with(beside: path) { (folder) throws(RecoveryError) in
             let (backup, manifest): (String, BackupManifest)
+            var leftOut: UncommittedTail?
             if FileOperations.isDirectory(source) {
                 backup = folder + "/backup.db"
-                manifest = try Backup.make(of: source, to: backup, progress: progress)
+                manifest = try Backup.make(of: source, to: backup, progress: progress, leftOut: { leftOut = $0 })
             } else {
                 (backup, manifest) = (source, try Backup.look(at: source).manifest)
             }
@@ -34,7 +37,7 @@ package enum EtcdExport {
                 try FileOperations.renameIfFree(made, to: path)
                 return (revisions.newest, summary)
             }
-            return Report(backup: manifest, revision: revision, summary: summary)
+            return Report(backup: manifest, revision: revision, summary: summary, leftOut: leftOut)
         }
     }
 

@@ -49,6 +49,8 @@ struct EtcdImport {
         /// Of the member whose directory it was, as the cluster knew it.
         let name: String?
         let peerURLs: [String]
+        /// The size of etcd's cluster; 0 for a snapshot.
+        let memberCount: Int
         /// What whoever goes on from here must know.
         let notices: [String]
     }
@@ -56,6 +58,8 @@ struct EtcdImport {
     func write(to file: String) throws(StorageError) -> Outcome {
         let identity = Identity(member: MemberID(log?.node ?? 0), cluster: MemberID(log?.cluster ?? 0), origin: "etcd")
         var neighbours = KeyNeighbours()
+        var applied = LogPosition(
+            index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)), term: Term(snapshot?.term ?? 0))
         _ = try BackupFile.make(to: file, identity: identity) { (new: TreeImport) throws(StorageError) in
             let keys = TreePath("/1")
             for (path, node) in snapshot?.store?.nodes ?? [] {
@@ -72,23 +76,40 @@ struct EtcdImport {
                 while let key = try reading({ () throws(EtcdFilesError) in try keys.next() }) { try new.add(key) }
                 new.go(toRevision: keys.revision)
             }
-            if let log { try apply(log, to: new, &neighbours) }
-            let (index, term) = log?.end ?? (0, 0)
-            try new.finish(
-                at: LogPosition(index: Index(max(index, snapshot?.index ?? 0, database?.applied ?? 0)), term: Term(max(term, snapshot?.term ?? 0))))
+            if let log { try applyCommitted(log, to: new, &neighbours, &applied) }
+            try new.finish(at: applied)
         }
-        let isProtected = database?.isProtected == true || neighbours.isProtected
+        var notices: [String] = []
+        if database?.isProtected == true || neighbours.isProtected {
+            notices.append(
+                "etcd asked for passwords. Its users and roles were not taken over, and everybody may do everything: "
+                    + "make them anew before others reach the port")
+        }
+        if let log, log.count > 0,
+            let tail = UncommittedTail(committed: applied.index, last: Index(log.position(of: log.count - 1).index))
+        {
+            notices.append(
+                "\(tail): left out, although acknowledged writes may be among them. To include those, start the etcd cluster, "
+                    + "stop it with SIGTERM, and import again")
+        }
         let member = log.map { neighbours.member($0.node) }
         return Outcome(
-            name: member?.name, peerURLs: member?.peerURLs ?? [],
-            notices: isProtected
-                ? ["etcd asked for passwords. Its users and roles were not taken over, and everybody may do everything: make them anew before others reach the port"]
-                : [])
+            name: member?.name, peerURLs: member?.peerURLs ?? [], memberCount: neighbours.memberCount, notices: notices)
     }
 
-    /// As etcd does it at each start: its v2 store is in memory, and its file as old as the last snapshot; the v3 store may lack a moment after a crash.
-    private func apply(_ log: EntryLog, to new: TreeImport, _ neighbours: inout KeyNeighbours) throws(StorageError) {
+    /// Applies the entries that are known to be committed, as etcd does at each start: its v2 store is as old as the last
+    /// snapshot, and its v3 store may lack the last moment before a crash.
+    ///
+    /// - Parameter applied: the last entry that either store holds; moves on with the entries.
+    private func applyCommitted(
+        _ log: EntryLog, to new: TreeImport, _ neighbours: inout KeyNeighbours, _ applied: inout LogPosition
+    ) throws(StorageError) {
+        let committed = max(log.commit, applied.index.value)
         for place in 0..<log.count {
+            let position = log.position(of: place)
+            // The only voter commits an entry by storing it.
+            guard position.index <= committed || neighbours.isOnlyVoter(log.node) else { return }
+            applied = LogPosition(index: max(applied.index, Index(position.index)), term: max(applied.term, Term(position.term)))
             let (index, effect) = try reading { () throws(EtcdFilesError) in try log.effect(of: place) }
             switch effect {
             case .keys(let command, let time):

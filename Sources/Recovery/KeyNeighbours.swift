@@ -27,14 +27,27 @@ struct KeyNeighbours {
     var isProtected: Bool { text("/2/enabled") == "true" }
 
     func member(_ id: UInt64) -> (name: String?, peerURLs: [String]) {
-        struct Attributes: Decodable {
-            let name: String?
-            let peerURLs: [String]?
-        }
-        func attributes(_ name: String) -> Attributes? {
-            try? JSONDecoder().decode(Attributes.self, from: Data(text("/0/members/\(String(id, radix: 16))/\(name)").utf8))
-        }
-        return (attributes("attributes")?.name, attributes("raftAttributes")?.peerURLs ?? [])
+        let path = "/0/members/\(String(id, radix: 16))"
+        return (attributes(path + "/attributes")?.name, attributes(path + "/raftAttributes")?.peerURLs ?? [])
+    }
+
+    /// Voters and learners.
+    var memberCount: Int { memberPaths.count }
+
+    func isOnlyVoter(_ id: UInt64) -> Bool {
+        memberPaths.filter { attributes($0 + "/raftAttributes")?.isLearner != true } == ["/0/members/\(String(id, radix: 16))"]
+    }
+
+    private var memberPaths: [String] { tree.table.children(of: TreePath("/0/members")).map(\.path.text) }
+
+    private struct Attributes: Decodable {
+        let name: String?
+        let peerURLs: [String]?
+        let isLearner: Bool?
+    }
+
+    private func attributes(_ path: String) -> Attributes? {
+        try? JSONDecoder().decode(Attributes.self, from: Data(text(path).utf8))
     }
 
     private func text(_ path: String) -> String { String(decoding: tree.table.node(at: TreePath(path))?.value ?? [], as: UTF8.self) }

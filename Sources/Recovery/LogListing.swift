@@ -34,6 +34,8 @@ package struct LogListing: Sendable {
         package let operation: String
         /// What a keys entry asks for; nil for others.
         package let command: Command?
+        /// False when the directory does not show whether the cluster committed the entry.
+        package let isKnownCommitted: Bool
     }
 
     /// Shows the wanted entries in order until `body` returns false. The chain is checked on the way.
@@ -43,7 +45,10 @@ package struct LogListing: Sendable {
     package func visit(_ path: String, _ body: (Line) -> Bool) throws(RecoveryError) -> Int {
         let directory = try Looking.directory(path)
         return try recovering { () throws(StorageError) in
+            // The log is listed even when the tree is unreadable; fewer entries are known to be committed then.
+            let tree = try? DirectoryReader.storedTree(directory)
             let log = try DirectoryReader.logOnly(directory)
+            let committed = try log.knownCommitIndex(tree: tree)
             let cut = log.cut.position.index
             // The link before the first wanted entry; an entry that is gone already means the first that is kept.
             let before = Index(max(cut.value, (from ?? 1) == 0 ? 0 : (from ?? 1) - 1))
@@ -54,7 +59,7 @@ package struct LogListing: Sendable {
                 if let to, entry.index.value > to { return false }
                 guard wants(entry.payload) else { return true }
                 shown += 1
-                return body(Line(entry))
+                return body(Line(entry, isKnownCommitted: entry.index <= committed))
             }
             return shown
         }
@@ -90,7 +95,8 @@ extension Operation {
 }
 
 extension LogListing.Line {
-    init(_ entry: LogEntry) {
+    init(_ entry: LogEntry, isKnownCommitted: Bool) {
+        self.isKnownCommitted = isKnownCommitted
         self.entry = entry
         let payload = entry.payload
         command = CommandCodec.decode(payload)

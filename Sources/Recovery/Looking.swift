@@ -1,4 +1,5 @@
 import Glibc
+import Raft
 import Storage
 
 /// Opening what is only looked at.
@@ -28,9 +29,35 @@ package enum Looking {
         return directory
     }
 
+    /// Opens both files of a data directory.
+    ///
+    /// On a running member of a cluster, only the tree shows that an entry was committed, up to a second later. This waits
+    /// until it covers the entries that the log had at the first look, so that a write acknowledged before is not left out.
     static func reader(_ path: String) throws(RecoveryError) -> DirectoryReader {
         let directory = try directory(path)
-        return try recovering { () throws(StorageError) in try DirectoryReader(directory) }
+        return try recovering { () throws(StorageError) in
+            var reader = try DirectoryReader(directory)
+            let wanted = reader.tail.position.index
+            for _ in 0..<maxPolls where reader.committed < wanted && directory.holder != .nobody {
+                usleep(pollMicroseconds)
+                reader = try DirectoryReader(directory)
+            }
+            return reader
+        }
+    }
+
+    /// Three seconds in all: a member without a quorum never catches up.
+    private static let maxPolls = 30
+    private static let pollMicroseconds: UInt32 = 100_000
+
+    /// Refuses a directory with a running server, for commands whose output keeps the member's identity.
+    ///
+    /// The copy would lack the votes and acknowledgements that the member gives after it was read.
+    static func requireStopped(_ directory: DataDirectory) throws(StorageError) {
+        guard case .process = directory.holder else { return }
+        throw .refused(
+            "a server is running on \(directory.path), and a copy with its identity would lack what it acknowledges meanwhile; "
+                + "stop it first, or make a backup")
     }
 
     /// A backup file that can be read.

@@ -1,8 +1,12 @@
 import Keyspace
 import Raft
 import Storage
+import Wire
 
-/// Makes the tree of a directory once more from its log, in a new directory with the same identity.
+/// Rebuilds the tree of a directory from the committed entries of its log, in a new directory.
+///
+/// Without `to`, the result is the same member: it keeps the identity, the term, the vote and the whole log. With `to` it forks
+/// history, so it is the only member of a new cluster, like a restored backup.
 package struct Replay: Sendable {
     /// The oldest state that the log reaches.
     package enum Start: Equatable, Sendable {
@@ -18,11 +22,15 @@ package struct Replay: Sendable {
         /// How many entries were applied.
         package let replayed: UInt64
         package let state: TreeState
-        /// The stored tree of the source was reached on the way and is the same. Nil: it was not reached, or there is none.
+        /// True when the replay reached the stored tree's index with the same state hash and counters. Nil: not compared.
         package let isSameAsSource: Bool?
+        /// The identity of the new directory.
+        package let identity: Identity
+        /// Kept in the new log, and not applied.
+        package let uncommittedTail: UncommittedTail?
     }
 
-    /// The last entry to apply; nil: all.
+    /// The last entry to apply; nil: all that are known to be committed.
     package var to: UInt64?
 
     package init(to: UInt64? = nil) { self.to = to }
@@ -31,85 +39,47 @@ package struct Replay: Sendable {
         _ path: String, into new: String, progress: ProgressReport? = nil
     ) throws(RecoveryError) -> Report {
         let directory = try Looking.directory(path)
+        if let to { return try fork(directory, at: Index(to), into: new, progress) }
         return try NewDirectory.build(
             new,
-            { (target: DataDirectory) throws(StorageError) in
-                try build(directory, target, new, progress)
+            { (target: DataDirectory) throws(StorageError) -> Report in
+                try Looking.requireStopped(directory)
+                let source = try ReplaySource(directory, progress: progress)
+                let tree = try source.buildTree(at: target.tree, upTo: source.committed)
+                Failpoint.pass("replay.tree-made")
+                var identity = source.log.identity
+                identity.origin += "; replayed up to \(source.committed)"
+                let last = try source.log.last()
+                try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)
+                try Looking.requireStopped(directory)
+                return Report(
+                    directory: new, start: tree.start, replayed: tree.replayed, state: tree.state, isSameAsSource: tree.isSame,
+                    identity: identity, uncommittedTail: UncommittedTail(committed: source.committed, last: last))
             }, pass: { Failpoint.pass("replay.before-rename") })
     }
 
-    private func build(
-        _ source: DataDirectory, _ target: DataDirectory, _ new: String, _ progress: ProgressReport?
-    ) throws(StorageError) -> Report {
-        let log = try DirectoryReader.logOnly(source)
-        let tail = try log.verifiedTail(rows: 1).position.index
-        let end = try lastEntry(log, tail)
-        let outcome =
-            log.cut == .origin
-            ? try fromEmpty(source, log, end, target, progress)
-            : try fromStoredTree(source, log, end, target, progress)
-        Failpoint.pass("replay.tree-made")
-        try LogCopy.make(
-            of: log, upTo: end, to: target.log, origin: "\(log.identity.origin); replayed up to \(end)", progress: progress)
-        return Report(
-            directory: new, start: outcome.start, replayed: outcome.replayed, state: outcome.state,
-            isSameAsSource: outcome.isSame)
-    }
-
-    private func lastEntry(_ log: LogContents, _ tail: Index) throws(StorageError) -> Index {
-        guard let to else { return tail }
-        guard to <= tail.value else { throw .refused("--to \(to): the log ends at \(tail)") }
-        guard to >= log.cut.position.index.value else {
-            throw .refused("--to \(to): the log begins behind \(log.cut.position.index); restore a backup from that time instead")
-        }
-        return Index(to)
-    }
-
-    private typealias Outcome = (start: Start, replayed: UInt64, state: TreeState, isSame: Bool?)
-
-    private func fromEmpty(
-        _ source: DataDirectory, _ log: LogContents, _ end: Index, _ target: DataDirectory, _ progress: ProgressReport?
-    ) throws(StorageError) -> Outcome {
-        // A tree that cannot be read is no reason to stop: this is how to get a new one.
-        let stored = try? DirectoryReader.storedState(source)
-        // But a log that lacks what the tree has applied would give a tree without that.
-        if let stored, case .nobody = source.holder { try log.requireReach(of: stored.state, file: source.tree) }
-        let historyEvents = stored?.historyEvents ?? TreeReader.historyEventsDefault
-        let store = try TreeStore(target.tree, historyEvents: historyEvents)
-        let applier = try EntryApplier(file: store.reader(), historyEvents: historyEvents)
-        var isSame: Bool?
-        if let stored, stored.state.applied.index <= end {
-            try LogReplay.run(log, applier, into: store, upTo: stored.state.applied.index, progress: progress)
-            guard store.state == stored.state else {
-                throw .damaged(
-                    file: source.tree, place: "table state",
-                    reason: "its state hash is \(stored.state.hash.hex) at entry \(stored.state.applied.index), the log comes to "
-                        + "\(store.state.hash.hex) at \(store.state.applied.index); move the file away to replay without it")
+    /// Makes a backup of the state at `end` and restores it, under the member's name and peer URLs.
+    private func fork(
+        _ directory: DataDirectory, at end: Index, into new: String, _ progress: ProgressReport?
+    ) throws(RecoveryError) -> Report {
+        try NewDirectory.requireFree(new)
+        return try PrivateFolder.with(beside: new) { (folder) throws(RecoveryError) -> Report in
+            let (file, backup) = (folder + "/tree.db", folder + "/backup.db")
+            let (tree, member) = try recovering { () throws(StorageError) -> (ReplaySource.BuiltTree, Member?) in
+                let source = try ReplaySource(directory, progress: progress)
+                try source.requireReachable(end)
+                let tree = try source.buildTree(at: file, upTo: end)
+                _ = try BackupFile.write(to: backup, identity: source.log.identity) { (partial: String) throws(StorageError) in
+                    try FileOperations.rename(file, to: partial)
+                }
+                let members = try TreeReader(path: backup, as: .immutable).members()
+                return (tree, members.first { $0.id == source.log.identity.member })
             }
-            isSame = true
+            let restore = Restore(name: member?.name, peerURLs: member?.peerURLs, token: Restore.randomToken())
+            let identity = try restore.run(backup, into: new).identity
+            return Report(
+                directory: new, start: tree.start, replayed: tree.replayed, state: tree.state, isSameAsSource: tree.isSame,
+                identity: identity, uncommittedTail: nil)
         }
-        try LogReplay.run(log, applier, into: store, upTo: end, progress: progress)
-        let summary = try TreeSummary(store.reader()) { progress?("proving the tree", UInt64($0), nil) }
-        try summary.require(store.state, file: target.tree)
-        let state = store.state
-        try store.close()
-        return (.empty, end.value, state, isSame)
-    }
-
-    private func fromStoredTree(
-        _ source: DataDirectory, _ log: LogContents, _ end: Index, _ target: DataDirectory, _ progress: ProgressReport?
-    ) throws(StorageError) -> Outcome {
-        try TreeCopy.make(of: source, to: target.tree)
-        let reader = try TreeReader(path: target.tree, as: .reader)
-        let (start, historyEvents) = (try reader.state(), try reader.historyEvents())
-        guard start.applied.index <= end else {
-            throw .refused(
-                "the log was cut behind \(log.cut.position.index), so the oldest state it reaches is that of the stored tree, "
-                    + "entry \(start.applied.index); \(end) lies before that: restore a backup from that time instead")
-        }
-        try log.requireReach(of: start, file: source.tree)
-        let state = try TreeCopy.bringUp(
-            target.tree, with: log, upTo: end, historyEvents: historyEvents, progress: progress)
-        return (.storedTree(start.applied.index), end.value - start.applied.index.value, state, true)
     }
 }

@@ -18,6 +18,11 @@ package struct Restore: Sendable {
     package var indexesSkipped: UInt64
     /// A snapshot of etcd is taken though it is not what its digest says.
     package var skipsDigest = false
+    /// The operator has stated which members the new cluster has. Required for the directory of an etcd with several members.
+    package var isMembershipExplicit = false
+
+    /// A token that gives identities no other cluster has.
+    package static func randomToken() -> String { String(UInt64.random(in: 0...UInt64.max), radix: 16) }
 
     package init(name: String?, peerURLs: [String]?, others: [String: [String]] = [:], token: String, indexesSkipped: UInt64 = 0) {
         self.name = name
@@ -47,11 +52,22 @@ package struct Restore: Sendable {
             let outcome = try recovering { () throws(StorageError) in
                 try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
             }
+            guard outcome.memberCount <= 1 || isMembershipExplicit else {
+                throw .refused(
+                    "\(source) belongs to an etcd cluster of \(outcome.memberCount) members; importing each member's directory "
+                        + "would give separate clusters. For one cluster, copy this one directory to every member and run "
+                        + "there: ETCDCTL_API=3 etclitectl snapshot restore COPY --data-dir NEW --name NAME "
+                        + "--initial-advertise-peer-urls URL --initial-cluster NAME=URL,... For a cluster of one member: "
+                        + "etcliteutl restore \(source) --data-dir \(path) --single-member")
+            }
             var member = self
             member.name = name ?? outcome.name
             member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
             var report = try member.restore(backup, into: path)
             report.notices = outcome.notices
+            if outcome.memberCount > 1, !others.isEmpty {
+                report.notices.append("restore the other members from a copy of this same directory, not from their own")
+            }
             return report
         }
     }
@@ -80,7 +96,8 @@ package struct Restore: Sendable {
     private func identity(from source: BackupManifest, _ members: [Member], _ peerURLs: [String]) throws(RecoveryError) -> Identity {
         let origin =
             "restored from a backup of member \(source.member) of cluster \(source.cluster) at index \(source.applied.index)"
-        let (own, cluster) = (MemberID(digest(of: source, peerURLs).high), MemberID(digest(of: source, members.flatMap(\.peerURLs)).low))
+        let own = MemberID(digest(of: source, peerURLs).high)
+        let cluster = MemberID(digest(of: source, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
         let new = members.map(\.id) + [cluster]
         guard Set(new).count == new.count, Set(new).isDisjoint(with: [source.member, source.cluster, .none]) else {
             throw .refused("this token gives an identity that is in use; choose another --initial-cluster-token")
@@ -88,13 +105,20 @@ package struct Restore: Sendable {
         return Identity(member: own, cluster: cluster, origin: origin)
     }
 
-    /// Of what makes this restoration different from others, the old identities among it.
-    private func digest(of source: BackupManifest, _ peerURLs: [String]) -> StateHash {
+    /// A digest of everything that decides the initial state: the source, its contents, the revision bump and the token.
+    ///
+    /// Restored members start with an empty log at the same index, so Raft takes their states as equal. Members whose states
+    /// differ must therefore get different cluster ids, which makes them reject each other.
+    private func digest(of source: BackupManifest, _ members: [String]) -> StateHash {
+        let state = [
+            "\(source.cluster)", "\(source.member)", source.stateHash, "\(source.stateChecksum)", "\(source.applied.term)",
+            "\(source.revision)", "\(indexesSkipped)",
+        ]
         var digest = StateHash()
         digest.add(
-            TreePath(clean: Array("\(source.cluster)/\(source.member)/\(source.stateHash)".utf8)),
+            TreePath(clean: Array(state.joined(separator: "/").utf8)),
             TreeNode(
-                isDirectory: false, value: Array((peerURLs.sorted() + [token]).joined(separator: "\n").utf8),
+                isDirectory: false, value: Array((members.sorted() + [token]).joined(separator: "\n").utf8),
                 created: source.applied.index.value, modified: source.keysIndex))
         return digest
     }

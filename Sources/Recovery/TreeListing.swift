@@ -2,7 +2,7 @@ import Keyspace
 import Revisions
 import Storage
 
-/// Both stores of a data directory or a backup, as a server would serve them after a start.
+/// Both stores of a data directory or a backup, with the entries that are known to be committed applied.
 package final class TreeListing {
     private let applier: EntryApplier
     /// Nil for a backup.
@@ -22,6 +22,9 @@ package final class TreeListing {
         self.reader = reader
         applier = try recovering { () throws(StorageError) in try reader.currentTree(progress) }
     }
+
+    /// The entries of a directory's log that the listing leaves out.
+    package var uncommittedTail: UncommittedTail? { reader?.uncommittedTail }
 
     /// The v2 index.
     package var index: UInt64 { applier.tree.index }

@@ -1,5 +1,6 @@
 import PeerTransport
 import Raft
+import Storage
 import TLS
 import Wire
 
@@ -86,6 +87,8 @@ package enum ReplicaNotice: Sendable {
     case joining(MemberID, cluster: MemberID)
     /// This member goes on without the others; `isNews`: there were some.
     case forcedAlone(MemberID, cluster: MemberID, commit: Index, isNews: Bool)
+    /// `--force-new-cluster` has committed entries whose fate was unknown.
+    case assumedCommitted(UncommittedTail)
     case memberRemoved(MemberID, cluster: MemberID)
     /// This member is no longer one.
     case removed

@@ -138,9 +138,11 @@ extension ReplicaService {
             file: file, historyEvents: configuration.historyEvents, countedMax: Applier.countedMax)
         if let reason = configuration.refusal(ofClusterVersion: applier.clusterVersion) { throw .refused(reason) }
         if configuration.forcesNewCluster, !isNew {
+            let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)
             let isForced = try log.leaveOthers(
                 members: applier.members, applied: applier.applied.index, peerURLs: configuration.peerURLs)
             notice(.forcedAlone(log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit, isNews: isForced))
+            if isForced, let uncommitted { notice(.assumedCommitted(uncommitted)) }
         }
         let tail = try tail(of: log, applier, tree, notice)
         // A restored or compacted directory has a log without entries; the tree knows the time of the last one.

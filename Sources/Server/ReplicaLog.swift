@@ -55,6 +55,8 @@ final class ReplicaLog: Sendable {
             server.warning(
                 "this member is the only one of its cluster, by --force-new-cluster; start it without that flag from now on, or it will remove again whoever is added"
             )
+        case .assumedCommitted(let tail):
+            server.warning("\(tail); --force-new-cluster treats the whole log as committed, unacknowledged writes included")
         case .memberRemoved(let member, let cluster): membership.info("removed member \(member) from cluster \(cluster)")
         case .removed:
             server.error("the member has been permanently removed from the cluster")

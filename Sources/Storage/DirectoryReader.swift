@@ -15,6 +15,8 @@ package final class DirectoryReader {
     package let log: LogContents
     /// The last entry, after the chain of the last entries was checked.
     package let tail: ChainLink
+    /// The last entry that is known to be committed. No later entry may be applied.
+    package let committed: Index
     /// The tree as it is stored; an empty one when there is no `tree.db` and the log still has everything.
     package let tree: TreeReader
     /// False when `tree.db` is missing.
@@ -54,9 +56,11 @@ package final class DirectoryReader {
             self.treeConnection = empty.connection
             tree = try empty.reader()
         }
-        historyEvents = try tree.historyEvents()
+        let stored = try StoredTree(tree)
+        historyEvents = stored.historyEvents
         try Verification.compare(
-            applied: tree.state().applied, cut: log.cut.position, tail: tail.position, file: directory.tree, log: log)
+            applied: stored.state.applied, cut: log.cut.position, tail: tail.position, file: directory.tree, log: log)
+        committed = try log.knownCommitIndex(tree: stored)
     }
 
     static func openLog(_ directory: DataDirectory) throws(StorageError) -> Connection {
@@ -73,10 +77,12 @@ package final class DirectoryReader {
         return try directory.openToLook(directory.log, Schema.log)
     }
 
-    /// The tree as a server would serve it after a start: what is stored, and the rest of the log applied in memory.
+    package var uncommittedTail: UncommittedTail? { UncommittedTail(committed: committed, last: tail.position.index) }
+
+    /// The stored tree, with the entries that are known to be committed applied in memory.
     package func currentTree(_ progress: ProgressReport? = nil) throws(StorageError) -> EntryApplier {
         let applier = try EntryApplier(file: tree, historyEvents: historyEvents)
-        try LogReplay.run(log, applier, upTo: tail.position.index, progress: progress)
+        try LogReplay.run(log, applier, upTo: committed, progress: progress)
         return applier
     }
 
@@ -106,12 +112,9 @@ extension DirectoryReader {
         return log
     }
 
-    /// How far the stored tree has come, and how many events it keeps.
-    package static func storedState(
-        _ directory: DataDirectory
-    ) throws(StorageError) -> (state: TreeState, historyEvents: Int) {
-        let reader = try TreeReader(directory.openToLook(directory.tree, Schema.tree))
-        return (try reader.state(), try reader.historyEvents())
+    /// Only the tree's position and configuration, without a look at the log.
+    package static func storedTree(_ directory: DataDirectory) throws(StorageError) -> StoredTree {
+        try StoredTree(TreeReader(directory.openToLook(directory.tree, Schema.tree)))
     }
 }
 

@@ -53,7 +53,8 @@ struct EtcdFilesTests {
         #expect(try database.keys().revision == 14)
         #expect(database.leases.map(\.seconds) == [500] && !database.isProtected && !database.hasAlarms)
         let keys = try directory.keys()
-        #expect(keys.map { String(decoding: $0.key, as: UTF8.self) } == ["k3", "k4", "k0", "k2"])
+        #expect(keys.map { String(decoding: $0.key, as: UTF8.self) } == ["k3", "k4", "k0", "k2", "k1"])
+        #expect(keys.last == KeyValue(key: Array("k1".utf8), modified: 14), "the deletion at the newest revision")
         #expect(keys.first == KeyValue(key: Array("k3".utf8), value: Array("v8".utf8), created: 4, modified: 9, version: 2))
         #expect(!RevisionDatabase.isOne(directory.log) && RevisionDatabase.isOne(directory.database))
     }

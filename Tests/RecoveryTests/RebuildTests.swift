@@ -120,7 +120,7 @@ struct RebuildTests {
         try expectSameTree(place("n"), early)
         #expect(try DirectoryStatus(place("n")).last == 120)
         #expect(try Replay(to: 280).run(sample.path, into: place("m")).isSameAsSource == true)
-        #expect(try Replay(to: 0).run(sample.path, into: place("zero")).state.keysIndex == 0)
+        #expect(throws: RecoveryError.self) { try Replay(to: 0).run(sample.path, into: place("zero")) }
         #expect(throws: RecoveryError.self) { try Replay(to: 301).run(sample.path, into: place("o")) }
         #expect(throws: RecoveryError.self) { try Replay(to: .max).run(sample.path, into: place("o")) }
     }

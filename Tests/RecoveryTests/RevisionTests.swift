@@ -36,7 +36,7 @@ private func makeDirectory(_ path: String, _ stored: [RevisionCommand], unstored
         entries.append(LogEntry(index: Index(number), term: 1, payload: payload))
     }
     let log = try LogStore(directory.log)
-    try log.write(HardState(term: 1), entries)
+    try log.write(HardState(term: 1, commit: Index(UInt64(entries.count))), entries)
     let tree = try TreeStore(directory.tree, historyEvents: 1000)
     let applier = try EntryApplier(file: tree.reader(), historyEvents: 1000)
     for entry in entries.prefix(stored.count) { _ = try applier.apply(entry) }

@@ -18,6 +18,7 @@ enum BackupCommand {
         } catch let failure as ClusterFailure {
             throw CommandFailure(failure, status: CommandFailure.serverError)
         }
+        for notice in report.notices { invocation.console.errorLine("note: \(notice)") }
         let backup = report.backup
         invocation.console.errorLine(
             "backed up member \(backup.member) of cluster \(backup.cluster) at index \(backup.applied.index) to \(target), "

@@ -32,8 +32,10 @@ struct DataDirectorySurvey {
         holdsMember = files.contains("log.db")
         if !holdsMember, files.contains("wal") || files.contains("snap") {
             throw .fatal(
-                "data dir \(directory) holds files of etcd (member/wal, member/snap). To go on with its keys, make a directory from it: "
-                    + "etcliteutl restore \(directory) --data-dir NEW; or choose another --data-dir")
+                "data dir \(directory) holds files of etcd (member/wal, member/snap). Choose another --data-dir, or import its "
+                    + "keys. For an etcd of one member: etcliteutl restore \(directory) --data-dir NEW. For a cluster, copy one "
+                    + "member's directory to all members and run on each: ETCDCTL_API=3 etclitectl snapshot restore COPY "
+                    + "--data-dir NEW --name NAME --initial-advertise-peer-urls URL --initial-cluster NAME=URL,...")
         }
     }
 

@@ -4,7 +4,7 @@ extension OptionTable {
     static let experimental: [Option] = [
         Option(
             "force-new-cluster", .boolean, "false", in: .experimental,
-            "Make this member the only one of its cluster, keep its data; for one start, when the majority is lost."),
+            "Make this member the only one of its cluster, commit its whole log; for one start, when the majority is lost."),
         Option("unsafe-no-fsync", .boolean, "false", .refused, in: .experimental, "Do not wait for the disk."),
         Option("experimental-enable-v2v3", .text, "", .refused, in: .experimental, "Keep v2 keys in the v3 store."),
         inert("experimental-initial-corrupt-check", .boolean, "false"),

@@ -80,8 +80,11 @@ extension FullVerification {
                 "entries \(start.applied.index.next) to \(current.applied.index) are not in the tree yet; a server applies them at its start"
             )
         }
+        if let tail = reader.uncommittedTail { notes.append("\(tail): checked, but not applied") }
         let isMember = current.members.contains { $0.id == identity.member && !$0.isRemoved }
-        if !isMember, !current.members.isEmpty {
+        // The entry that adds a joining member may be in the uncommitted tail.
+        let mayBeJoining = reader.uncommittedTail != nil && !current.members.contains { $0.id == identity.member }
+        if !isMember, !mayBeJoining, !current.members.isEmpty {
             report(directory.log, "table identity, member_id", "\(identity.member) is not one of the cluster's members")
         }
         guard reader.hasTree, reader.log.cut == .origin else { return }

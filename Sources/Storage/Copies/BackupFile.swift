@@ -16,6 +16,10 @@ package struct BackupManifest: Equatable, Sendable {
     package var nodes: Int
     /// Of the store with revisions, as counted when the file was verified.
     package var keys = 0
+    /// The newest revision, as found when the file was verified.
+    package var revision: Int64 = 1
+    /// The stored `StateChecksum`, which covers the counters, leases, users and members; 0 when the file has none.
+    package var stateChecksum: Int64 = 0
     package var stateHash: String
     /// UTC text.
     package var created: String
@@ -40,16 +44,14 @@ package enum BackupFile {
         }
     }
 
-    /// The same for a directory without a server: the copy gets the end of the log as well, so nothing acknowledged is missing.
+    /// The same from the files of a directory: the stored tree, with the entries that are known to be committed applied.
     package static func make(
-        of directory: DataDirectory, to path: String, progress: ProgressReport?
+        of reader: DirectoryReader, to path: String, progress: ProgressReport?
     ) throws(StorageError) -> BackupManifest {
-        let reader = try DirectoryReader(directory)
-        return try write(to: path, identity: reader.log.identity) { (partial: String) throws(StorageError) in
-            if reader.hasTree { try TreeCopy.make(of: directory, to: partial) }
+        try write(to: path, identity: reader.log.identity) { (partial: String) throws(StorageError) in
+            if reader.hasTree { try TreeCopy.make(of: reader.directory, to: partial) }
             _ = try TreeCopy.bringUp(
-                partial, with: reader.log, upTo: reader.tail.position.index, historyEvents: reader.historyEvents,
-                progress: progress)
+                partial, with: reader.log, upTo: reader.committed, historyEvents: reader.historyEvents, progress: progress)
         }
     }
 
@@ -71,7 +73,8 @@ package enum BackupFile {
         try write(to: path, identity: identity) { (partial: String) throws(StorageError) in try fill(TreeImport(partial)) }
     }
 
-    private static func write(
+    /// Makes a backup of the tree that `makeCopy` builds, as one file without a WAL, at the path it is given.
+    package static func write(
         to path: String, identity: Identity, isKept: Bool = true, _ abandonment: Abandonment = Abandonment(),
         _ makeCopy: (String) throws(StorageError) -> Void
     ) throws(StorageError) -> BackupManifest {
@@ -161,6 +164,11 @@ package enum BackupFile {
             ]
         }
         manifest.keys = contents.nodes.keys
+        manifest.revision = contents.state.revisions.current
+        if contents.schema >= TreeReader.checksumSchema {
+            let checksum = try storing { () throws(SQLiteError) in try connection.integer("SELECT checksum FROM state") }
+            manifest.stateChecksum = checksum ?? 0
+        }
         return (manifest, contents.state.revisions.current)
     }
 

@@ -4,26 +4,30 @@ import Wire
 
 /// A `log.db` of its own, with the identity of another.
 package enum LogCopy {
-    /// Makes a log with the entries of `source` up to `last`. Its chain has the same checksums, which proves the copy.
+    /// Makes a log with the entries of `source` up to `last`, and its term and vote. The chain of checksums proves the copy.
+    ///
+    /// - Parameter start: a committed entry at which the copy is cut; nil keeps the cut of `source`.
     package static func make(
-        of source: LogContents, upTo last: Index, to path: String, origin: String, progress: ProgressReport?
+        of source: LogContents, behind start: ChainLink? = nil, upTo last: Index, to path: String, origin: String,
+        progress: ProgressReport?
     ) throws(StorageError) {
+        let start = start ?? source.cut
         var identity = source.identity
         identity.origin = origin
         var hardState = source.hardState
         // Nothing is committed that is not there yet.
-        hardState.commit = source.cut.position.index
-        try LogStore.create(path, identity: identity, hardState: hardState, start: source.cut)
+        hardState.commit = start.position.index
+        try LogStore.create(path, identity: identity, hardState: hardState, start: start)
         let store = try LogStore(path)
         var batch: [LogEntry] = []
-        var expected = source.cut
-        let first = source.cut.position.index.value
-        if source.cut.position.index < last {
-            try source.visit(from: source.cut) { (entry: LogEntry, checksum: UInt32) throws(StorageError) in
+        var expected = start
+        let first = start.position.index.value
+        if start.position.index < last {
+            try source.visit(from: start) { (entry: LogEntry, checksum: UInt32) throws(StorageError) in
                 batch.append(entry)
                 expected = ChainLink(position: entry.position, checksum: checksum)
                 if batch.count == 2000 || entry.index == last {
-                    hardState.commit = min(source.hardState.commit, entry.index)
+                    hardState.commit = max(hardState.commit, min(source.hardState.commit, entry.index))
                     try store.write(hardState, batch)
                     try store.checkpointIfDue()
                     progress?("copying the log", entry.index.value - first, last.value - first)
@@ -39,17 +43,8 @@ package enum LogCopy {
         try store.close()
     }
 
-    /// Makes a log without entries, which goes on behind `link`.
-    package static func makeEmpty(
-        from source: LogContents, behind link: ChainLink, to path: String, origin: String
-    ) throws(StorageError) {
-        var identity = source.identity
-        identity.origin = origin
-        var hardState = source.hardState
-        hardState.term = max(hardState.term, link.position.term)
-        hardState.commit = link.position.index
-        try LogStore.create(path, identity: identity, hardState: hardState, start: link)
-        // A new log has pages to spare from when its WAL was given its size.
+    /// Frees the spare pages that a new log has from when its WAL was given its size.
+    package static func shrink(_ path: String) throws(StorageError) {
         try storing { () throws(SQLiteError) in
             let connection = try Connection(path, as: .durableWriter)
             defer { connection.close() }

@@ -35,6 +35,9 @@ extension BackupFile {
         guard !isTooHigh, keysIndex < UInt64(Int64.max) / 2, manifest.applied.index.value < UInt64(Int64.max) / 2,
             manifest.applied.term.value < UInt64(Int64.max) / 2
         else { throw .refused("\(file): the index would be too high to go on from (\(manifest.keysIndex))") }
+        guard (1..<Int64.max / 2).contains(manifest.revision) else {
+            throw .refused("\(file): revision \(manifest.revision) is out of range; restore another backup")
+        }
         // What it speaks of is changed here; the first layer writes it anew.
         let checksum = manifest.schema < TreeReader.checksumSchema ? "" : ", checksum = NULL"
         try storing { () throws(SQLiteError) in
@@ -44,13 +47,17 @@ extension BackupFile {
                 for table in ["events", "members"] { try tree.execute("DELETE FROM \(table)") }
                 if manifest.schema >= ChangeValues.schema { try ChangeValues.keepNodes(tree) }
                 try tree.execute("DROP TABLE backup")
+                // No checksum covers the statistics of ANALYZE, and forged ones could turn lookups into scans.
+                for table in SchemaObject.statisticsTables { try tree.execute("DROP TABLE IF EXISTS \(table.name)") }
                 try tree.execute("UPDATE state SET keys_index = \(keysIndex)\(checksum)")
                 guard manifest.schema >= RevisionRows.schema else { return }
-                // As with the events: whoever asks for what was, or may have been, is told that it is gone. Changes are never fewer than revisions.
+                // As with the events: whoever asks for what was, or may have been, is told that it is gone.
                 let skipped = restoration.indexesSkipped
                 try tree.execute(
                     """
-                    UPDATE state SET revision = revision + \(skipped), change = change + \(skipped), compacted = revision + \(skipped) WHERE revision > 1
+                    UPDATE state SET revision = revision + \(skipped), change = change + \(skipped),
+                        compacted = revision + \(skipped)
+                    WHERE revision + \(skipped) > 1
                     """)
             }
         }

@@ -32,9 +32,13 @@ package final class TreeImport {
     /// The v2 store is at this index.
     package func go(toIndex index: UInt64) { tree = KeyTree(table: tree.table, index: index) }
 
-    /// A key of the v3 store; all of them in the order of their revisions, and behind their leases.
+    /// A key of the v3 store; all of them in the order of their revisions, and behind their leases. Version 0 is a deletion.
     package func add(_ state: KeyValue) throws(StorageError) {
-        try keys.table.put(state, over: nil)
+        if state.version == 0 {
+            try keys.table.delete(state, at: state.modified)
+        } else {
+            try keys.table.put(state, over: nil)
+        }
         try writeLayerIfLarge()
     }
 

@@ -154,11 +154,10 @@ extension LayeredRevisions {
     func last(upTo revision: Int64) throws(StorageError) -> Int64 {
         if let change = current.last(upTo: revision) ?? frozen?.last(upTo: revision) { return change }
         if let lastBound, lastBound.revision == revision { return lastBound.change }
-        // Each revision has a change or more, so this many came before, and most times it is just that.
-        let low = max(0, revision - 1)
+        // The revision is no lower bound for the change number: a store imported from etcd has fewer changes than revisions.
         let newest = frozen?.first ?? current.first
         let change = try storing { () throws(SQLiteError) in
-            try rows?.last(upTo: revision, from: min(low, newest - 1), to: newest - 1) ?? 0
+            try rows?.last(upTo: revision, from: 0, to: newest - 1) ?? 0
         }
         lastBound = (revision, change)
         return change

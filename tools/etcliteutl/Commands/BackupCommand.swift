@@ -8,7 +8,10 @@ struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup", abstract: "Make a backup: one SQLite file, verified after it is written.",
         usage: "etcliteutl backup <dir> <file>\n       etcliteutl backup --endpoint <url> <file>",
-        discussion: "From a data directory, on which a server may be running, or over HTTP from a running server.")
+        discussion: """
+            From a data directory, on which a server may be running, or over HTTP from a running server. Entries that are not \
+            known to be committed are left out, with a note.
+            """)
 
     @OptionGroup var common: CommonOptions
 
@@ -51,17 +54,20 @@ struct BackupCommand: AsyncParsableCommand {
 
     func run() async throws {
         let manifest: BackupManifest
+        var leftOut: UncommittedTail?
         if let endpoint {
             var tls = TLSSettings()
             (tls.trustedCAFile, tls.certificateFile, tls.keyFile) = (authorityFile, certificateFile, keyFile)
             manifest = try await BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials).run(to: paths[0], progress: common.report())
         } else if treeOnly {
             manifest = try Backup.make(ofTreeIn: paths[0], to: paths[1], progress: common.report())
+            Output.standardError("note: the log was not read; writes after index \(manifest.applied.index) are left out")
         } else {
-            manifest = try Backup.make(of: paths[0], to: paths[1], progress: common.report())
+            manifest = try Backup.make(of: paths[0], to: paths[1], progress: common.report(), leftOut: { leftOut = $0 })
         }
+        if let leftOut { Output.standardError("note: \(leftOut.leftOutNotice)") }
         let file = paths[paths.count - 1]
-        if common.json { return Output.print(json: BackupJSON(manifest, file: file)) }
+        if common.json { return Output.print(json: BackupJSON(manifest, file: file, leftOut: leftOut)) }
         Output.print(table: [
             ("backup", file), ("of member", "\(manifest.member) of cluster \(manifest.cluster)"),
             ("applied", "\(manifest.applied.index), term \(manifest.applied.term)"), ("v2 index", "\(manifest.keysIndex)"),
@@ -74,12 +80,13 @@ struct BackupCommand: AsyncParsableCommand {
 
 struct BackupJSON: Encodable {
     let file, memberID, clusterID, stateHash, created: String
-    let appliedIndex, appliedTerm, keysIndex: UInt64
+    let appliedIndex, appliedTerm, keysIndex, uncommittedEntries: UInt64
     let lastEntryTime: String?
     let schema, nodes, keys, bytes: Int
 
-    init(_ manifest: BackupManifest, file: String) {
+    init(_ manifest: BackupManifest, file: String, leftOut: UncommittedTail?) {
         self.file = file
+        uncommittedEntries = leftOut?.count ?? 0
         memberID = manifest.member.description
         clusterID = manifest.cluster.description
         stateHash = manifest.stateHash

@@ -20,6 +20,7 @@ struct ExportCommand: ParsableCommand {
     func run() throws {
         let report = try EtcdExport.run(source, to: file, progress: common.report())
         if report.backup.nodes > 0 { Output.standardError("note: nodes of the v2 API stay behind (\(report.backup.nodes)): no snapshot of etcd has them") }
+        if let tail = report.leftOut { Output.standardError("note: \(tail.leftOutNotice)") }
         let summary = report.summary
         if common.json { return Output.print(json: ExportJSON(file: file, revision: report.revision, keys: report.backup.keys, hash: Int(summary.hash), bytes: summary.bytes)) }
         Output.print(table: [

@@ -2,6 +2,7 @@ import ArgumentParser
 import Keyspace
 import Recovery
 import Revisions
+import Storage
 
 /// Where keys are looked for.
 struct KeySource: ParsableArguments {
@@ -10,11 +11,18 @@ struct KeySource: ParsableArguments {
 
     @Flag(name: .customLong("v3"), help: "Keys of the v3 API instead of the v2 API. One that is no text is shown, and given, as X'00FF'.")
     var isV3 = false
+
+    /// Opens the source, and reports the entries of its log that are left out.
+    func open(progress: @escaping ProgressReport) throws -> TreeListing {
+        let listing = try TreeListing(source, progress: progress)
+        if let tail = listing.uncommittedTail { Output.standardError("note: \(tail.leftOutNotice)") }
+        return listing
+    }
 }
 
 struct ListCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "ls", abstract: "List keys (--v3: of the v3 API), as a server would serve them after a start.",
+        commandName: "ls", abstract: "List keys (--v3: of the v3 API), as far as they are known to be committed.",
         discussion: "A path a line, directories with a slash at the end. With --json an object a line.")
 
     @OptionGroup var target: KeySource
@@ -30,7 +38,7 @@ struct ListCommand: ParsableCommand {
     var hidden = false
 
     func run() throws {
-        let listing = try TreeListing(target.source, progress: common.report())
+        let listing = try target.open(progress: common.report())
         let (start, prefix) = (treePath(path ?? "/"), KeyText.parse(path ?? ""))
         if target.isV3 { return try listKeys(listing, prefix, orHintAt: start) }
         if try listing.hasKeys(prefix: prefix) { Output.standardError("etcliteutl: there are keys of the v3 API here; --v3 lists them") }
@@ -55,7 +63,7 @@ struct ListCommand: ParsableCommand {
 
 struct GetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "get", abstract: "Print the value of a key (--v3: of the v3 API), as a server would serve it after a start.",
+        commandName: "get", abstract: "Print the value of a key (--v3: of the v3 API), as far as it is known to be committed.",
         discussion: "The bytes of the value and a line break, escaped on a terminal if they are no text; with --json all that is known of the key.")
 
     @OptionGroup var target: KeySource
@@ -65,7 +73,7 @@ struct GetCommand: ParsableCommand {
     var path: String
 
     func run() throws {
-        let listing = try TreeListing(target.source, progress: common.report())
+        let listing = try target.open(progress: common.report())
         let (path, key) = (treePath(self.path), KeyText.parse(self.path))
         if target.isV3 {
             guard let state = try listing.state(of: key) else {

@@ -51,6 +51,7 @@ struct LogCommand: ParsableCommand {
         if !payload.path.isEmpty || line.command != nil { words.append(Output.visible(TreePath(clean: payload.path))) }
         if line.command?.isDirectory == true { words.append("(directory)") }
         if !payload.value.isEmpty { words.append(Output.visible(payload.value)) }
+        if !line.isKnownCommitted { words.append("(not known to be committed)") }
         return words.joined(separator: " ")
     }
 }
@@ -61,6 +62,7 @@ private struct EntryJSON: Encodable {
     let pathBase64, valueBase64: String?
     let time: String?
     let request: UInt64
+    let knownCommitted: Bool
     let dir, recursive, refresh: Bool?
     let expiration, prevValue: String?
     let prevIndex: UInt64?
@@ -77,6 +79,7 @@ private struct EntryJSON: Encodable {
         client = String(decoding: payload.client, as: UTF8.self)
         time = payload.time == 0 ? nil : TimeText.format(payload.time)
         request = payload.request
+        knownCommitted = line.isKnownCommitted
         let command = line.command
         dir = command?.isDirectory
         recursive = command?.isRecursive

@@ -29,6 +29,9 @@ struct RestoreCommand: ParsableCommand {
     @Flag(help: "Take a snapshot of etcd though it is not what its digest says.")
     var skipHashCheck = false
 
+    @Flag(help: "Make a cluster of one member from the directory of an etcd that has several members.")
+    var singleMember = false
+
     @Option(help: "Add this to the v2 index, when clients have seen higher ones than the backup has.")
     var bumpIndex: UInt64 = 0
 
@@ -44,9 +47,10 @@ struct RestoreCommand: ParsableCommand {
     private var peerURLs: [String]? { initialAdvertisePeerUrls?.split(separator: ",").map(String.init) }
 
     func run() throws {
-        let token = initialClusterToken ?? String(UInt64.random(in: 0...UInt64.max), radix: 16)
+        let token = initialClusterToken ?? Restore.randomToken()
         var restore = Restore(name: name, peerURLs: peerURLs, token: token, indexesSkipped: bumpIndex)
         restore.skipsDigest = skipHashCheck
+        restore.isMembershipExplicit = singleMember
         let report = try restore.run(file, into: dataDir)
         for notice in report.notices { Output.standardError("note: \(notice)") }
         if common.json { return Output.print(json: RestoreJSON(report)) }

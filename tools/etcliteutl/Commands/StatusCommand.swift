@@ -5,7 +5,7 @@ import Storage
 struct StatusCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Say what a data directory is and how far it has come.",
-        discussion: "What the log has beyond the tree is applied in memory, as a server does at its start.")
+        discussion: "Entries beyond the stored tree are applied in memory, as far as they are known to be committed.")
 
     @OptionGroup var target: DirectoryArgument
     @OptionGroup var common: CommonOptions
@@ -19,12 +19,13 @@ struct StatusCommand: ParsableCommand {
     private func rows(_ status: DirectoryStatus) -> [(String, String)] {
         let first = status.first.map { "\($0)" } ?? "none"
         let unstored = status.applied.index.value - status.stored.value
+        let uncommitted = status.uncommittedTail.map { "; \($0)" } ?? ""
         var rows = [
             ("directory", status.path), ("member", status.identity.member.description),
             ("cluster", status.identity.cluster.description), ("origin", status.identity.origin),
             ("server", server(status.holder)), ("cluster version", status.clusterVersion),
             ("term", "\(status.term)"), ("log", "\(status.entries) entries, \(first) to \(status.last)"),
-            ("committed", "at least \(status.commit)"),
+            ("committed", "at least \(status.commit)\(uncommitted)"),
             ("applied", "\(status.applied.index)" + (unstored > 0 ? " (\(unstored) of it in the log only)" : "")),
             ("v2 index", "\(status.keysIndex)"), ("v3 revision", "\(status.revisions.current), compacted up to \(status.revisions.compacted)"),
             ("state hash", status.stateHash.hex),
@@ -82,7 +83,7 @@ private struct StatusJSON: Encodable {
     let term, commitIndex, lastIndex, storedIndex, appliedIndex, appliedTerm, keysIndex: UInt64
     let firstIndex: UInt64?
     let lastEntryTime: String?
-    let nodes, directories, entries, events: UInt64
+    let nodes, directories, entries, uncommittedEntries, events: UInt64
     let revision, compactedRevision, keys: Int64
     let leases: Int
     let files: [FileJSON]
@@ -117,6 +118,7 @@ private struct StatusJSON: Encodable {
         nodes = status.nodes
         directories = status.directories
         entries = status.entries
+        uncommittedEntries = status.uncommittedTail?.count ?? 0
         events = status.events
         (revision, compactedRevision) = (status.revisions.current, status.revisions.compacted)
         (keys, leases) = (status.keys, status.leases)

@@ -137,6 +137,7 @@ extension V3 {
             }
             var restoration = Restore(name: name, peerURLs: urls, others: others, token: flags.string("initial-cluster-token"), indexesSkipped: skipped)
             restoration.skipsDigest = flags.bool("skip-hash-check")
+            restoration.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")
             let path = invocation.arguments[0]
             let report = try recovering { () throws(RecoveryError) in try restoration.run(path, into: directory) }

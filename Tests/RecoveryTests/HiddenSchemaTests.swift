@@ -1,0 +1,83 @@
+import CSQLite
+import Recovery
+import SQLite
+import Storage
+import Testing
+
+@Suite("Objects hidden in the schema")
+struct HiddenSchemaTests {
+    private let place = Workplace()
+
+    /// `TABLE_NAME` and `COLUMN_NAME` stand for a table of the file and one of its columns.
+    private static let body = "AFTER UPDATE ON TABLE_NAME BEGIN DELETE FROM schema_migrations; END"
+    private static let insert = "PRAGMA writable_schema = ON; INSERT INTO sqlite_master VALUES "
+    static let traps = [
+        insert + "('trigger', 'sqlite_evil', 'TABLE_NAME', 0, 'CREATE TRIGGER sqlite_evil \(body)')",
+        insert + "('trigger', 'SQLITE_evil', 'TABLE_NAME', 0, 'CREATE TRIGGER SQLITE_evil \(body)')",
+        insert + "('trigger', 'sqlite_stat1', 'TABLE_NAME', 0, 'CREATE TRIGGER sqlite_stat1 \(body)')",
+        insert + "('TRIGGER', 'evil', 'TABLE_NAME', 0, 'CREATE TRIGGER evil \(body)')",
+        insert + "('view', 'sqlite_evil', 'sqlite_evil', 0, 'CREATE VIEW sqlite_evil AS SELECT 1')",
+        "PRAGMA writable_schema = ON; CREATE TABLE sqlite_evil(x)",
+        "PRAGMA writable_schema = ON; CREATE TABLE sqlite_stat1(tbl, idx, stat, more)",
+        "PRAGMA writable_schema = ON; CREATE INDEX sqlite_autoindex_evil_1 ON TABLE_NAME(COLUMN_NAME)",
+        "CREATE UNIQUE INDEX evil ON TABLE_NAME(COLUMN_NAME)",
+        "CREATE INDEX evil ON TABLE_NAME(abs(COLUMN_NAME))",
+    ]
+
+    /// Runs SQL through our VFS, so that page checksums stay valid, but without the protections of `Connection`.
+    private func forge(_ file: String, _ sql: String) throws {
+        let (table, column) = file.hasSuffix("log.db") ? ("hard_state", "term") : ("state", "applied_term")
+        var handle: OpaquePointer?
+        defer { sqlite3_close(handle) }
+        try #require(sqlite3_open_v2(file, &handle, SQLITE_OPEN_READWRITE, "etclite") == SQLITE_OK)
+        let text = sql.replacing("TABLE_NAME", with: table).replacing("COLUMN_NAME", with: column)
+        let result = sqlite3_exec(handle, text, nil, nil, nil)
+        try #require(result == SQLITE_OK, "\(String(cString: sqlite3_errmsg(handle)))")
+    }
+
+    /// Forges a backup, a snapshot and both files of a directory. Returns the error of each reader; nil when it accepts the file.
+    private func errors(after sql: String) throws -> (copies: [String?], start: [String?], check: [Finding]) {
+        let member = try MemberFixture(place("d"), [MemberFixture.add(1), MemberFixture.put("v")], commit: 2, applied: 2)
+        let (directory, cluster) = (member.directory, MemberFixture.identity.cluster)
+        _ = try Backup.make(of: member.path, to: place("backup"))
+        _ = try SnapshotFile.make(tree: directory.tree, log: directory.log, cluster: cluster, to: place("snapshot"))
+        for file in [place("backup"), place("snapshot"), directory.tree, directory.log] { try forge(file, sql) }
+        func failure(_ body: () throws -> Void) -> String? {
+            do { try body() } catch { return "\(error)" }
+            return nil
+        }
+        let copies = [
+            failure { _ = try Restore(name: nil, peerURLs: nil, token: "t").run(place("backup"), into: place("new")) },
+            failure { _ = try SnapshotFile.verify(place("snapshot"), cluster: cluster) },
+        ]
+        let start = [
+            failure { try TreeStore(directory.tree, historyEvents: 1000).close() },
+            failure { try LogStore(directory.log).close() },
+        ]
+        return (copies, start, try Check.run(member.path).findings)
+    }
+
+    @Test(arguments: traps)
+    func hiddenObjectIsRefusedEverywhere(sql: String) throws {
+        let found = try errors(after: sql)
+        for error in found.copies + found.start { #expect(error?.contains("the schema, ") == true, "\(found)") }
+        #expect(found.check.count == 2, "\(found.check)")
+    }
+
+    @Test func statisticsOfAnalyzeAreAccepted() throws {
+        let found = try errors(after: "ANALYZE")
+        #expect((found.copies + found.start).allSatisfy { $0 == nil } && found.check.isEmpty, "\(found)")
+    }
+
+    @Test func inertObjectsDoNotPreventStart() throws {
+        let sql = "CREATE TABLE mine(x UNIQUE); CREATE VIEW my_view AS SELECT 1; CREATE INDEX my_index ON TABLE_NAME(COLUMN_NAME)"
+        #expect(try errors(after: sql).start == [nil, nil])
+    }
+
+    @Test func triggersNeverFire() throws {
+        let connection = try Connection(":memory:", as: .scratch)
+        try connection.execute("CREATE TABLE t(x); CREATE TRIGGER r AFTER INSERT ON t BEGIN DELETE FROM t; END")
+        try connection.execute("INSERT INTO t VALUES (1)")
+        #expect(try connection.integer("SELECT count(*) FROM t") == 1)
+    }
+}

@@ -1,0 +1,48 @@
+import Raft
+import Revisions
+import Storage
+import Wire
+
+/// Builds the data directory of member 1 from a list of entries.
+struct MemberFixture {
+    static let identity = Identity(member: MemberID(1), cluster: MemberID(99), origin: "new cluster")
+
+    static func add(_ id: UInt64, isLearner: Bool = false) -> EntryPayload {
+        let member = Member(id: MemberID(id), peerURLs: ["http://10.0.0.\(id):2380"], isLearner: isLearner)
+        return MembershipCodec.encode(.add(member), time: 0, request: 0)
+    }
+
+    static func payload(_ command: RevisionCommand) -> EntryPayload {
+        RevisionCodec.encode(command, time: SampleDirectory.startTime, client: [], request: 0)
+    }
+
+    /// Sets the key `k`.
+    static func put(_ value: String) -> EntryPayload {
+        payload(.operation(.put(PutRequest(key: Array("k".utf8), value: Array(value.utf8)))))
+    }
+
+    let directory: DataDirectory
+    let entries: [LogEntry]
+    let hardState: HardState
+
+    var path: String { directory.path }
+
+    /// - Parameters:
+    ///   - commit: the commit index in the hard state.
+    ///   - applied: the number of entries in the tree.
+    init(_ path: String, _ payloads: [EntryPayload], commit: Index, applied: Int, cut: Index = 0) throws {
+        directory = DataDirectory(path: path)
+        entries = payloads.enumerated().map { LogEntry(index: Index(UInt64($0.offset) + 1), term: 2, payload: $0.element) }
+        hardState = HardState(term: 5, vote: MemberID(2), commit: commit)
+        try FileOperations.makeDirectories(directory.member)
+        try LogStore.create(directory.log, identity: Self.identity, hardState: hardState, entries: entries)
+        let tree = try TreeStore(directory.tree, historyEvents: 1000)
+        let applier = try EntryApplier(file: tree.reader(), historyEvents: 1000)
+        for entry in entries.prefix(applied) { _ = try applier.apply(entry) }
+        try applier.flush(to: tree)
+        try tree.close()
+        let log = try LogStore(directory.log)
+        while try !log.cutStep(upTo: cut) {}
+        try log.close()
+    }
+}

@@ -1,0 +1,106 @@
+import Raft
+import Recovery
+import Storage
+import Testing
+import Wire
+
+private typealias Fixture = MemberFixture
+
+@Suite("Offline commands and entries that are not known to be committed")
+struct UncommittedTailTests {
+    private let place = Workplace()
+    private let tail = UncommittedTail(committed: 5, last: 7)
+
+    /// One of three members: entry 4 is in the tree, 5 is committed, 6 and 7 are of unknown fate.
+    private func deposedLeader(cut: Index = 0) throws -> MemberFixture {
+        let payloads = [1, 2, 3].map { Fixture.add($0) } + ["stored", "committed", "unknown", "unknown too"].map(Fixture.put)
+        return try Fixture(place("source"), payloads, commit: 5, applied: 4, cut: cut)
+    }
+
+    private func value(in path: String) throws -> String? {
+        try TreeListing(path).state(of: Array("k".utf8)).map { String(decoding: $0.value, as: UTF8.self) }
+    }
+
+    @Test func inspectionStopsAtCommitIndex() throws {
+        let source = try deposedLeader()
+        #expect(try value(in: source.path) == "committed")
+        let status = try DirectoryStatus(source.path)
+        #expect(status.applied.index == 5 && status.last == 7 && status.uncommittedTail == tail)
+        let check = try Check.run(source.path)
+        #expect(check.findings == [] && check.notes.contains { $0.contains("2 entries at the end of the log") })
+        var flagged: [Index] = []
+        try LogListing().visit(source.path) { line in
+            if !line.isKnownCommitted { flagged.append(line.entry.index) }
+            return true
+        }
+        #expect(flagged == [6, 7])
+    }
+
+    @Test func backupsLeaveOutAndReportTheTail() throws {
+        let source = try deposedLeader()
+        var reported: UncommittedTail?
+        _ = try Backup.make(of: source.path, to: place("backup"), leftOut: { reported = $0 })
+        #expect(reported == tail)
+        #expect(try value(in: place("backup")) == "committed")
+        let export = try EtcdExport.run(source.path, to: place("export"))
+        #expect(export.revision == 3 && export.leftOut == tail)
+        #expect(try Restore.backUp(source.path, into: place("new")).notices.contains { $0.contains("2 entries") })
+        #expect(try value(in: place("new")) == "committed")
+    }
+
+    @Test(arguments: ["compact", "replay"], [0, 4] as [UInt64])
+    func rebuildKeepsTailTermAndVoteUnapplied(command: String, cut: UInt64) throws {
+        let source = try deposedLeader(cut: Index(cut))
+        let new = DataDirectory(path: place("new"))
+        if command == "compact" {
+            #expect(try Compaction.run(source.path, into: new.path).uncommittedTail == tail)
+        } else {
+            #expect(try Replay().run(source.path, into: new.path).uncommittedTail == tail)
+        }
+        #expect(try Check.run(new.path).findings == [])
+        #expect(try DirectoryReader.storedTree(new).state.applied.index == 5)
+        let log = try LogStore(new.log)
+        #expect(log.hardState == source.hardState && log.identity.member == Fixture.identity.member)
+        #expect(try log.entries(after: 5, limit: 10) == Array(source.entries[5...]))
+        #expect(try log.tail == LogStore(source.directory.log).tail)
+    }
+
+    @Test func rebuildRefusesRunningMember() throws {
+        let source = try deposedLeader()
+        _ = try source.directory.openForServing()
+        defer { source.directory.unlock() }
+        #expect(throws: RecoveryError.self) { try Compaction.run(source.path, into: place("compacted")) }
+        #expect(throws: RecoveryError.self) { try Replay().run(source.path, into: place("replayed")) }
+    }
+
+    @Test func replayToAnIndexStartsNewCluster() throws {
+        let source = try deposedLeader()
+        #expect(throws: RecoveryError.self) { try Replay(to: 6).run(source.path, into: place("new")) }
+        _ = try Replay(to: 4).run(source.path, into: place("new"))
+        let status = try DirectoryStatus(place("new"))
+        #expect(status.identity.cluster != Fixture.identity.cluster && status.identity.member != Fixture.identity.member)
+        #expect(status.members.map(\.id) == [status.identity.member])
+        #expect(try value(in: place("new")) == "stored")
+        #expect(try Check.run(place("new")).findings == [])
+    }
+
+    @Test func replayOfCutLogClaimsNoComparison() throws {
+        #expect(try Replay().run(deposedLeader(cut: 4).path, into: place("new")).isSameAsSource == nil)
+    }
+
+    @Test func soleVoterCommitsUpToTheEntryThatAddsAnother() throws {
+        let put = Fixture.put("v")
+        let removal = MembershipCodec.encode(.remove(MemberID(2)), time: 0, request: 0)
+        let cases: [(log: [EntryPayload], committed: Index)] = [
+            ([Fixture.add(1), put, put], 3),
+            ([Fixture.add(1), Fixture.add(2, isLearner: true), put], 3),
+            ([Fixture.add(1), put, Fixture.add(2), put], 3),
+            ([Fixture.add(1), Fixture.add(2), put, removal, put], 5),
+            ([Fixture.add(2), Fixture.add(1, isLearner: true), put], 1),
+        ]
+        for (number, expected) in cases.enumerated() {
+            let member = try Fixture(place("\(number)"), expected.log, commit: 1, applied: 1)
+            #expect(try DirectoryStatus(member.path).commit == expected.committed, "case \(number)")
+        }
+    }
+}
