@@ -134,13 +134,22 @@ let targets: [Target] = [
         exclude: ["Transcripts"]),
     tests("ServerTests", ["TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Wire", logging] + nio),
     tests("SimulationTests", ["Simulation", "CSimulatedDisk", "Replica", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Wire"]),
-    tests("EtcdFilesTests", ["EtcdFiles", "Keyspace", "Revisions"], exclude: ["etcd-3.4.tar.gz"]),
+    tests("EtcdFilesTests", ["EtcdFiles", "EtcdMessages", "Keyspace", "Revisions"], exclude: ["etcd-3.4.tar.gz"]),
     tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "Keyspace", "Revisions", "Wire"]),
     tests("ControlClientTests", ["TestCertificates", "ControlClient", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",
         ["TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "Storage", "SQLite", "Keyspace", "Wire", "etclite", "etclitectl", "etcliteutl"] + nio,
         exclude: ["Clients", "Releases"]),
+    .target(
+        name: "FuzzTargets",
+        dependencies: [
+            "ClientAPI", "ReplicaHost", "HTTPTransport", "GRPCTransport", "PeerTransport", "EtcdMessages", "Recovery",
+            "EtcdFiles", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Access", "Wire", protobuf,
+        ] + nio,
+        path: "Tests/FuzzTargets", swiftSettings: settings),
+    frontDoor("fuzzer", ["FuzzTargets"], path: "tools/fuzzer"),
+    tests("FuzzCorpusTests", ["FuzzTargets", "TestSupport"], exclude: ["corpus.tar.gz"]),
     tests("TidyTests", []),
 ]
 

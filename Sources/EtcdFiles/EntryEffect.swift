@@ -100,7 +100,11 @@ package enum EntryEffect: Equatable {
         if request.hasPut { return .operation(.put(put(request.put))) }
         if request.hasDeleteRange { return .operation(.delete(DeleteRequest(KeyRange(key: Array(request.deleteRange.key), rangeEnd: Array(request.deleteRange.rangeEnd))))) }
         if request.hasTxn { return .operation(.txn(txn(request.txn))) }
-        if request.hasLeaseGrant { return .grant(lease: request.leaseGrant.id, seconds: request.leaseGrant.ttl) }
+        if request.hasLeaseGrant {
+            // The log has the TTL as the client sent it. etcd refuses one that is too long, and raises one that is too short.
+            let seconds = request.leaseGrant.ttl
+            return seconds > 9_000_000_000 ? nil : .grant(lease: request.leaseGrant.id, seconds: max(seconds, 1))
+        }
         return request.hasLeaseRevoke ? .revoke(leases: [request.leaseRevoke.id], isExpiry: false) : nil
     }
 

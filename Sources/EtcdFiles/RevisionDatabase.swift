@@ -88,7 +88,14 @@ package struct RevisionDatabase {
             guard let revision: Int64 = pair.key.bigEndian(at: 0), let number: Int64 = pair.key.bigEndian(at: 9) else {
                 throw .damaged(file: path, place: "bucket key", reason: "a key of \(pair.key.count) bytes is no revision")
             }
-            return (Place(revision: revision, number: number, isDeletion: pair.key.count > 17), try decode(pair.value, of: path))
+            // `etcdutl snapshot restore --bump-revision` writes an empty value, which only moves the revision.
+            let isDeletion = pair.key.count > 17 || pair.value.isEmpty
+            let change: Mvccpb_KeyValue = try decode(pair.value, of: path)
+            let numbers = [change.createRevision, change.modRevision, change.version]
+            guard isDeletion || numbers.allSatisfy({ 1...Int64.max / 2 ~= $0 }) else {
+                throw .damaged(file: path, place: "bucket key, revision \(revision)", reason: "a number is out of range")
+            }
+            return (Place(revision: revision, number: number, isDeletion: isDeletion), change)
         }
     }
 }

@@ -41,6 +41,8 @@ final class FakeReplica: ReplicaDoor {
     var backupResult: Result<BackupCopy, Unavailable> = .failure(.stopped)
     private(set) var keptCount = 0
     var clients: [[UInt8]] = []
+    /// Called with each v2 command before it is applied.
+    var onApply: ((Command) -> Void)?
 
     let store = FakeStore()
     private var raftIndex: UInt64 = 4
@@ -100,6 +102,7 @@ final class FakeReplica: ReplicaDoor {
     }
 
     private func apply(_ command: Command, _ answer: (ProposalResult) -> Void) {
+        onApply?(command)
         raftIndex += 1
         kept = [:]
         switch tree.apply(command, at: statusNow(), watched: watched) {

@@ -19,6 +19,8 @@ final class FakeStore {
     var alarms: [MemberAlarm] = []
     var bytesMax: UInt64 = 1 << 40
     var isLearner = false
+    /// Called with each command before it is applied.
+    var onApply: ((RevisionCommand) -> Void)?
     /// Nil: they are answered at once.
     var heldCatchUps: [(Unavailable?) -> Void]?
     var unavailable: Unavailable?
@@ -37,6 +39,7 @@ final class FakeStore {
 
     func apply(_ command: RevisionCommand) -> RevisionResult<RevisionOutcome> {
         if let unavailable { return .unavailable(unavailable) }
+        onApply?(command)
         let applied = store.apply(command)
         let revision = store.current
         switch (command, applied.outcome) {

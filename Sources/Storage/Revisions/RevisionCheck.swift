@@ -1,4 +1,7 @@
 extension TreeReader {
+    /// Applying an entry increments revisions and versions, so a stored one must be far from overflowing.
+    private static var maxCounter: Int64 { .max / 4 * 3 }
+
     /// Why the tables of the store with revisions do not fit together; nil when they do. The state hash speaks for the newest states.
     func problemOfRevisions(_ state: TreeState) throws(StorageError) -> String? {
         guard revisions != nil else { return nil }
@@ -15,15 +18,19 @@ extension TreeReader {
                 (SELECT count(*) FROM revisions AS row
                     WHERE revision < (SELECT revision FROM revisions WHERE change < row.change ORDER BY change DESC LIMIT 1)),
                 (SELECT count(*) FROM newest WHERE lease <> 0 AND lease NOT IN (SELECT id FROM leases)),
-                (SELECT ifnull(max(revision), 0) FROM revisions), (SELECT ifnull(max(change), 0) FROM revisions)
-            """, columns: 8)
-        guard row.count == 8 else { return "they cannot be counted" }
+                (SELECT ifnull(max(revision), 0) FROM revisions), (SELECT ifnull(max(change), 0) FROM revisions),
+                (SELECT count(*) FROM newest WHERE version NOT BETWEEN 1 AND \(Self.maxCounter) OR created < 0 OR revision < 0)
+            """, columns: 9)
+        guard row.count == 9 else { return "they cannot be counted" }
         if row[0] > 0 { return "\(row[0]) keys in newest are not what their change in revisions says" }
         if row[1] > 0 { return "\(row[1]) keys in deleted have no deletion in revisions" }
         if row[2] > 0 { return "\(row[2]) keys are both there and deleted" }
         if row[3] > 0 { return "\(row[3]) changes are of keys that nothing else speaks of" }
         if row[4] > 0 { return "\(row[4]) changes are not in the order of their revisions" }
         if row[5] > 0 { return "\(row[5]) keys have a lease that is not there" }
+        if row[8] > 0 { return "\(row[8]) keys have a version or a revision out of range" }
+        let counters = [state.revisions.current, state.revisions.compacted, state.revisions.change]
+        if let wrong = counters.first(where: { $0 < 0 || $0 > Self.maxCounter }) { return "the counter \(wrong) is out of range" }
         if row[6] > state.revisions.current || row[7] > state.revisions.change {
             return "they go up to revision \(row[6]) and change \(row[7]), the tree only to \(state.revisions.current) and \(state.revisions.change)"
         }

@@ -185,8 +185,8 @@ struct TxnRequest {
             }
         }
         if key.isEmpty { throw .keyEmpty }
-        // What is to be compared with stands in the field of its target; any other is as good as none.
-        let value = union.flatMap { $0.field == UInt64(bitPattern: target) + 4 ? $0.value : nil }
+        // Fields 4 to 8 hold the operands of targets 0 to 4. An operand of another target is ignored.
+        let value = union.flatMap { Int64(exactly: $0.field - 4) == target ? $0.value : nil }
         let number = value?.signed ?? 0
         let subject: Compare.Subject
         switch target {

@@ -171,7 +171,7 @@ final class AuthService {
     }
 
     func grantRange(_ request: Etcdserverpb_AuthRoleGrantPermissionRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        guard request.hasPerm, let acts = RangeGrant.Acts(rawValue: UInt8(clamping: request.perm.permType.rawValue)) else {
+        guard request.hasPerm, let acts = UInt8(exactly: request.perm.permType.rawValue).flatMap(RangeGrant.Acts.init) else {
             return answer(.failure(.permissionNotGiven))
         }
         let range = KeyRange(key: Array(request.perm.key), rangeEnd: Array(request.perm.rangeEnd))

@@ -59,6 +59,7 @@ final class ElectionService {
         if let error = refusal(of: caller) { return answer(.failure(error)) }
         guard request.hasLeader else { return answer(.failure(Self.leaderMissing)) }
         let leader = request.leader
+        if leader.key.isEmpty { return answer(.failure(V3Error.keyEmpty.withoutCode)) }
         // Without one the key would stay for ever.
         core.lease(leader.lease, caller) { [self] result in
             switch result {

@@ -39,6 +39,7 @@ final class MaintenanceService {
             // Clients that name no member raise and end it for the cluster; it is kept with the first one.
             let member = request.memberID == 0 ? core.replica.members.first?.id ?? 0 : request.memberID
             let alarm = MemberAlarm(member: member, kind: kind)
+            if case .UNRECOGNIZED = request.action { return answer(.success(Self.alarms([], core.header))) }
             let isRaised = request.action == .activate
             // It is kept with its member.
             if isRaised, !core.replica.members.contains(where: { $0.id == member }) { return answer(.failure(.memberNotFound)) }

@@ -1,0 +1,1 @@
+../ClientAPITests/FakeReplica.swift

@@ -1,0 +1,1 @@
+../ClientAPITests/FakeStore.swift
