@@ -86,7 +86,8 @@ let targets: [Target] = [
     room("PeerTransport", ["HTTPTransport", "TLS", "Raft", "Wire", logging] + nio + nioTLS),
     room(
         "ClientAPI",
-        ["ReplicaHost", "HTTPTransport", "GRPCTransport", "EtcdMessages", "Keyspace", "Revisions", "Access", protobuf, logging] + nio + [nioHTTP] + crypto),
+        ["ReplicaHost", "HTTPTransport", "GRPCTransport", "EtcdMessages", "Keyspace", "Revisions", "Access", protobuf, logging] + nio + [nioHTTP] + crypto
+            + [.product(name: "NIOWebSocket", package: "swift-nio")]),
     room(
         "Server",
         ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaHost", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "Keyspace", "Wire", "Manual", logging]

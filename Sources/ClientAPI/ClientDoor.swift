@@ -40,12 +40,9 @@ package final class ClientDoor: HTTPResponder {
         debug = DebugEndpoint(configuration: configuration)
         held = HeldRequests(
             loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds, countMax: configuration.heldRequestsMax)
-        metrics.heldBytes = { [weak self] in self?.heldBytes ?? 0 }
+        metrics.heldBytes = { [weak self] in self?.listener?.budget.usedBytes ?? 0 }
         metrics.messageBytes = { [weak self] in (self?.calls.server?.received ?? 0, self?.calls.server?.sent ?? 0) }
     }
-
-    /// What clients have not taken yet, and what has come of messages that are not complete.
-    private var heldBytes: Int { (listener?.heldBytes ?? 0) + (calls.server?.heldBytes ?? 0) }
 
     /// There is a replica, which is not ready to serve: probes tell of it.
     package func show(_ replica: any ReplicaDoor) {
@@ -62,9 +59,7 @@ package final class ClientDoor: HTTPResponder {
         let desk = PasswordDesk(loop: loop)
         let services = store.map { V3Services(V3Core($0, limits: configuration.v3, desk: desk, loop: loop)) }
         if let services {
-            let longAnswers = services.core.longAnswers
-            longAnswers.unread = { [weak self] in self?.heldBytes ?? 0 }
-            calls.server?.isRoomWanted = { [weak longAnswers] in longAnswers?.isWaitedFor ?? false }
+            if let listener { services.core.budget = listener.budget }
             calls.open(services)
             metrics.services = services
             AutoCompaction(services.core, configuration.v3.keptHistory).start()

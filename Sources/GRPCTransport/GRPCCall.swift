@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 
 /// Whoever answers calls.
@@ -17,7 +18,7 @@ package final class GRPCCall {
         get { hearsMessages }
         set {
             hearsMessages = newValue
-            if !early.isEmpty { connection.deliverEarly(to: self) }
+            if hasUndelivered { connection.resumeInput(of: self) }
         }
     }
     /// The client sends no more.
@@ -25,7 +26,7 @@ package final class GRPCCall {
         get { hearsInputEnd }
         set {
             hearsInputEnd = newValue
-            if input == .ended, early.isEmpty { connection.tellInputEnd(of: self) }
+            if input == .ended, !hasUndelivered { connection.tellInputEnd(of: self) }
         }
     }
     /// No answer is wanted any more: cancelled, the time is over, or the connection is. Called once, in a turn of its own.
@@ -59,14 +60,20 @@ package final class GRPCCall {
 
     /// Bytes that the client may send before it hears more, and those that came since it heard last.
     var received = 0
-    /// The beginning of a message.
+    /// Received bytes that are not delivered: the beginning of a message, or whole messages if `hasUndelivered`.
     var partial = ByteBuffer()
-    private(set) var early: [ByteBuffer] = []
+    /// A whole message waits, because there is no `onMessage` yet or the client does not read its responses.
+    var hasUndelivered = false
+    /// See `chargeRequest`.
+    var requestBytes = 0
+    /// The part of the connection's account that this call is charged with.
+    var charged = (buffered: 0, state: 0)
+    /// The memory budget has paused the call, and the connection will try again.
+    var isThrottled = false
 
     /// Bytes that the client takes now.
     var window: Int
-    var queue: [ByteBuffer] = []
-    var queuePlace = 0
+    var queue = SendQueue()
     package internal(set) var unsentBytes = 0
     /// Of all its answers.
     var answerBytes = 0
@@ -89,23 +96,10 @@ package final class GRPCCall {
         connection.callsAlive += 1
     }
 
-    func keepEarly(_ message: ByteBuffer) { withEarly { $0.append(message) } }
-
-    func takeEarly() -> ByteBuffer { withEarly { $0.removeFirst() } }
-
-    /// As `GRPCConnection.write`.
-    private func withEarly<Value>(_ body: (inout [ByteBuffer]) -> Value) -> Value {
-        var messages: [ByteBuffer] = []
-        swap(&messages, &early)
-        defer { early = messages }
-        return body(&messages)
-    }
-
     func end() {
         hasEnded = true
         // They may hold the call.
         (hearsMessages, hearsInputEnd, hearsEnd, hearsWritable) = (nil, nil, nil, nil)
-        early = []
     }
 
     deinit { connection.callsAlive -= 1 }
@@ -120,8 +114,23 @@ package final class GRPCCall {
         set { connection.memory = newValue }
     }
 
-    /// False from the moment when more than a little is unsent until nearly nothing is.
-    package var isWritable: Bool { !isFull }
+    /// False from the moment when more than a little is unsent until nearly nothing is, and while the budget pauses streams.
+    package var isWritable: Bool { !isFull && connection.mayStream(self) }
+
+    /// Charges the request that the responder keeps until the call ends.
+    package func chargeRequest(bytes: Int) {
+        // A small request that waits for a lock is no backlog.
+        guard bytes > GRPCLimits.smallRequestBytes else { return chargeState(bytes) }
+        requestBytes += bytes
+        connection.updateCharge(of: self)
+    }
+
+    /// Charges state that the responder keeps for this call; negative to release. The end of the call releases the rest.
+    package func chargeState(_ bytes: Int) {
+        if hasEnded { return }
+        charged.state += bytes
+        connection.account.addState(bytes)
+    }
 
     /// For a message whose answer may be large: `serve` is called now, or when the client has taken enough of what it asked for before.
     ///
@@ -135,12 +144,8 @@ package final class GRPCCall {
     package var hasLeader: String? { head.hasLeader }
     package var authorization: String? { head.authorization }
 
-    /// False for a long answer while clients leave too much unread. Who holds nothing is not to blame, and gets one of ordinary length for a while yet.
-    package func hasRoom(for bytes: Int) -> Bool {
-        let (held, limits) = (connection.server.heldBytes, connection.server.limits)
-        return bytes <= GRPCLimits.unsentBytesMax || held <= limits.heldBytesMax
-            || connection.heldBytes == 0 && bytes <= limits.messageBytesMax && held <= 2 * limits.heldBytesMax
-    }
+    /// False for a long response while the memory budget is exhausted.
+    package func hasRoom(for bytes: Int) -> Bool { connection.account.maySend(bytes) }
 
     package func send(_ message: ByteBuffer) { connection.send(message, isFramed: false, for: self) }
 

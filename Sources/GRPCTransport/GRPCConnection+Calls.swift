@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 
 /// From frames to calls.
@@ -23,10 +24,12 @@ extension GRPCConnection {
         guard !head.isMalformed else { return writeReset(stream, .protocolError) }
         guard callsAlive < server.limits.callsMax else { return writeReset(stream, .refused) }
         if let (http, status, text) = refusal(of: head) { return refuse(stream, isLast, http, status, text) }
+        guard account.mayBuffer(0) else { return refuse(stream, isLast, 200, 8, Self.exhaustedText) }
 
         let call = GRPCCall(id: stream, head: head, window: callWindow, connection: self)
         calls[stream] = call
         latest = call
+        call.chargeState(GRPCLimits.callOverheadBytes + head.bytes)
         if let timeout = head.timeout {
             let deadline = NIODeadline.now() + .nanoseconds(min(timeout, 1 << 60))
             call.deadline = deadline
@@ -36,6 +39,8 @@ extension GRPCConnection {
         server.responder.begin(call)
         if isLast, !call.isOver { endInput(of: call) }
     }
+
+    private static let exhaustedText = "etcdserver: too many requests"
 
     /// What grpc-go says to requests that are no calls.
     private func refusal(of head: CallHead) -> (http: Int, status: Int, text: String)? {
@@ -55,19 +60,15 @@ extension GRPCConnection {
 
     func begin(_ call: GRPCCall, _ message: ByteBuffer, _ kind: AnswerKind, _ serve: @escaping (ByteBuffer) -> Void) {
         guard !call.isOver else { return }
-        // Whoever holds nothing is not to blame.
-        guard heldBytes == 0 || server.heldBytes <= server.limits.heldBytesMax else {
-            return finish(call, 8, "etcdserver: too many requests")
-        }
         let place = kind.rawValue
         if rooms[place].isThere, rooms[place].waiting.isEmpty {
             rooms[place].begin()
             call.room = place
             return serve(message)
         }
+        guard account.mayBuffer(0) else { return abort(call, 8, Self.exhaustedText) }
         // Not the part of a read buffer, which would be kept whole.
         call.kept = ByteBuffer(bytes: message.readableBytesView)
-        hold(call.kept.readableBytes)
         rooms[place].waiting.append(AnswerRoom.Waiting(call: call, serve: serve))
     }
 
@@ -78,7 +79,6 @@ extension GRPCConnection {
                 if next.call.isOver { continue }
                 let message = next.call.kept
                 next.call.kept = ByteBuffer()
-                hold(-message.readableBytes)
                 rooms[place].begin()
                 next.call.room = place
                 next.serve(message)
@@ -91,7 +91,7 @@ extension GRPCConnection {
     func take(_ content: ByteBuffer, of head: FrameHead, for call: GRPCCall) {
         guard call.input == .open else { return reset(call, .streamClosed) }
         call.received += head.length
-        moved += head.length
+        account.recordTransfer(head.length)
         if call.received > GRPCLimits.callWindow { return reset(call, .flowControl) }
         let isLast = head.has(FrameFlag.endStream)
         // Before the responder has the last message: it may finish the call at once.
@@ -103,59 +103,61 @@ extension GRPCConnection {
 
     /// Those of a call that leaves its answers unread have to wait.
     func letSendMore(_ call: GRPCCall) {
-        guard call.received >= GRPCLimits.callWindow / 2, call.input == .open, call.isWritable, call.early.isEmpty else { return }
+        guard call.received >= GRPCLimits.callWindow / 2, call.input == .open, !call.isFull, !call.hasUndelivered else { return }
         writeWindowUpdate(call.id, call.received)
         call.received = 0
     }
 
+    /// Delivers whole messages as long as the client reads its responses; the rest stays in `partial`, within the call's window.
     private func readMessages(_ content: ByteBuffer, for call: GRPCCall) {
         var data = content
-        // A part of a read buffer would keep all of it.
         let isCopied = call.partial.readableBytes > 0
-        if call.partial.readableBytes > 0 {
-            hold(-call.partial.readableBytes)
+        if isCopied {
             call.partial.writeBuffer(&data)
             data = call.partial
             call.partial = ByteBuffer()
         }
+        call.hasUndelivered = false
         while let (flag, length) = data.getMultipleIntegers(at: data.readerIndex, as: (UInt8, UInt32).self) {
             // As etcd 3.4; a little that is compressed may become very much.
-            if flag != 0 { return finish(call, 12, "grpc: Decompressor is not installed for grpc-encoding \"\(call.head.encoding)\"") }
+            if flag != 0 {
+                return abort(call, 12, "grpc: Decompressor is not installed for grpc-encoding \"\(call.head.encoding)\"")
+            }
             let bytesMax = server.limits.messageBytesMax
-            guard length <= bytesMax else { return finish(call, 8, "grpc: received message larger than max (\(length) vs. \(bytesMax))") }
+            guard length <= bytesMax else {
+                return abort(call, 8, "grpc: received message larger than max (\(length) vs. \(bytesMax))")
+            }
             guard data.readableBytes >= 5 + Int(length) else { break }
+            guard let onMessage = call.onMessage, call.unsentBytes == 0 || call.isWritable else {
+                call.hasUndelivered = true
+                break
+            }
             data.moveReaderIndex(forwardBy: 5)
             guard let message = data.readSlice(length: Int(length)) else { break }
             server.received &+= UInt64(length)
-            if let onMessage = call.onMessage {
-                onMessage(message)
-            } else {
-                guard server.heldBytes <= server.limits.heldBytesMax else { return finish(call, 8, "etcdserver: too many requests") }
-                hold(message.readableBytes)
-                call.keepEarly(ByteBuffer(bytes: message.readableBytesView))
-            }
+            onMessage(message)
             if call.isOver { return }
         }
-        guard data.readableBytes > 0 else { return }
-        if server.heldBytes > server.limits.heldBytesMax { return finish(call, 8, "etcdserver: too many requests") }
-        hold(data.readableBytes)
-        if isCopied { data.discardReadBytes() } else { data = ByteBuffer(bytes: data.readableBytesView) }
-        call.partial = data
+        if data.readableBytes > 0 {
+            // The rest of a read buffer, or of a long message, would keep all of that allocated.
+            call.partial = isCopied && data.readerIndex == 0 ? data : ByteBuffer(bytes: data.readableBytesView)
+        } else if !isCopied {
+            return
+        }
+        updateCharge(of: call)
+        if data.readableBytes > 0, !account.mayBuffer(0) { abort(call, 8, Self.exhaustedText) }
     }
 
-    func deliverEarly(to call: GRPCCall) {
-        while let onMessage = call.onMessage, !call.early.isEmpty, !call.isOver {
-            let message = call.takeEarly()
-            hold(-message.readableBytes)
-            onMessage(message)
-        }
-        if call.isOver { return }
+    /// Delivers the messages that had to wait.
+    func resumeInput(of call: GRPCCall) {
+        readMessages(ByteBuffer(), for: call)
+        if call.isOver || call.hasUndelivered { return }
         if call.input == .ended { tellInputEnd(of: call) } else { letSendMore(call) }
     }
 
     private func endInput(of call: GRPCCall) {
         call.input = .ended
-        if call.early.isEmpty { tellInputEnd(of: call) }
+        if !call.hasUndelivered { tellInputEnd(of: call) }
     }
 
     func tellInputEnd(of call: GRPCCall) {
@@ -168,6 +170,14 @@ extension GRPCConnection {
 
     func reset(_ call: GRPCCall, _ error: FrameError) {
         writeReset(call.id, error)
+        lose(call)
+    }
+
+    /// Ends a call against the responder's will. Unlike `finish` it frees the unsent bytes and tells the responder, which would
+    /// otherwise keep the call's watches for ever.
+    private func abort(_ call: GRPCCall, _ status: Int, _ message: String) {
+        // No status can follow a part of a message.
+        if call.unsentBytes > 0 { writeReset(call.id, .enhanceYourCalm) } else { writeEnd(of: call, status, message) }
         lose(call)
     }
 
@@ -185,14 +195,14 @@ extension GRPCConnection {
         calls[call.id] = nil
         if latest === call { latest = nil }
         if call.deadline != nil { timed -= 1 }
-        if call.unsentBytes > 0 { changeUnsent(of: call, by: -call.unsentBytes) }
-        let held = call.partial.readableBytes + call.kept.readableBytes + call.early.reduce(0) { $0 + $1.readableBytes }
-        if held > 0 { hold(-held) }
+        account.addBuffered(-call.charged.buffered)
+        account.addState(-call.charged.state)
+        (call.charged, call.unsentBytes) = ((0, 0), 0)
         if let place = call.room {
             rooms[place].end(sent: call.answerBytes)
             if !rooms[place].waiting.isEmpty { flushSoon() }
         }
-        (call.partial, call.kept, call.queue) = (ByteBuffer(), ByteBuffer(), [])
+        (call.partial, call.kept, call.queue) = (ByteBuffer(), ByteBuffer(), SendQueue())
         call.end()
         if isDraining, calls.isEmpty { flushSoon() }
     }

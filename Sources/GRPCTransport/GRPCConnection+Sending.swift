@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 
 /// From answers to frames.
@@ -22,7 +23,7 @@ extension GRPCConnection {
         if call.unsentBytes == 0, isTaking, count <= min(GRPCLimits.frameBytesMax, window, call.window), out.readableBytes < GRPCLimits.writeBytes {
             window -= count
             call.window -= count
-            moved += count
+            account.recordTransfer(count)
             sentFrames += 1
             write { out in
                 out.writeFrameHead(count, FrameType.data, 0, call.id)
@@ -35,8 +36,9 @@ extension GRPCConnection {
                 head.writeMessagePrefix(message.readableBytes)
                 call.queue.append(head)
             }
-            if message.readableBytes > 0 { call.queue.append(message) }
-            changeUnsent(of: call, by: count)
+            call.queue.append(message)
+            call.unsentBytes += count
+            updateCharge(of: call)
             if call.unsentBytes > GRPCLimits.unsentBytesMax { call.isFull = true }
             goOn(with: call)
         }
@@ -69,7 +71,7 @@ extension GRPCConnection {
         call.answerBytes += count
         server.sent &+= UInt64(count - 5)
         window -= count
-        moved += count
+        account.recordTransfer(count)
         sentFrames += 3
         hasAnswered = true
         remove(call)
@@ -120,23 +122,10 @@ extension GRPCConnection {
         sentFrames += 1
         window -= count
         call.window -= count
-        changeUnsent(of: call, by: -count)
-        moved += count
-        var rest = count
-        while rest > 0, call.queuePlace < call.queue.count {
-            let place = call.queuePlace
-            let part = min(rest, call.queue[place].readableBytes)
-            if let piece = call.queue[place].readSlice(length: part) { write { $0.writeImmutableBuffer(piece) } }
-            rest -= part
-            if call.queue[place].readableBytes == 0 {
-                call.queue[place] = ByteBuffer()
-                call.queuePlace += 1
-            }
-        }
-        if call.queuePlace == call.queue.count || call.queuePlace >= 64 {
-            call.queue.removeFirst(call.queuePlace)
-            call.queuePlace = 0
-        }
+        call.unsentBytes -= count
+        account.recordTransfer(count)
+        write { call.queue.move(count, to: &$0) }
+        updateCharge(of: call)
     }
 
     // MARK: Heads

@@ -46,12 +46,11 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Bytes that the client takes now, on all calls together, and on a new one.
     var window = 65_535
     var callWindow = 65_535
-    /// Its part of the server's.
-    private(set) var heldBytes = 0
-    /// Bytes that came or went in this second.
-    var moved = 0
-    /// For so many seconds it has held much and moved little of it.
-    private(set) var slowSeconds = 0
+    let account: MemoryAccount
+    /// The part of the account for the connection's own buffers, as opposed to those of its calls.
+    private var chargedBytes = 0
+    /// Calls that the memory budget has paused.
+    private var throttled: [GRPCCall] = []
     /// Calls with something to send and room in their window.
     var waiting = CircularBuffer<GRPCCall>()
     /// Calls that have become writable, to be told.
@@ -84,6 +83,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     init(server: GRPCServer, guest: Guest) {
         self.server = server
         self.guest = guest
+        account = MemoryAccount(budget: server.budget)
     }
 
     // MARK: Events of the channel
@@ -91,6 +91,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         remoteAddress = context.remoteAddress
+        server.budget.register(account, evict: guest.close)
         // Not for a unix socket.
         try? context.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: HTTPServerLimits.notSentBytesMax)
         isTaking = server.isServing
@@ -160,22 +161,44 @@ final class GRPCConnection: ChannelDuplexHandler {
         for place in rooms.indices { rooms[place].waiting.removeAll() }
         latest = nil
         waiting.removeAll()
-        relieved = []
+        (relieved, throttled) = ([], [])
         (input, out, openHead) = (ByteBuffer(), ByteBuffer(), nil)
+        account.close()
     }
 
-    /// Messages that arrive or wait, and answers that wait to be taken.
-    func hold(_ bytes: Int) {
-        heldBytes += bytes
-        server.heldBytes += bytes
+    // MARK: Memory
+
+    /// Brings the account up to date with the buffers of a call.
+    func updateCharge(of call: GRPCCall) {
+        if call.isOver { return }
+        let bytes = call.partial.allocatedBytes + call.requestBytes + server.budget.cappedCharge(call.queue.allocatedBytes)
+        account.addBuffered(bytes - call.charged.buffered)
+        call.charged.buffered = bytes
     }
 
-    /// A very long answer counts for no more than half of the room: whoever takes it steadily is in nobody's way.
-    func changeUnsent(of call: GRPCCall, by bytes: Int) {
-        let countedMax = server.limits.heldBytesMax / 2
-        let before = min(call.unsentBytes, countedMax)
-        call.unsentBytes += bytes
-        hold(min(call.unsentBytes, countedMax) - before)
+    /// The same for a partial frame, a partial header block, and frames that the socket has not taken.
+    private func updateCharge() {
+        let inChannel = isTaking || !server.isServing ? 0 : GRPCLimits.writeBytes
+        let bytes = input.storageCapacity + (openHead?.block.storageCapacity ?? 0) + out.storageCapacity + inChannel
+        account.addBuffered(bytes - chargedBytes)
+        chargedBytes = bytes
+    }
+
+    /// False while the budget pauses this connection's streams. The call then hears `onWritable` later.
+    func mayStream(_ call: GRPCCall) -> Bool {
+        if account.mayStream { return true }
+        if call.isThrottled || call.isOver { return false }
+        call.isThrottled = true
+        throttled.append(call)
+        if throttled.count == 1 { server.budget.retryLater { [weak self] in self?.retryThrottled() } }
+        return false
+    }
+
+    private func retryThrottled() {
+        let calls = throttled
+        throttled = []
+        for call in calls { call.isThrottled = false }
+        resume(calls)
     }
 
     // MARK: Writing
@@ -216,6 +239,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         }
         tellRelieved()
         beginWaiting()
+        updateCharge()
         if isDraining, !isClosing, calls.isEmpty, out.readableBytes == 0 {
             isClosing = true
             closeAfter(ByteBuffer())
@@ -226,7 +250,15 @@ final class GRPCConnection: ChannelDuplexHandler {
         guard !relieved.isEmpty else { return }
         let calls = relieved
         relieved = []
-        for call in calls where !call.isOver && call.isWritable { call.onWritable?() }
+        resume(calls)
+    }
+
+    /// Requests come first: a busy watch could otherwise keep its own cancellation waiting.
+    private func resume(_ calls: [GRPCCall]) {
+        for call in calls where !call.isOver {
+            if call.hasUndelivered { resumeInput(of: call) }
+            if !call.isOver, call.isWritable { call.onWritable?() }
+        }
     }
 
     // MARK: Ends
@@ -270,9 +302,6 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Called once a second.
     func tick() {
         (idleFrames, sentFrames) = (0, 0)
-        let isSlow = heldBytes / max(1, moved) > GRPCLimits.heldSecondsMax
-        slowSeconds = isSlow ? slowSeconds + 1 : 0
-        moved = 0
         if isClosing {
             secondsClosing += 1
             if secondsClosing > Self.farewellSeconds { guest.close() }

@@ -6,10 +6,6 @@ package struct GRPCLimits: Sendable {
     package var callsMax = 16_384
     /// Bytes of a request's head.
     package var headBytesMax = 64 << 10
-    /// Bytes that all connections may hold together: messages that arrive and answers that wait to be taken. Above it, long
-    /// answers and messages that come in pieces or have to wait are refused. Connections that were slow for `slowSecondsMax` are closed then,
-    /// the largest first; also above half of it, if somebody waits for room.
-    package var heldBytesMax = 256 << 20
     /// Seconds in which a client takes no byte of what waits for it; then it is closed.
     package var writeSecondsMax = 60
     /// Frames in a second that bring nothing (pings, settings, cancelled calls), beside four for each frame that was sent.
@@ -29,9 +25,10 @@ package struct GRPCLimits: Sendable {
     /// A call with more unsent is not writable until it is down to `writableBytes`.
     static let unsentBytesMax = 64 << 10
     static let writableBytes = 16 << 10
-    /// Slow is who holds so much that it would be gone only after so many seconds at the pace of the last one.
-    static let heldSecondsMax = 30
-    static let slowSecondsMax = 5
+    /// The approximate memory of an open call and its responder's objects, without its headers.
+    static let callOverheadBytes = 768
+    /// A request in service counts as state up to this size, and as backlog above it.
+    static let smallRequestBytes = 4 << 10
     /// What is given to the socket at a time; encryption keeps a buffer as long as the longest write.
     static let writeBytes = 64 << 10
     static let sealedWriteBytes = 24 << 10

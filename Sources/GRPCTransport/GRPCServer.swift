@@ -5,15 +5,14 @@ import NIOCore
 package final class GRPCServer {
     package let loop: any EventLoop
     package let limits: GRPCLimits
+    package let budget: MemoryBudget
     package var responder: any GRPCResponder
     /// Bytes of messages, ever.
     package internal(set) var received: UInt64 = 0
     package internal(set) var sent: UInt64 = 0
     /// Messages that arrive, and answers that wait to be taken.
-    package internal(set) var heldBytes = 0
+    package var heldBytes: Int { budget.bufferedBytes }
     package var connectionCount: Int { connections.count }
-    /// Somebody waits until clients have taken more.
-    package var isRoomWanted: () -> Bool = { false }
     /// Before that no connection hears anything, not even the server's settings: a client that knows other members takes one of them meanwhile.
     package private(set) var isServing: Bool
 
@@ -31,7 +30,11 @@ package final class GRPCServer {
     private static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
     private static let sparesMax = 8
 
-    package init(responder: any GRPCResponder, limits: GRPCLimits, loop: any EventLoop, isServing: Bool = true) {
+    /// - Parameter budget: the listener's; nil makes a new one.
+    package init(
+        responder: any GRPCResponder, limits: GRPCLimits, loop: any EventLoop, isServing: Bool = true, budget: MemoryBudget? = nil
+    ) {
+        self.budget = budget ?? MemoryBudget(loop: loop)
         self.isServing = isServing
         self.responder = responder
         self.limits = limits
@@ -136,13 +139,6 @@ package final class GRPCServer {
     func tick() {
         second += 1
         for connection in Array(connections.values) { connection.tick() }
-        if heldBytes > (isRoomWanted() ? limits.heldBytesMax / 2 : limits.heldBytesMax) { relieve() }
-    }
-
-    /// Closes those that hold most and hardly move, until half of the room is free: it is the others' too.
-    private func relieve() {
-        let slow = connections.values.filter { $0.slowSeconds >= GRPCLimits.slowSecondsMax }
-        for connection in slow.sorted(by: { $0.heldBytes > $1.heldBytes }) where heldBytes > limits.heldBytesMax / 2 { connection.guest.close() }
     }
 
     /// Somebody waits no longer than this. One task looks after all of them.

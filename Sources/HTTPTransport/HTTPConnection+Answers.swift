@@ -12,7 +12,7 @@ extension HTTPConnection {
         _ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer, fields: (inout ByteBuffer) -> Void
     ) {
         guard let context else { return }
-        if !isHead, body.readableBytes > HTTPServerLimits.smallBytesMax, listener.isOverfull {
+        if !isHead, body.readableBytes > HTTPServerLimits.smallBytesMax, !account.maySend(body.readableBytes) {
             endAfterAnswer()
             return respond(.serviceUnavailable, .text, body: HTTPConnection.overloadedBody, fields: { _ in })
         }
@@ -23,7 +23,7 @@ extension HTTPConnection {
             sendAtOnce(answer, context)
         } else {
             give(answer, to: context)
-            if !isHead, !isInline { giveBody(body, to: context) }
+            if !isHead, !isInline { give(body, to: context) }
             needsFlush = true
         }
         listener.scratch = answer
@@ -32,13 +32,14 @@ extension HTTPConnection {
 
     /// What a client has sent ahead is answered in one flush, and whatever waits in the channel comes first.
     private func maySendAtOnce(_ context: ChannelHandlerContext) -> Bool {
-        !needsFlush && !holding.mayBeUnsent && !(isProcessing && input.readableBytes > 0) && isPastChannelPossible(context) && context.channel.isActive
+        !needsFlush && pendingWrites.isEmpty && !(isProcessing && input.readableBytes > 0)
+            && isPastChannelPossible(context) && context.channel.isActive
     }
 
     /// Past the channel, which would cost more than the rest of the answer does.
     private func sendAtOnce(_ answer: ByteBuffer, _ context: ChannelHandlerContext) {
         let sent = StreamSender.send(StreamSender.Piece(descriptor: descriptor, bytes: answer))
-        holding.noteSent(sent)
+        account.recordTransfer(sent)
         guard sent < answer.readableBytes else { return }
         // The rest is the channel's, and so is the error, if there was one.
         var rest = answer
@@ -96,7 +97,7 @@ extension HTTPConnection {
         onInputClosed = nil
         commonFields = ByteBuffer()
         (streamIsChunked, hasLength) = (false, false)
-        leavePlace()
+        releaseRequest()
         if isKeepAlive {
             phase = .head
             deadline = listener.second + listener.limits.idleSecondsMax

@@ -9,7 +9,7 @@ extension HTTPConnection {
         let turnEnd = NIODeadline.now() + TurnQueue.turn
         while !waitsForTurn, !isHeldBack, advance() {
             // What a client has sent ahead may be much work: others have a turn before it goes on.
-            if case .head = phase, input.readableBytes > 0, NIODeadline.now() >= turnEnd {
+            if hasInputAhead, NIODeadline.now() >= turnEnd {
                 waitsForTurn = true
                 listener.turns.add(self)
             }
@@ -29,6 +29,10 @@ extension HTTPConnection {
             isReadHeld = false
             context?.read()
         }
+    }
+
+    private var hasInputAhead: Bool {
+        if case .head = phase { input.readableBytes > 0 } else { isUpgraded && input.readableBytes > 0 }
     }
 
     func takeTurn() {
@@ -98,6 +102,7 @@ extension HTTPConnection {
         deadline = listener.second + listener.limits.bodySecondsMax
         phase = .body(head, reader)
         placeWanted = bytes
+        requestBytes = (head.request.head.bytes.allocatedBytes, 0)
         if head.expectsContinue, input.readableBytes == 0 { sayContinue() }
     }
 
@@ -105,37 +110,6 @@ extension HTTPConnection {
         guard let context else { return }
         give(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n"), to: context)
         flush()
-    }
-
-    private func askForPlace(bytes: Int) {
-        hasPlace = listener.largeBodies.ask(self, bytes: bytes, second: listener.second)
-        isWaitingForPlace = !hasPlace
-        if isWaitingForPlace { deadline = listener.second + listener.limits.largeBodyWaitSecondsMax }
-    }
-
-    /// Its turn has come.
-    func takePlace() {
-        (hasPlace, isWaitingForPlace) = (true, false)
-        deadline = listener.second + listener.limits.bodySecondsMax
-        processSoon()
-    }
-
-    /// Lets others have it; also when there is none.
-    func leavePlace() {
-        guard hasPlace || isWaitingForPlace else { return }
-        (hasPlace, isWaitingForPlace) = (false, false)
-        listener.largeBodies.leave(self)
-        listener.givePlaces()
-    }
-
-    /// Others wait, and it has not arrived; or its request waits for something, maybe for ever, as one for a lock.
-    func endSlowBody() { if case .body = phase { close() } else { leavePlace() } }
-
-    /// Nobody waits for ever.
-    func giveUpPlace() {
-        refuse(.overloaded)
-        // What it goes on sending is to be thrown away.
-        processSoon()
     }
 
     private func readBody(of head: ParsedHead, with reader: BodyReader) -> Bool {
@@ -163,8 +137,8 @@ extension HTTPConnection {
             case .incomplete:
                 phase = .body(head, .chunked(chunks))
                 // How long it will be, nobody knows; most are no longer than others.
-                if !hasPlace, body.readableBytes > HTTPServerLimits.smallBytesMax {
-                    askForPlace(bytes: min(listener.limits.bodyBytesMax, LargeBodies.ordinaryBytesMax))
+                if bodyReservation == nil, body.readableBytes > HTTPServerLimits.smallBytesMax {
+                    askForPlace(bytes: min(listener.limits.bodyBytesMax, MemoryReservation.Purpose.maxOrdinaryBodyBytes))
                 }
                 return false
             case .complete: dispatchWithBody(head)
@@ -198,6 +172,8 @@ extension HTTPConnection {
         if let encryption { (request.isEncrypted, request.commonName) = (true, encryption.commonName) }
         // Only these are answered in bounded time.
         if request.verb != .put, request.verb != .post { leavePlace() }
+        let isSmall = request.byteCount <= HTTPServerLimits.unchargedRequestBytesMax
+        requestBytes = isSmall ? (0, 0) : (request.head.bytes.readableBytes, request.body.readableBytes)
         // The last one.
         if isInputClosed, input.readableBytes == 0 { isKeepAlive = false }
         deadline = Int.max
@@ -208,7 +184,7 @@ extension HTTPConnection {
     }
 
     /// Go's server answers what it cannot parse like this, and so do we (v2-keys.md §2).
-    private func refuse(_ refusal: HTTPRefusal) {
+    func refuse(_ refusal: HTTPRefusal) {
         let (code, text): (UInt16, StaticString) =
             switch refusal {
             case .malformed, .bodyMalformed: (400, "400 Bad Request")

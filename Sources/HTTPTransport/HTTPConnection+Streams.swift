@@ -39,18 +39,18 @@ extension HTTPConnection {
         if unflushedBytes > listener.limits.unsentStreamBytesMax {
             // One burst may be larger than the bound: only what the socket did not take counts.
             flush()
-            if holding.unsent > listener.limits.unsentStreamBytesMax {
+            if pendingWrites.unsentBytes > listener.limits.unsentStreamBytesMax {
                 close()
                 return false
             }
-            unflushedBytes = holding.unsent
+            unflushedBytes = pendingWrites.unsentBytes
         }
         write(bytes, context)
         return true
     }
 
     private func write(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
-        giveBody(bytes, to: context)
+        give(bytes, to: context)
         unflushedBytes += bytes.readableBytes
         mayHaveUnsentParts = true
         needsFlush = true
@@ -83,7 +83,7 @@ extension HTTPConnection {
 
     /// The rest of a chunk of which the socket took `sent` bytes, or its error, is the channel's.
     func heldChunkWasSent(_ piece: StreamSender.Piece, sent: Int) {
-        holding.noteSent(sent)
+        account.recordTransfer(sent)
         guard sent < piece.bytes.readableBytes, let context else { return }
         var rest = piece.bytes
         rest.moveReaderIndex(forwardBy: sent)
@@ -98,8 +98,7 @@ extension HTTPConnection {
         promise.futureResult.whenComplete { result in
             if case .success = result { sent(true) } else { sent(false) }
         }
-        holding.noteWritten(piece.readableBytes)
-        context.write(wrapOutboundOut(piece), promise: promise)
+        give(piece, to: context, promise: promise)
         flush()
     }
 

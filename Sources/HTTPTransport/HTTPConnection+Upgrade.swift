@@ -1,37 +1,53 @@
 import NIOCore
 
 extension HTTPExchange {
-    /// Agrees to another protocol (RFC 9110 §7.8). From then on `send` carries bytes as they are, until `endStream` or `abort` ends the
-    /// connection; what the client sends is handed to `receive` as it comes.
+    /// Agrees to another protocol (RFC 9110 §7.8), which lasts until `endStream` or `abort` ends the connection.
+    ///
+    /// `handlers` are added to the pipeline behind the connection. They get input only while the client reads their output.
     ///
     /// - Parameter fields: writes what the protocol wants to be said, `Upgrade` and `Connection` included.
-    package func switchProtocols(fields: (inout ByteBuffer) -> Void, receive: @escaping (ByteBuffer) -> Void) {
-        if isOpen { connection.switchProtocols(fields: fields, receive: receive) }
+    package func switchProtocols(fields: (inout ByteBuffer) -> Void, handlers: [any ChannelHandler]) {
+        if isOpen { connection.switchProtocols(fields: fields, handlers: handlers) }
+    }
+
+    /// Stops or resumes the delivery of bytes to the handlers of `switchProtocols`.
+    package func setInputPaused(_ isPaused: Bool) {
+        guard isOpen, connection.isUpgraded, connection.isInputPaused != isPaused else { return }
+        connection.isInputPaused = isPaused
+        if !isPaused { connection.processSoon() }
     }
 }
 
 extension HTTPConnection {
-    func switchProtocols(fields: (inout ByteBuffer) -> Void, receive: @escaping (ByteBuffer) -> Void) {
+    /// Bounds the work and the output that the handlers of another protocol produce between two checks for backpressure.
+    private static let maxHandOverBytes = 4 << 10
+
+    func switchProtocols(fields: (inout ByteBuffer) -> Void, handlers: [any ChannelHandler]) {
         guard let context else { return }
         var head = ByteBuffer(string: "HTTP/1.1 101 Switching Protocols\r\n")
         fields(&head)
         head.writeStaticString("\r\n")
-        isKeepAlive = false
+        endAfterAnswer()
         streamIsChunked = false
         phase = .streaming
         mayHaveUnsentParts = true
-        receiver = receive
+        isUpgraded = true
+        do {
+            try context.pipeline.syncOperations.addHandlers(handlers)
+        } catch {
+            return close()
+        }
         give(head, to: context)
         flush()
-        if isInputClosed { close() }
+        if isInputClosed { close() } else if !isProcessing { processSoon() }
     }
 
     /// True when there was something.
     func handOverInput() -> Bool {
-        guard let receiver, input.readableBytes > 0 else { return false }
-        let bytes = input
-        input = ByteBuffer()
-        receiver(bytes)
+        guard isUpgraded, !isInputPaused, input.readableBytes > 0, isWritable, let context,
+            let bytes = withInput({ $0.readSlice(length: min($0.readableBytes, Self.maxHandOverBytes)) })
+        else { return false }
+        context.fireChannelRead(wrapInboundOut(bytes))
         return true
     }
 }

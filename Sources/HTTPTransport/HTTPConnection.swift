@@ -3,10 +3,11 @@ import NIOCore
 /// One client connection: bytes in, requests to the responder, answers out (RFC 9112).
 ///
 /// The only handler of its channel. Requests are answered one at a time; what a pipelining client has sent ahead waits
-/// in `input`, also while answers before it are not taken, and beyond a bound the socket is read no more. `+Holding` is
-/// what the connection holds in memory. Confined to the listener's loop.
+/// in `input`, also while answers before it are not taken, and beyond a bound the socket is read no more. `+Memory`
+/// charges it to the memory budget. Confined to the listener's loop.
 final class HTTPConnection: ChannelDuplexHandler, Listed {
     typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -52,8 +53,9 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
     /// True when bytes of the request are still to come that nobody will use.
     var leavesInput = false
     var streamIsChunked = false
-    /// Of another protocol, after a switch.
-    var receiver: ((ByteBuffer) -> Void)?
+    /// The handlers of another protocol get the input, unless they have paused it.
+    var isUpgraded = false
+    var isInputPaused = false
     /// The stream has a length, and is sent whole to who has ended its side; of any other nobody waits for more.
     var hasLength = false
 
@@ -75,20 +77,27 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
     var isInputClosed = false
     /// In the listener's `turns`.
     var waitsForTurn = false
-    /// Among those whose large body is in service, or waits to be: see `LargeBodies`.
-    var hasPlace = false
+    /// For a large body in service, with the listener's second in which it was granted.
+    var bodyReservation: (reservation: MemoryReservation, since: Int)?
     var isWaitingForPlace = false
     /// The listener's second in which bytes last came.
     private(set) var lastReceived = 0
     /// A large body is announced and none of it has come.
     var placeWanted: Int?
-    var holding = Holding()
+    let account: MemoryAccount
+    var pendingWrites: PendingWrites
+    /// The memory of the request that is arriving or in service; zero for a small one in service.
+    var requestBytes = (head: 0, body: 0)
+    /// See `HTTPExchange.chargeBuffered`.
+    var responderCharge = (buffered: 0, state: 0)
     /// Nil in clear.
     private(set) var encryption: Encryption?
     private var sealedWriter: SealedWriter?
 
     init(listener: Listener) {
         self.listener = listener
+        account = MemoryAccount(budget: listener.budget)
+        pendingWrites = PendingWrites(account: account)
         parser = HeadParser(bytesMax: listener.limits.headBytesMax, fieldsMax: listener.limits.headFieldsMax)
     }
 
@@ -120,6 +129,7 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
+        listener.budget.register(account) { [weak self] in self?.closeAtOnce() }
         deadline = listener.second + listener.limits.headSecondsMax
         // On a port with two protocols this handler comes when the first bytes do.
         if context.channel.isActive { noteRemoteAddress(context) }
@@ -128,7 +138,14 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
     func handlerRemoved(context: ChannelHandlerContext) {
         // Also the end of a channel that never became active.
         listener.remove(self)
+        closeAccount()
         self.context = nil
+    }
+
+    private func closeAccount() {
+        leavePlace()
+        pendingWrites.update(unsent: 0, second: listener.second)
+        account.close()
     }
 
     func channelActive(context: ChannelHandlerContext) {
@@ -142,7 +159,7 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var arrived = unwrapInboundIn(data)
-        holding.noteReceived(arrived.readableBytes)
+        account.recordTransfer(arrived.readableBytes)
         lastReceived = listener.second
         switch phase {
         case .lingering, .closed: return
@@ -171,6 +188,14 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
         if mustHoldRead { isReadHeld = true } else { context.read() }
     }
 
+    /// From the handlers of another protocol.
+    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+        needsFlush = true
+        give(unwrapOutboundIn(data), to: context, promise: promise)
+    }
+
+    func flush(context: ChannelHandlerContext) { flush() }
+
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard case .some(.inputClosed) = event as? ChannelEvent else {
             context.fireUserInboundEventTriggered(event)
@@ -194,6 +219,7 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
             // A long answer may have taken longer than the deadline set when it was written.
             if deadline != Int.max { deadline = max(deadline, listener.second + listener.limits.writeSecondsMax) }
             if case .head = phase, input.readableBytes > 0 || isReadHeld || isInputClosed { processSoon() }
+            if isUpgraded, input.readableBytes > 0 { processSoon() }
         }
         context.fireChannelWritabilityChanged()
     }
@@ -206,9 +232,7 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
         input = ByteBuffer()
         body = ByteBuffer()
         heldChunk = nil
-        receiver = nil
-        leavePlace()
-        noteHeld()
+        closeAccount()
         listener.remove(self)
         onInputClosed = nil
         let told = onClose
@@ -237,7 +261,7 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
             context?.close(promise: nil)
             return
         }
-        guard case .head = phase, holding.unsent == 0 else { return encryption.socket.close() }
+        guard case .head = phase, pendingWrites.unsentBytes == 0 else { return encryption.socket.close() }
         phase = .lingering
         deadline = listener.second + HTTPServerLimits.lingerSeconds
         context?.close(promise: nil)
@@ -258,11 +282,11 @@ final class HTTPConnection: ChannelDuplexHandler, Listed {
     /// Called once a second.
     func checkDeadline() {
         noteHeld(exactly: true)
-        holding.tick(listener.second)
-        if isWaitingForPlace, listener.second > deadline { return giveUpPlace() }
-        if holding.unsent > 0, listener.second - holding.lastTaken > listener.limits.writeSecondsMax { return close() }
+        yieldPlaceIfSlow()
+        let hasUnsent = pendingWrites.unsentBytes > 0
+        if hasUnsent, listener.second - pendingWrites.lastProgress > listener.limits.writeSecondsMax { return close() }
         // Between requests and at the end, time counts from the last byte taken.
-        if holding.unsent == 0 || isReceivingBody, listener.second > deadline { close() }
+        if !hasUnsent || isReceivingBody, listener.second > deadline { close() }
     }
 
     var isReceivingBody: Bool {

@@ -22,8 +22,8 @@ package struct HTTPExchange {
         if isOpen { connection.commonFields = lines }
     }
 
-    /// Sends a whole answer: one buffer, one write. A long one becomes 503 while the listener holds too many bytes that
-    /// clients do not take (`HTTPServerLimits.heldBytesMax`).
+    /// Sends a whole answer: one buffer, one write. A long one becomes 503 while the memory budget is exhausted
+    /// (`MemoryAccount.maySend`).
     ///
     /// - Parameters:
     ///   - type: Nil for an answer without content type.

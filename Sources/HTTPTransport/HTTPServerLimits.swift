@@ -22,13 +22,11 @@ package struct HTTPServerLimits: Sendable {
     package var writeSecondsMax = 60
     /// Bytes that may wait to be sent on a stream before the next chunk ends it.
     package var unsentStreamBytesMax = 512 << 10
-    /// Bytes that all connections of a listener may hold together: requests that arrive, and answers that wait to be taken. Above it,
-    /// whatever is longer than `smallBytesMax` is refused with 503. From half of it on, those that would take longer than
-    /// `heldSecondsMax` at the pace of the last second are closed, the slowest first.
-    package var heldBytesMax = 256 << 20
+    /// The size of the `MemoryBudget` that a listener makes when it is not given one.
+    package var heldBytesMax = MemoryBudget.defaultMaxBytes
     /// Bytes of large request bodies, those longer than `smallBytesMax`, that are in service at a time, from their first byte to their answer.
     /// The clients of others wait. Those of up to 3 MiB have half as much for themselves.
-    package var largeBodiesBytesMax = 32 << 20
+    package var largeBodiesBytesMax = MemoryBudget.defaultMaxBodyBytes
     /// Seconds a client waits for that; then it is refused with 503.
     package var largeBodyWaitSecondsMax = 60
     /// Seconds a large body has to arrive while others wait.
@@ -46,7 +44,8 @@ package struct HTTPServerLimits: Sendable {
     package static let notSentBytesMax = 512 << 10
     /// Seconds without a byte of a large body while others wait for its place: some ask leave to send one and then do not.
     static let largeBodySilenceMax = 2
-    static let heldSecondsMax = 10
+    /// A request in service up to this size is part of the fixed cost of a connection, which `connectionsMax` bounds.
+    static let unchargedRequestBytesMax = 8 << 10
     /// Bytes of a chunk-size line with its extensions, and of all trailers: both are thrown away.
     static let chunkLineBytesMax = 256
     static let trailerBytesMax = 8 << 10

@@ -20,14 +20,15 @@ package final class Listener {
 
     package let loop: any EventLoop
     package let limits: HTTPServerLimits
+    package let budget: MemoryBudget
     /// Requests handed to the responder, ever.
     package internal(set) var requestsTotal: UInt64 = 0
     /// Connections closed at once because there were too many.
     package private(set) var refusedConnectionsTotal: UInt64 = 0
-    /// Connections closed because too much was held and theirs would have been held longest.
-    package private(set) var relievedConnectionsTotal: UInt64 = 0
+    /// Connections that the budget has closed, of all listeners that share it.
+    package var relievedConnectionsTotal: UInt64 { budget.evictedTotal }
     /// Bytes that the connections hold for their clients: requests that arrive, answers that were not taken.
-    package var heldBytes: Int { bytesOfConnections + bodies.bytes }
+    package var heldBytes: Int { budget.bufferedBytes }
     /// Hears when connections begin to be refused, and again at most once in ten minutes.
     package var crowded: (() -> Void)?
     /// Hears why an encrypted connection was not let in, and from where; at most once a second, with how many others there were since.
@@ -36,7 +37,6 @@ package final class Listener {
     package var unfinishedHandshakes: Int { handshakes.unfinished.count }
     /// Encrypted connections that were not let in, ever.
     package var rejectedHandshakesTotal: UInt64 { handshakes.rejectedTotal }
-    var isOverfull: Bool { heldBytes > limits.heldBytesMax }
     /// Shares the port with HTTP; nil: HTTP alone, and no connection is looked at first. Counts for connections to come.
     package var secondProtocol: SecondProtocol?
 
@@ -46,10 +46,6 @@ package final class Listener {
     private(set) var second = 0
     private(set) var isDraining = false
     private(set) var dateLine: [UInt8] = []
-    /// What connections hold by themselves, and large bodies of which several may hold the same.
-    var bytesOfConnections = 0
-    var bodies = HeldBodies()
-    var largeBodies: LargeBodies
     let endOfStream = ByteBuffer(string: "0\r\n\r\n")
     var scratch: ByteBuffer
 
@@ -71,13 +67,14 @@ package final class Listener {
     /// Above this the scratch buffer is given back instead of kept.
     private static let scratchBytesMax = 64 << 10
 
-    package init(responder: any HTTPResponder, limits: HTTPServerLimits, loop: any EventLoop) {
+    /// - Parameter budget: shared with the other listeners of the process; nil makes a new one.
+    package init(responder: any HTTPResponder, limits: HTTPServerLimits, loop: any EventLoop, budget: MemoryBudget? = nil) {
         self.responder = responder
         self.limits = limits
         self.loop = loop
         names = NameQuestions(loop: loop)
         turns = TurnQueue(loop: loop)
-        largeBodies = LargeBodies(bytesMax: limits.largeBodiesBytesMax)
+        self.budget = budget ?? MemoryBudget(maxBytes: limits.heldBytesMax, maxBodyBytes: limits.largeBodiesBytesMax, loop: loop)
         scratch = ByteBufferAllocator().buffer(capacity: 2048)
     }
 
@@ -244,25 +241,6 @@ package final class Listener {
         for connection in connections.all { connection.checkDeadline() }
         for connection in shared.all { connection.checkDeadline() }
         for choice in handshakes.unfinished.all { choice.checkDeadline() }
-        if heldBytes > limits.heldBytesMax / 2 { relieve() }
-        let (seconds, silence) = (limits.largeBodySecondsMax, HTTPServerLimits.largeBodySilenceMax)
-        for connection in largeBodies.inTheWay(longerThan: seconds, silentFor: silence, second: second) { connection.endSlowBody() }
-    }
-
-    /// Lets those have a place for their large body whose turn it is.
-    func givePlaces() {
-        while let connection = largeBodies.takeNext(second: second) { connection.takePlace() }
-    }
-
-    /// Closes who would hold longest at the pace of the last second, until half of the bound is free. Others can have large answers again
-    /// within two seconds, whatever some leave unread.
-    private func relieve() {
-        let slow = connections.all.compactMap { connection in connection.holding.secondsLeft.map { (connection, $0) } }
-            .filter { $0.1 > HTTPServerLimits.heldSecondsMax }.sorted { $0.1 > $1.1 }
-        for (connection, _) in slow where heldBytes > limits.heldBytesMax / 2 {
-            relievedConnectionsTotal &+= 1
-            connection.close()
-        }
     }
 
     /// Who has not finished a handshake goes for who comes. Where another protocol's connections must always get in, so does who has not said

@@ -34,6 +34,11 @@ final class Forwarding: MemberConnection.Hearer {
     func begin() {
         // Holds itself until then: nobody else does.
         exchange.onClose { self.end(closing: true) }
+        // These wait without a time limit, and the member cancels them only when it sees the connection close.
+        let waitingPaths = ["/lock/lock", "/election/campaign", "/election/observe"]
+        if request.verb == .post, waitingPaths.contains(where: { request.target.hasSuffix($0) }) {
+            exchange.onInputClosed { [exchange] in exchange.abort() }
+        }
         tryNext()
     }
 

@@ -193,7 +193,7 @@ extension ReplicaService: RevisionDoor {
             case .success(.revoked(let leases)):
                 figures.counters.revisions.leasesRevoked += UInt64(leases.count)
                 leaseBook.revoked(leases)
-            case .success(.compacted), .failure: break
+            case .success(.compacted), .success(.responseTooLarge), .failure: break
             }
         }
         revisionWatches.flush(at: now, into: &turns.deliveries)

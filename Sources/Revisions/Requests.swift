@@ -118,6 +118,8 @@ package enum RevisionCommand: Equatable, Sendable {
 
 package enum RevisionOutcome: Equatable, Sendable {
     case operation(OperationResult)
+    /// The operation was applied in full, but its response would exceed `Operation.maxResponseBytes` and was dropped.
+    case responseTooLarge
     case compacted
     case granted(lease: Int64, seconds: Int64)
     /// Those that there were.

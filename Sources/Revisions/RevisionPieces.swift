@@ -18,20 +18,14 @@ package final class RevisionPieces<Interruption: Error>: RevisionTable {
     private let ask: (Question, _ revision: Int64) throws(Interruption) -> Piece
 
     private let piece: RangeLimit
-    private let bytesMax: Int
-    private let tooMuch: Interruption?
-    /// Of what was found and is kept for the answer.
-    private var bytes = 0
 
     /// - Parameters:
     ///   - piece: what is looked at at one go.
-    ///   - bytesMax: of what is in memory at a time; with more, `tooMuch` is thrown.
     ///   - ask: answers each question with a piece of its kind.
     package init(
-        at revision: Int64, piece: RangeLimit = RangeLimit(keys: 1000, bytes: 1 << 20), bytesMax: Int = .max, tooMuch: Interruption? = nil,
+        at revision: Int64, piece: RangeLimit = RangeLimit(keys: 1000, bytes: 1 << 20),
         _ ask: @escaping (Question, _ revision: Int64) throws(Interruption) -> Piece
     ) {
-        (self.bytesMax, self.tooMuch) = (bytesMax, tooMuch)
         self.revision = revision
         self.piece = piece
         self.ask = ask
@@ -42,15 +36,11 @@ package final class RevisionPieces<Interruption: Error>: RevisionTable {
     }
 
     package func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) throws(Interruption) -> [KeyValue] {
-        var (range, left, found, bytes) = (range, limit, [KeyValue](), bytes)
+        var (range, left, found) = (range, limit, [KeyValue]())
         while !left.isUsedUp {
             let piece = RangeLimit(keys: min(left.keys, piece.keys), bytes: min(left.bytes, piece.bytes))
             guard case .states(let states) = try ask(.states(range, piece, withValues: withValues), revision ?? self.revision) else { break }
-            for state in states {
-                left.take(state)
-                bytes += state.bytes
-            }
-            if bytes > bytesMax, let tooMuch { throw tooMuch }
+            for state in states { left.take(state) }
             found += states
             guard let last = states.last, piece.isUsedUp(by: states), range.end != .single else { break }
             range.start = last.key + [0]
@@ -66,11 +56,6 @@ package final class RevisionPieces<Interruption: Error>: RevisionTable {
             range.start = next
         }
         return sum
-    }
-
-    package func noteFound(_ result: RangeResult) throws(Interruption) {
-        bytes += result.found.reduce(0) { $0 + $1.bytes }
-        if bytes > bytesMax, let tooMuch { throw tooMuch }
     }
 
     // What a reader is never asked: only the log's entries write, and they go to a table that can. Nothing from outside leads here.

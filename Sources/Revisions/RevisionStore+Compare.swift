@@ -25,8 +25,16 @@ extension RevisionStore {
     private func holds(_ compare: Compare) throws(Table.Failure) -> Bool {
         var needsValue = false
         if case .value = compare.subject { needsValue = true }
-        let states = compare.range.isEmpty ? [] : try states(in: compare.range, withValues: needsValue)
-        return states.isEmpty ? !needsValue && compare.holds(for: KeyValue(key: [])) : states.allSatisfy(compare.holds)
+        // In pieces: the range may cover the whole store.
+        let piece = RangeLimit(keys: 10_000, bytes: 4 << 20)
+        var (rest, isFirstPiece) = (compare.range, true)
+        while true {
+            let states = rest.isEmpty ? [] : try states(in: rest, limit: piece, withValues: needsValue)
+            guard let last = states.last else { return !isFirstPiece || !needsValue && compare.holds(for: KeyValue(key: [])) }
+            guard states.allSatisfy(compare.holds) else { return false }
+            guard rest.end != .single, piece.isUsedUp(by: states) else { return true }
+            (rest.start, isFirstPiece) = (last.key + [0], false)
+        }
     }
 }
 

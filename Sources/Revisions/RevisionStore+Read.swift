@@ -3,23 +3,36 @@ extension RevisionStore {
     ///
     /// - Precondition: `operation` holds no put and no deletion, in no branch.
     package func read(_ operation: Operation) throws(Table.Failure) -> Result<OperationResult, RevisionRefusal> {
+        var allowance = ResponseAllowance(bytes: .max)
+        return try read(operation, &allowance)
+    }
+
+    /// As `read(_:)`. Returns nil, without having loaded much more than `maxBytes`, when the response needs more memory.
+    package func read(_ operation: Operation, maxBytes: Int) throws(Table.Failure) -> Result<OperationResult, RevisionRefusal>? {
+        var allowance = ResponseAllowance(bytes: maxBytes)
+        let result = try read(operation, &allowance)
+        return allowance.isExceeded ? nil : result
+    }
+
+    private func read(
+        _ operation: Operation, _ allowance: inout ResponseAllowance
+    ) throws(Table.Failure) -> Result<OperationResult, RevisionRefusal> {
         var branches = Branches()
         if case .txn(let txn) = operation { try choose(txn, &branches) }
         var forRanges = branches
         if let refusal = refusalOfRange(operation, &forRanges) { return .failure(refusal) }
-        return .success(try answer(operation, &branches))
+        return .success(try answer(operation, &branches, &allowance))
     }
 
-    private func answer(_ operation: Operation, _ branches: inout Branches) throws(Table.Failure) -> OperationResult {
+    private func answer(
+        _ operation: Operation, _ branches: inout Branches, _ allowance: inout ResponseAllowance
+    ) throws(Table.Failure) -> OperationResult {
         switch operation {
-        case .range(let request):
-            let result = try find(request)
-            try table.noteFound(result)
-            return .range(result)
+        case .range(let request): return .range(try find(request, &allowance))
         case .txn(let txn):
             let (succeeded, operations) = branches.take(of: txn)
             var results: [OperationResult] = []
-            for operation in operations { results.append(try answer(operation, &branches)) }
+            for operation in operations { results.append(try answer(operation, &branches, &allowance)) }
             return .txn(succeeded: succeeded, results)
         // Doors put whatever may write into the log.
         case .put, .delete: preconditionFailure("a read may not write")
@@ -48,10 +61,12 @@ extension RevisionStore {
 
     // MARK: Ranges
 
+    /// The result is incomplete, and must be discarded, if `allowance` is exceeded afterwards.
+    ///
     /// - Precondition: The revision can be read.
-    func find(_ request: RangeRequest) throws(Table.Failure) -> RangeResult {
+    func find(_ request: RangeRequest, _ allowance: inout ResponseAllowance) throws(Table.Failure) -> RangeResult {
         var result = RangeResult()
-        guard !request.range.isEmpty else { return result }
+        guard !request.range.isEmpty, !allowance.isExceeded else { return result }
         let revision = request.revision > 0 ? request.revision : nil
         if request.isCountOnly {
             result.count = try table.count(in: request.range, at: revision)
@@ -61,12 +76,15 @@ extension RevisionStore {
             guard let state = try table.state(of: request.range.start, at: revision, withValue: !request.isKeysOnly) else { return result }
             result.count = 1
             if request.admits(state) { result.found = [state] }
+            allowance.spend(on: result.found)
             return result
         }
         let limit = Int(clamping: max(0, request.limit))
         if request.isInKeyOrder, !request.hasBounds {
-            let bound = RangeLimit(keys: limit == 0 ? .max : limit, bytes: request.pieceBytesMax)
+            let bound = allowance.limit(keys: limit == 0 ? .max : limit, bytes: request.pieceBytesMax)
             result.found = try table.states(in: request.range, at: revision, limit: bound, withValues: !request.isKeysOnly)
+            allowance.spend(on: result.found)
+            if allowance.isExceeded { return RangeResult() }
             // What does not use up its limit is all there is.
             result.count = Int64(result.found.count)
             guard bound.isUsedUp(by: result.found) else { return result }
@@ -85,7 +103,14 @@ extension RevisionStore {
         }
         // Values are read for what is left at the end, unless they decide the order, or nothing is left out.
         let needsValues = request.target == .value || (!request.isKeysOnly && limit == 0 && !request.hasBounds)
-        var states = try table.states(in: request.range, at: revision, limit: .none, withValues: needsValues)
+        // Keys that are only sorted and filtered are dropped again, so they need not fit into the response.
+        var scan = needsValues ? allowance : ResponseAllowance(bytes: max(allowance.bytesLeft, Operation.maxRangeBytes))
+        var states = try table.states(in: request.range, at: revision, limit: scan.limit(), withValues: needsValues)
+        scan.spend(on: states)
+        if scan.isExceeded {
+            allowance.markExceeded()
+            return result
+        }
         result.count = Int64(states.count)
         if request.hasBounds { states.removeAll { !request.admits($0) } }
         request.sort(&states)
@@ -93,21 +118,22 @@ extension RevisionStore {
             states.removeSubrange(limit...)
             result.isMore = true
         }
-        if request.isKeysOnly {
-            for position in states.indices { states[position].value = [] }
-        } else if !needsValues {
-            for position in states.indices {
-                guard let state = try table.state(of: states[position].key, at: revision, withValue: true) else { continue }
+        for position in states.indices {
+            if request.isKeysOnly {
+                states[position].value = []
+            } else if !needsValues, let state = try table.state(of: states[position].key, at: revision, withValue: true) {
                 states[position] = state
             }
+            allowance.spend(on: states[position])
+            if allowance.isExceeded { return result }
         }
         result.found = states
         return result
     }
 
     /// The newest states of a range; one key without looking for neighbours.
-    func states(in range: KeyRange, withValues: Bool) throws(Table.Failure) -> [KeyValue] {
-        guard case .single = range.end else { return try table.states(in: range, at: nil, limit: .none, withValues: withValues) }
+    func states(in range: KeyRange, limit: RangeLimit = .none, withValues: Bool) throws(Table.Failure) -> [KeyValue] {
+        guard case .single = range.end else { return try table.states(in: range, at: nil, limit: limit, withValues: withValues) }
         guard let state = try table.state(of: range.start, at: nil, withValue: withValues) else { return [] }
         return [state]
     }

@@ -44,13 +44,15 @@ extension RevisionStore {
     /// Does what was found to be possible.
     mutating func perform(_ operation: Operation, _ branches: inout Branches, _ changes: inout Changes) throws(Table.Failure) -> OperationResult {
         switch operation {
-        case .range(let request): return .range(changes.wantsRanges ? try find(request) : RangeResult())
+        case .range(let request): return .range(changes.wantsRanges ? try find(request, &changes.allowance) : RangeResult())
         case .put(let request): return .put(previous: try put(request, &changes))
         case .delete(let request):
             guard !request.range.isEmpty else { return .deleted(count: 0, previous: []) }
-            let old = try states(in: request.range, withValues: request.wantsPrevious || changes.wantsPrevious)
+            let previous = request.wantsPrevious ? try previousStates(in: request.range, &changes) : nil
+            let old: [KeyValue]
+            if let previous { old = previous } else { old = try states(in: request.range, withValues: changes.wantsPrevious) }
             for state in old { try delete(state, &changes) }
-            return .deleted(count: Int64(old.count), previous: request.wantsPrevious ? old : [])
+            return .deleted(count: Int64(old.count), previous: previous ?? [])
         case .txn(let txn):
             let (succeeded, operations) = branches.take(of: txn)
             var results: [OperationResult] = []
@@ -60,15 +62,27 @@ extension RevisionStore {
         }
     }
 
+    /// All states of a range with their values; nil when no response is built, or they do not fit into it.
+    private func previousStates(in range: KeyRange, _ changes: inout Changes) throws(Table.Failure) -> [KeyValue]? {
+        guard changes.wantsRanges, !changes.allowance.isExceeded else { return nil }
+        let found = try states(in: range, limit: changes.allowance.limit(), withValues: true)
+        changes.allowance.spend(on: found)
+        return changes.allowance.isExceeded ? nil : found
+    }
+
     /// - Returns: The state before it, if it was asked for.
     private mutating func put(_ request: PutRequest, _ changes: inout Changes) throws(Table.Failure) -> KeyValue? {
-        let old = try table.state(of: request.key, at: nil, withValue: request.wantsPrevious || request.keepsValue || changes.wantsPrevious)
+        let reportsPrevious = request.wantsPrevious && changes.wantsRanges && !changes.allowance.isExceeded
+        let needsValue = reportsPrevious || request.keepsValue || changes.wantsPrevious
+        let old = try table.state(of: request.key, at: nil, withValue: needsValue)
         let state = KeyValue(
             key: request.key, value: request.keepsValue ? old?.value ?? [] : request.value, created: old?.created ?? changes.revision,
             modified: changes.revision, version: (old?.version ?? 0) + 1, lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
         try table.put(state, over: old)
         changes.events.append(RevisionEvent(state, previous: changes.wantsPrevious ? old : nil))
-        return request.wantsPrevious ? old : nil
+        guard reportsPrevious, let old else { return nil }
+        changes.allowance.spend(on: old)
+        return old
     }
 
     mutating func delete(_ old: KeyValue, _ changes: inout Changes) throws(Table.Failure) {

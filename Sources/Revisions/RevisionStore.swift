@@ -27,15 +27,18 @@ package struct RevisionStore<Table: RevisionTable> {
     ///
     /// - Parameters:
     ///   - wantsPrevious: events are to bear the states before them, with their values.
-    ///   - wantsRanges: somebody is told what its ranges find; they change nothing.
+    ///   - wantsRanges: a client waits for the response, with its ranges and previous states; they change nothing.
+    ///   - maxResponseBytes: nil: the operation's own limit.
     package mutating func apply(
-        _ command: RevisionCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true
+        _ command: RevisionCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int? = nil
     ) throws(Table.Failure) -> Applied {
         var changes = Changes(revision: current + 1, wantsPrevious: wantsPrevious, wantsRanges: wantsRanges)
         switch command {
         case .operation(let operation):
+            changes.allowance = ResponseAllowance(bytes: maxResponseBytes ?? operation.maxResponseBytes)
             let result = try apply(operation, &changes)
             if !changes.events.isEmpty { current = changes.revision }
+            if changes.allowance.isExceeded { return Applied(outcome: .success(.responseTooLarge), events: changes.events) }
             return Applied(outcome: result.map { .operation($0) }, events: changes.events)
         case .compact(let revision):
             if revision <= compacted || revision <= 0 { return Applied(outcome: .failure(.compacted)) }
@@ -80,5 +83,6 @@ struct Changes {
     var revision: Int64
     let wantsPrevious: Bool
     let wantsRanges: Bool
+    var allowance = ResponseAllowance(bytes: .max)
     var events: [RevisionEvent] = []
 }

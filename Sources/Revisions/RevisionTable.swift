@@ -31,13 +31,9 @@ package protocol RevisionTable {
     mutating func grant(lease id: Int64, seconds: Int64)
     /// No key names it any more.
     mutating func end(lease id: Int64)
-
-    /// Called with what one of several ranges has found, before the next one is looked for: a table may have an end of its patience.
-    func noteFound(_ result: RangeResult) throws(Failure)
 }
 
 extension RevisionTable {
-    package func noteFound(_: RangeResult) {}
     package func knownCount(in _: KeyRange, at _: Int64?) -> Int64? { nil }
 }
 

@@ -135,7 +135,9 @@ final class Assembly: @unchecked Sendable {
         }
         try bind(configuration.listenClientURLs, certificates.clients, connectionsMax: clientsMax) { [calls, loop] listener in
             doors.value.clients.listener = listener
-            let server = GRPCServer(responder: doors.value.clients.calls, limits: calls, loop: loop, isServing: false)
+            let server = GRPCServer(
+                responder: doors.value.clients.calls, limits: calls, loop: loop, isServing: false,
+                budget: listener.budget)
             listener.secondProtocol = server.secondProtocol
             doors.value.clients.calls.server = server
             self.calls = server
@@ -166,7 +168,8 @@ final class Assembly: @unchecked Sendable {
         var limits = configuration.limits.transport
         limits.connectionsMax = connectionsMax
         let listener = try loop.submit { [loop, limits] in
-            let listener = Listener(responder: responder(), limits: limits, loop: loop)
+            // All listeners share the memory budget that the first one makes.
+            let listener = Listener(responder: responder(), limits: limits, loop: loop, budget: self.listeners.first?.budget)
             made(listener)
             let log = Logger(label: "embed")
             listener.rejected = { address, reason, others in

@@ -272,14 +272,16 @@ package final class EntryApplier {
 
     /// Answers a range, or a transaction that writes nothing.
     ///
-    /// - Parameter keysMax: nil is returned when it would have to look at more keys.
-    package func read(_ operation: Operation, keysMax: Int = .max) throws(StorageError) -> Result<OperationResult, RevisionRefusal>? {
+    /// Returns nil when it would have to look at more than `keysMax` keys, or its response needs more than `maxBytes`.
+    package func read(
+        _ operation: Operation, keysMax: Int = .max, maxBytes: Int = .max
+    ) throws(StorageError) -> Result<OperationResult, RevisionRefusal>? {
         let table = revisionStore.table
         (table.keysLeft, isCountUnderWay) = (keysMax, false)
         // A single range can be asked for again when more is counted; of a transaction all ranges are to be answered at one go.
         if case .range = operation, keysMax < .max { table.stretchesLeft = keysMax / Int(table.stretches.keysEach) * Self.countingIsQuicker }
         defer { (table.keysLeft, table.stretchesLeft) = (.max, .max) }
-        let result = try file.atOneMoment { () throws(StorageError) in try revisionStore.read(operation) }
+        let result = try file.atOneMoment { () throws(StorageError) in try revisionStore.read(operation, maxBytes: maxBytes) }
         isCountUnderWay = table.stretchesLeft < 0
         return table.keysLeft < 0 || isCountUnderWay ? nil : result
     }

@@ -73,8 +73,8 @@ final class TestClient {
     private(set) var isCut = false
     private var received: [UInt8] = []
 
-    init(_ limits: GRPCLimits = GRPCLimits(), says settings: [UInt8]? = []) throws {
-        server = GRPCServer(responder: responder, limits: limits, loop: channel.embeddedEventLoop)
+    init(_ limits: GRPCLimits = GRPCLimits(), says settings: [UInt8]? = [], budget: MemoryBudget? = nil) throws {
+        server = GRPCServer(responder: responder, limits: limits, loop: channel.embeddedEventLoop, budget: budget)
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         let guest = Guest(isEncrypted: false, commonName: Array("ann".utf8)) { [weak self] in
             self?.isCut = true

@@ -33,7 +33,8 @@ struct UnreadTests {
         let client = try RawClient(port: server.port, seconds: 2)
         // Ends at the client's time limit for sending.
         client.send(String(repeating: Self.get("/\(String(repeating: "a", count: 2000))"), count: 20_000))
-        #expect(try server.onLoop { listener, _ in listener.heldBytes } < 300_000)
+        // Less than 300,000 bytes, in buffers whose capacity is a power of two.
+        #expect(try server.onLoop { listener, _ in listener.heldBytes } < 600_000)
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } < 20_000)
     }
 
@@ -51,7 +52,8 @@ struct UnreadTests {
         // Meanwhile it arrives.
         try server.onLoop { _, _ in pause(milliseconds: 300) }
         #expect(try server.eventually { listener, _ in listener.heldBytes > 64 << 10 })
-        #expect(try server.onLoop { listener, _ in listener.heldBytes } < 250_000)
+        // The budget counts the capacity of the input buffer.
+        #expect(try server.onLoop { listener, _ in listener.heldBytes } < 270_000)
         sender.join()
     }
 

@@ -33,7 +33,7 @@ private enum Borders {
         "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "Foundation"]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["Foundation"]), "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
-        "ClientAPI": network.union(system).union(["Crypto", "CryptoExtras", "SwiftProtobuf", "FoundationEssentials"]), "Server": network.union(system).union(["Yams", "Foundation", "Dispatch"]), "ProcessStart": system,
+        "ClientAPI": network.union(system).union(["Crypto", "CryptoExtras", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket"]), "Server": network.union(system).union(["Yams", "Foundation", "Dispatch"]), "ProcessStart": system,
         "ControlClient": network.union(system).union(["Foundation"]), "etclite": system.union(["Foundation"]),
         "etclitectl": system.union(["Foundation"]),
     ]

@@ -16,8 +16,9 @@ final class PasswordBook {
     }
 
     /// What was found, and the hash that was looked at: when the user's is another, it must be looked at again.
+    ///
+    /// It holds no name, whose length an anonymous client chooses: the key of the table covers the name.
     private struct Finding {
-        let user: AccessName
         let hash: AccessName
         let isRight: Bool
     }
@@ -30,8 +31,11 @@ final class PasswordBook {
     private var waiting: [Data32: [(Verdict) -> Void]] = [:]
     /// Whoever names a user that does not exist waits as long as for a wrong password.
     private let nobody: AccessName = Array("$scrypt$ln=14,r=8,p=1$00000000000000000000000000000000$00".utf8)
+    private var waitingBytes = 0
 
     private static let findingsMax = 4096
+    private static let maxWaitingBytes = 32 << 20
+    private static let checkOverheadBytes = 1024
 
     /// - Parameter hashOfUser: of his password, as it is now; nil when there is none.
     init(_ desk: PasswordDesk, hashOfUser: @escaping (AccessName) -> AccessName?) {
@@ -43,22 +47,31 @@ final class PasswordBook {
     func check(_ password: [UInt8], of user: AccessName, from address: [UInt8], then: @escaping (Verdict) -> Void) {
         // The length keeps `a` with the password `bc` apart from `ab` with `c`.
         let mark = Data32(HMAC<SHA256>.authenticationCode(for: Array("\(user.count):".utf8) + user + password, using: secret))
-        if let verdict = known(mark) { return then(verdict) }
+        if let verdict = known(mark, of: user) { return then(verdict) }
+        // Waiting checks keep their names and passwords, even after their clients have left. Long ones leave half for the others.
+        let bytes = user.count + password.count + Self.checkOverheadBytes
+        let maxBytes = bytes > 2 * Self.checkOverheadBytes ? Self.maxWaitingBytes / 2 : Self.maxWaitingBytes
+        guard waitingBytes + bytes <= maxBytes else { return then(.busy) }
+        waitingBytes += bytes
+        let finish = { [weak self] (verdict: Verdict) in
+            self?.waitingBytes -= bytes
+            then(verdict)
+        }
         if waiting[mark] != nil {
-            waiting[mark]?.append(then)
+            waiting[mark]?.append(finish)
             return
         }
         let found = hashOfUser(user)
         let hash = found ?? nobody
-        waiting[mark] = [then]
+        waiting[mark] = [finish]
         let isTaken = desk.submit(from: address) {
             PasswordHash.matches(password, hash)
         } done: { [weak self] isRight in
-            self?.learn(mark, Finding(user: user, hash: hash, isRight: isRight && found != nil))
+            self?.learn(mark, of: user, Finding(hash: hash, isRight: isRight && found != nil))
         }
         if !isTaken {
             waiting[mark] = nil
-            then(.busy)
+            finish(.busy)
         }
     }
 
@@ -76,22 +89,22 @@ final class PasswordBook {
         if !isTaken { then(nil) }
     }
 
-    private func known(_ mark: Data32) -> Verdict? {
+    private func known(_ mark: Data32, of user: AccessName) -> Verdict? {
         guard let finding = findings[mark] else { return nil }
-        guard (hashOfUser(finding.user) ?? nobody) == finding.hash else {
+        guard (hashOfUser(user) ?? nobody) == finding.hash else {
             findings[mark] = nil
             return nil
         }
         return finding.isRight ? .right : .wrong
     }
 
-    private func learn(_ mark: Data32, _ finding: Finding) {
+    private func learn(_ mark: Data32, of user: AccessName, _ finding: Finding) {
         // Whoever is right comes again soon; forgetting all now and then is simpler than knowing who came last.
         if findings.count >= PasswordBook.findingsMax { findings = findings.filter { $0.value.isRight } }
         if findings.count >= PasswordBook.findingsMax { findings = [:] }
         findings[mark] = finding
         // The user may have changed while the password was looked at.
-        let verdict = known(mark) ?? .wrong
+        let verdict = known(mark, of: user) ?? .wrong
         for then in waiting.removeValue(forKey: mark) ?? [] { then(verdict) }
     }
 }

@@ -8,6 +8,9 @@ struct KeysParameters {
         case ttl, previousExists, refresh, value
     }
 
+    /// Go's limit. Millions of pairs fit into one body, and would hold the event loop.
+    private static let maxPairs = 10_000
+
     private var values = InlineArray<14, [UInt8]?>(repeating: nil)
 
     subscript(name: Name) -> [UInt8]? {
@@ -16,8 +19,10 @@ struct KeysParameters {
     }
 
     mutating func add(_ text: Span<UInt8>) throws(FormText.SyntaxError) {
-        var place = 0
+        var (place, count) = (0, 0)
         while let pair = try FormText.nextPair(text, from: &place) {
+            count += 1
+            if count > Self.maxPairs { throw FormText.SyntaxError(cause: Array("number of URL query parameters exceeded limit")) }
             let value = text.extracting(pair.value)
             if let name = try Self.name(text.extracting(pair.name)), self[name] == nil {
                 self[name] = try FormText.decode(value)

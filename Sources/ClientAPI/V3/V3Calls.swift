@@ -55,6 +55,7 @@ package final class V3Calls: GRPCResponder {
                 // There is only one.
                 call.onInputEnd = nil
                 call.onMessage = { _ in }
+                call.chargeRequest(bytes: message.readableBytes)
                 guard let kind else { return serve(message, caller, Self.answer(to: call, of: caller)) }
                 call.whenThereIsRoom(for: message, kind(message)) { serve($0, caller, Self.answer(to: call, of: caller)) }
             }
@@ -122,6 +123,7 @@ private final class CallOutlet: Outlet {
     func send(_ message: ByteBuffer) { call.send(message) }
     /// What was sent leaves at the end of the loop's turn.
     func flush() {}
+    func chargeState(_ bytes: Int) { call.chargeState(bytes) }
     func finish(_ error: V3Error?) {
         caller.ends(error?.code ?? .ok)
         caller.forget()

@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 import ReplicaHost
 import Revisions
@@ -26,7 +27,8 @@ final class V3Core {
     let cluster: any OperatorDoor
     let authority: V3Authority
     let limits: V3Limits
-    let longAnswers: LongAnswers
+    /// The listeners' budget, once there is one.
+    var budget: MemoryBudget
     let loop: any EventLoop
 
     /// - Parameter desk: looks at passwords, for all APIs one after the other.
@@ -36,7 +38,7 @@ final class V3Core {
         cluster = door
         authority = V3Authority(door, door, desk: desk, key: limits.tokenKey)
         self.limits = limits
-        longAnswers = LongAnswers(loop: loop)
+        budget = MemoryBudget(loop: loop)
         self.loop = loop
     }
 

@@ -78,6 +78,9 @@ extension V3Error {
     static let tooManyRequests = V3Error(.resourceExhausted, "etcdserver: too many requests")
     /// gRPC for Go sends no longer ones either.
     static let answerTooLarge = V3Error(.resourceExhausted, "trying to send message larger than max (\(Int32.max) bytes)")
+    static let appliedResponseTooLarge = V3Error(
+        .resourceExhausted, "etcdserver: the request was applied, but its response is too large; use range requests")
+    static let cancelled = V3Error(.cancelled, "context canceled")
     static let malformed = V3Error(.internal, "grpc: failed to unmarshal the received message: proto: illegal wireType or length")
 
     static func messageTooLarge(_ bytes: Int, max: Int) -> V3Error {

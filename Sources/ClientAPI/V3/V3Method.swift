@@ -13,6 +13,12 @@ protocol Outlet: AnyObject {
     func flush()
     /// The end; later calls do nothing.
     func finish(_ error: V3Error?)
+    /// Charges the memory budget with state that the handler keeps for this call; negative to release. Its end releases the rest.
+    func chargeState(_ bytes: Int)
+}
+
+extension Outlet {
+    func chargeState(_ bytes: Int) {}
 }
 
 /// What hears the requests of one call. Whoever left is told to its `V3Caller`.

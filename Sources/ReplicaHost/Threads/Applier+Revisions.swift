@@ -8,7 +8,7 @@ extension Applier {
         let revisions = applier.revisions
         let revision = revisions.current
         let result: RevisionResult<OperationResult>
-        switch try applier.read(operation, keysMax: Applier.keysAtOneGo) {
+        switch try applier.read(operation, keysMax: Applier.keysAtOneGo, maxBytes: LongRevisionReads.maxOrdinaryBytes) {
         case .success? where !isThere(operation), nil where !isThere(operation): result = .refused(.compacted, revision: revision)
         case .success(let found)?:
             result = .done(found, revision: revision)
@@ -87,6 +87,13 @@ extension RevisionResult<OperationResult> {
     /// Roughly what it takes in memory.
     var bytes: Int {
         if case .done(let result, _) = self { result.bytes } else { 0 }
+    }
+}
+
+extension AppliedOutcome {
+    /// The approximate memory of the ranges and previous states that it reports to a client.
+    var responseBytes: Int {
+        if case .revisions(.success(.operation(let result)), _, _) = self { result.bytes } else { 0 }
     }
 }
 

@@ -382,6 +382,7 @@ final class Applier: @unchecked Sendable {
         var members: [Member]?
         var access: AccessState?
         var newestTime: Int64 = 0
+        var responseBytes = 0
         var start = WallClock.steady
         func tell() {
             let now = WallClock.steady
@@ -407,6 +408,13 @@ final class Applier: @unchecked Sendable {
             let isKeys = entry.payload.kind == EntryKind.keys.rawValue
             let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
             results.append(AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome))
+            responseBytes += outcome.responseBytes
+            // Backpressure: small entries can have large responses, which must not pile up ahead of the event loop.
+            if responseBytes > Applier.maxResponseBytesInABatch {
+                tell()
+                postInTurn(&messages, bytes: responseBytes)
+                responseBytes = 0
+            }
         }
         lastAppliedAt = WallClock.steady
         if gatheringSince == nil { gatheringSince = lastAppliedAt }
@@ -415,6 +423,7 @@ final class Applier: @unchecked Sendable {
 
     /// The loop takes each batch at one go.
     private static let resultsInABatch = 1000
+    private static let maxResponseBytesInABatch = 1 << 20
 
     private func giveOutLayer(isUrgent: Bool) {
         guard let since = gatheringSince, !applier.isWriting else { return }

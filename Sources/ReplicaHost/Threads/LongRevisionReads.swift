@@ -26,7 +26,7 @@ final class LongRevisionReads: Sendable {
         /// Nobody waits for it any more.
         case unwanted
         case compacted
-        /// The answer is longer than all answers together should be.
+        /// The response needs more memory than the operation may have.
         case tooLong
     }
 
@@ -41,10 +41,13 @@ final class LongRevisionReads: Sendable {
 
     private let state = Mutex(State())
     private let port: LoopPort
+    /// Held by the one thread that builds a response above `maxOrdinaryBytes`.
+    private let largeResponse = Mutex(())
 
     private static let runningMax = 4
     private static let waitingMax = 64
-    private static let bytesMax = 256 << 20
+    /// The most memory of a response that the apply thread builds itself, or that is built beside other long reads.
+    static let maxOrdinaryBytes = 16 << 20
     private static let patienceMilliseconds = 100
 
     init(port: LoopPort) { self.port = port }
@@ -103,7 +106,7 @@ final class LongRevisionReads: Sendable {
         _ read: Read, _ abandonment: Abandonment, _ applier: Applier
     ) throws(Interruption) -> RevisionResult<OperationResult> {
         let reply = Inbox<RevisionPieces<Interruption>.Piece?>()
-        let pieces = RevisionPieces<Interruption>(at: read.revisions.current, bytesMax: Self.bytesMax, tooMuch: .tooLong) {
+        let pieces = RevisionPieces<Interruption>(at: read.revisions.current) {
             (question, revision) throws(Interruption) in
             if abandonment.isAbandoned { throw .unwanted }
             applier.submit(.piece(Question(what: question, revision: revision, reply: reply)))
@@ -116,7 +119,14 @@ final class LongRevisionReads: Sendable {
             }
         }
         let store = RevisionStore(table: pieces, current: read.revisions.current, compacted: read.revisions.compacted)
-        return switch try store.read(read.operation) {
+        var result = try store.read(read.operation, maxBytes: Self.maxOrdinaryBytes)
+        if result == nil {
+            result = try largeResponse.withLock { _ throws(Interruption) in
+                try store.read(read.operation, maxBytes: read.operation.maxResponseBytes)
+            }
+        }
+        guard let result else { throw .tooLong }
+        return switch result {
         case .success(let found): .done(found, revision: store.current)
         case .failure(let refusal): .refused(refusal, revision: store.current)
         }

@@ -1,6 +1,7 @@
 import Access
 import EtcdMessages
 import Foundation
+import HTTPTransport
 import NIOCore
 import NIOEmbedded
 import NIOPosix
@@ -16,10 +17,12 @@ private final class Notebook: Outlet {
     var takesMore = true
     var onFinish: () -> Void = {}
     private(set) var messages: [ByteBuffer] = []
+    private(set) var stateBytes = 0
     private(set) var end: V3Error??
 
     func send(_ message: ByteBuffer) { messages.append(message) }
     func flush() {}
+    func chargeState(_ bytes: Int) { stateBytes += bytes }
     func finish(_ error: V3Error?) {
         end = .some(error)
         onFinish()
@@ -108,6 +111,9 @@ struct CallTests {
         #expect(told.map(\.watchID) == [4, -1, 4, 4])
         #expect(told.map(\.created) == [true, true, false, true])
         #expect(told.map(\.canceled) == [false, true, true, false])
+        #expect(outlet.stateBytes > 0)
+        call.receive(cancel.encoded)
+        #expect(outlet.stateBytes == 0)
     }
 
     @Test("A stream has 100,000 watches at a time; one more ends it")
@@ -312,10 +318,9 @@ struct CallTests {
                 }
             }
         }
-        var unread = 0
-        services.core.longAnswers.unread = { unread }
+        let unread = MemoryAccount(budget: services.core.budget)
         try ask("first", "k")
-        unread = LongAnswers.bytesMax
+        unread.addBuffered(services.core.budget.maxBytes)
         let leaving = V3Caller(address: [])
         try ask("leaving", "k", leaving)
         try ask("second", "k")
@@ -324,9 +329,9 @@ struct CallTests {
         leaving.leave()
         loop.advanceTime(by: .seconds(5))
         #expect(answers.count == 2)
-        unread = 0
+        unread.addBuffered(-unread.bufferedBytes)
         loop.advanceTime(by: .seconds(1))
-        unread = LongAnswers.bytesMax
+        unread.addBuffered(services.core.budget.maxBytes)
         try ask("third", "k")
         loop.advanceTime(by: .seconds(11))
         #expect(answers.dropFirst(2) == ["second: 5 of 5 false", "third: etcdserver: too many requests"])

@@ -14,51 +14,72 @@ struct WebSocketTests {
         return [(isLast ? 0x80 : 0) | kind, 0x80 | length[0]] + length.dropFirst() + mask + data.enumerated().map { $1 ^ mask[$0 & 3] }
     }
 
-    @Test("Messages are put together, however they arrive")
-    func reader() {
-        let long = String(repeating: "x", count: 300)
-        let bytes = frame(1, "one") + frame(1, "t", isLast: false) + frame(9, "still there?") + frame(0, "wo") + frame(1, long) + frame(8, "")
-        for step in [1, 7, bytes.count] {
-            var reader = WebSocketReader(bytesMax: 1000)
-            var found: [String] = []
-            for start in stride(from: 0, to: bytes.count, by: step) {
-                reader.add(ByteBuffer(bytes: bytes[start..<min(start + step, bytes.count)]))
-                reading: while true {
-                    switch reader.next() {
-                    case .incomplete: break reading
-                    case .message(let text): found.append(String(buffer: text))
-                    case .ping(let data): found.append("ping " + String(buffer: data))
-                    case .closed: found.append("closed")
-                    case .malformed: found.append("malformed")
-                    }
-                }
-            }
-            #expect(found == ["one", "ping still there?", "two", long, "closed"])
-        }
+    private func connect(to server: APIServer, receiveBytes: Int32? = nil, seconds: Int = 30) throws -> RawClient {
+        let client = try RawClient(port: server.port, seconds: seconds, receiveBytes: receiveBytes)
+        client.send("GET /v3/watch HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n")
+        try #require(try client.take(through: "\r\n\r\n").hasPrefix("HTTP/1.1 101 "))
+        return client
     }
 
-    @Test("What was read is not kept, wherever the frames end")
-    func kept() {
-        let bytes = frame(10, String(repeating: "x", count: 900))
-        var reader = WebSocketReader(bytesMax: 1000)
-        var rest: [UInt8] = []
-        for _ in 0..<1000 {
-            rest += bytes
-            let count = rest.count - 100
-            reader.add(ByteBuffer(bytes: rest[..<count]))
-            rest.removeFirst(count)
-            if case .incomplete = reader.next() {} else { Issue.record("a pong is no message") }
+    private func nextFrame(_ client: RawClient) throws -> (opcode: UInt8, data: [UInt8]) {
+        let head = try client.take(2)
+        var length = Int(head[1])
+        if length == 126 { length = try client.take(2).reduce(0) { $0 << 8 | Int($1) } }
+        return (head[0] & 0xf, try client.take(length))
+    }
+
+    private func create(_ id: Int, padding: Int = 0) -> String {
+        #"{"create_request":{"key":"YQ==","watch_id":"\#(id)"}\#(String(repeating: " ", count: padding))}"#
+    }
+
+    @Test("Messages are put together, however they arrive, and served in order", arguments: [1, 7, 100_000])
+    func fragmentsAreReassembledInOrder(step: Int) throws {
+        let server = try APIServer()
+        let client = try connect(to: server)
+        var bytes = frame(1, String(create(1).prefix(9)), isLast: false) + frame(9, "still there?")
+        bytes += frame(0, String(create(1).dropFirst(9)))
+        // The second is parsed on another thread, the third is not.
+        bytes += frame(1, create(2, padding: 20_000)) + frame(1, create(3))
+        for start in stride(from: 0, to: bytes.count, by: step) {
+            client.send(Array(bytes[start..<min(start + step, bytes.count)]))
         }
-        #expect(reader.input.storageCapacity < 1 << 14)
+        let pong = try nextFrame(client)
+        #expect(pong.opcode == 10 && pong.data == Array("still there?".utf8))
+        for id in 1...3 { #expect(String(decoding: try nextFrame(client).data, as: UTF8.self).contains(#""watch_id":"\#(id)""#)) }
+        #expect(try server.eventuallyAtListener { $0.heldBytes == 0 })
+        client.send(frame(8, ""))
+        #expect(try nextFrame(client).opcode == 8)
+        #expect(try server.eventually { $0.openStreams == 0 })
     }
 
     @Test(
-        "What a client may not send ends the connection",
-        arguments: [[0x81, 0x01, 0x61], [0xc1, 0x80], [0x83, 0x80], [0x80, 0x80, 0, 0, 0, 0], [0x81, 0xff, 0x80, 0, 0, 0, 0, 0, 0, 0]] as [[UInt8]])
-    func malformed(bytes: [UInt8]) {
-        var reader = WebSocketReader(bytesMax: 1000)
-        reader.add(ByteBuffer(bytes: bytes))
-        if case .malformed = reader.next() {} else { Issue.record("\(bytes) was taken") }
+        "An invalid frame closes the connection with its status code",
+        arguments: [
+            // Not masked; a reserved bit; an unknown opcode; a continuation of nothing.
+            ([0x81, 0x01, 0x61], 1002), ([0xc1, 0x80, 0, 0, 0, 0], 1002), ([0x83, 0x80, 0, 0, 0, 0], 1002),
+            ([0x80, 0x80, 0, 0, 0, 0], 1002),
+            // A ping of 126 bytes; a fragmented ping; a length of 2^63.
+            ([0x89, 0xfe, 0, 126, 0, 0, 0, 0], 1002), ([0x09, 0x80, 0, 0, 0, 0], 1002),
+            ([0x81, 0xff, 0x80, 0, 0, 0, 0, 0, 0, 0], 1009),
+        ] as [([UInt8], Int)])
+    func invalidFrameClosesConnection(bytes: [UInt8], code: Int) throws {
+        let server = try APIServer()
+        let client = try connect(to: server)
+        client.send(bytes)
+        let close = try nextFrame(client)
+        #expect(close.opcode == 8 && close.data == [UInt8(code >> 8), UInt8(code & 0xff)])
+        #expect(try client.takeAll().isEmpty)
+    }
+
+    @Test("A client that pings and never reads is not read either")
+    func unreadPongsStopTheInput() throws {
+        let server = try APIServer()
+        let client = try connect(to: server, receiveBytes: 4096, seconds: 2)
+        let pings = Array([[UInt8]](repeating: frame(9, String(repeating: "x", count: 125)), count: 8000).joined())
+        var megabytes = 0
+        while megabytes < 64, client.send(pings) { megabytes += 1 }
+        #expect(megabytes < 64)
+        #expect(try server.eventuallyAtListener { (1..<1 << 20).contains($0.heldBytes) })
     }
 
     @Test("Requests follow on an open stream, and its end ends the watches")

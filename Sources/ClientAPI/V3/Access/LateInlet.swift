@@ -11,6 +11,7 @@ final class LateInlet: Inlet {
     private var hasEnded = false
 
     private static let messagesMax = 1000
+    private static let messageOverheadBytes = 160
     /// One message alone may have more.
     private static let bytesMax = 1 << 20
 
@@ -24,6 +25,7 @@ final class LateInlet: Inlet {
         if hasEnded { return }
         let inlet = open()
         self.inlet = inlet
+        outlet.chargeState(-bytes - messages.count * Self.messageOverheadBytes)
         for message in messages { inlet.receive(message) }
         messages = []
         if isInputOver { inlet.inputEnded() }
@@ -38,6 +40,7 @@ final class LateInlet: Inlet {
             messages = []
             return outlet.finish(.tooManyRequests)
         }
+        outlet.chargeState(message.readableBytes + Self.messageOverheadBytes)
         // A part of what was read would keep all of that.
         messages.append(ByteBuffer(bytes: message.readableBytesView))
     }

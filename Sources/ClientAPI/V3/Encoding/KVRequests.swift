@@ -135,6 +135,7 @@ struct TxnRequest {
             case 3: failure.append(value.message)
             default: break
             }
+            if compares.count + success.count + failure.count > Self.operationsMax { throw .tooManyOperations }
         }
         let longest = max(compares.count, success.count, failure.count)
         facts.operations += compares.count + success.count + failure.count

@@ -2,13 +2,11 @@ import Crypto
 import FoundationEssentials
 import HTTPTransport
 import NIOCore
-import NIOPosix
 
 /// The v3 API in JSON over HTTP/1.1, as the gateway in front of etcd spells it: `POST /v3/kv/range`. Streams of answers are lines; over a
 /// WebSocket requests can follow on an open stream.
 final class JSONGateway {
     private let services: V3Services
-    private var bytesBesideLoop = 0
 
     private static let notFoundBody = ByteBuffer(string: "Not Found\n")
 
@@ -27,75 +25,102 @@ final class JSONGateway {
         }
         let caller = Self.caller(request)
         exchange.onClose { caller.leave() }
-        do throws(V3Error) {
-            if case .tooLarge = request.bodyState {
-                throw .messageTooLarge(HTTPServerLimits().bodyBytesMax, max: services.core.limits.messageBytesMax)
-            }
-            let objects = JSONObjects.split(request.body)
-            switch method.shape {
-            case .unary(let serve):
+        if case .tooLarge = request.bodyState {
+            let maxBytes = services.core.limits.messageBytesMax
+            return Self.refuse(exchange, .messageTooLarge(HTTPServerLimits().bodyBytesMax, max: maxBytes))
+        }
+        switch method.shape {
+        case .unary(let serve): call(method, serve, request.body, caller, on: exchange)
+        case .stream(let open): stream(method, open, request.body, caller, on: exchange)
+        }
+    }
+
+    private static func refuse(_ exchange: HTTPExchange, _ error: V3Error) {
+        exchange.respond(error.code.status, .json, body: error.body)
+    }
+
+    /// Methods that wait for other clients without a time limit.
+    private static let waitingMethods: Set<String> = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]
+
+    private func call(
+        _ method: V3Method, _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryAnswer) -> Void, _ body: ByteBuffer,
+        _ caller: V3Caller, on exchange: HTTPExchange
+    ) {
+        // A client that has disconnected looks like one that has only closed its sending side. The second gets its response if
+        // that comes in bounded time. Otherwise the call is cancelled: a client that has left must not be given a lock later.
+        exchange.onInputClosed { [services] in
+            let isWaiting = Self.waitingMethods.contains(method.name)
+            guard exchange.isOpen, isWaiting || services.core.replica.status.leader == 0 else { return }
+            caller.leave()
+            Self.refuse(exchange, isWaiting ? .cancelled : .noLeader)
+        }
+        let decoder = JSONRequestDecoder(
+            core: services.core, json: method.json, caller: caller, exchange: exchange, isStream: false)
+        decoder.decode(body) { decoded in
+            switch decoded {
+            case .failure(let error): Self.refuse(exchange, error)
+            case .success(let messages):
                 // No body is a message without fields.
-                let message = try objects.first.map { object throws(V3Error) in try read(object, method) } ?? ByteBuffer()
-                serve(message, caller) { result in
+                serve(messages.first ?? ByteBuffer(), caller) { result in
                     caller.forget()
                     switch result {
-                    case .success(let answer): self.respond(answer, method.json, on: exchange)
-                    case .failure(let error): exchange.respond(error.code.status, .json, body: error.body)
+                    case .success(let answer): Self.respond(answer, method.json, on: exchange)
+                    case .failure(let error): Self.refuse(exchange, error)
                     }
                 }
-                // As with v2: who has left while nothing moves must not find later that he was served.
-                exchange.onInputClosed { [services] in
-                    guard exchange.isOpen, services.core.replica.status.leader == 0 else { return }
-                    caller.leave()
-                    exchange.respond(V3Error.noLeader.code.status, .json, body: V3Error.noLeader.body)
-                }
-            case .stream(let open):
-                var messages: [ByteBuffer] = []
-                for object in objects { messages.append(try read(object, method)) }
-                let stream = JSONStream(exchange, caller, method.json, .lines)
-                exchange.onClose {
-                    caller.leave()
-                    stream.close()
-                }
-                let inlet = services.open(open, caller, stream)
-                stream.inlet = inlet
-                for message in messages { inlet.receive(message) }
-                inlet.inputEnded()
             }
-        } catch {
-            exchange.respond(error.code.status, .json, body: error.body)
         }
     }
 
-    private func read(_ object: ByteBuffer, _ method: V3Method) throws(V3Error) -> ByteBuffer {
-        let message = try method.json.request(object)
-        let max = services.core.limits.messageBytesMax
-        if message.readableBytes > max { throw .messageTooLarge(message.readableBytes, max: max) }
-        return message
+    private func stream(
+        _ method: V3Method, _ open: @escaping (V3Caller, any Outlet) -> any Inlet, _ body: ByteBuffer, _ caller: V3Caller,
+        on exchange: HTTPExchange
+    ) {
+        // The connection does this itself once the response has begun, but an election may have nothing to report for ever.
+        exchange.onInputClosed { exchange.abort() }
+        let decoder = JSONRequestDecoder(
+            core: services.core, json: method.json, caller: caller, exchange: exchange, isStream: true)
+        decoder.decode(body) { [self] decoded in
+            switch decoded {
+            case .failure(let error): Self.refuse(exchange, error)
+            case .success(let messages): begin(JSONStream(exchange, caller, method.json), open, decoder).addAll(messages)
+            }
+        }
     }
 
-    /// A megabyte takes the time of many requests, so it is spelled beside the loop, in turn: what waits for that is bounded, but for the one that is
-    /// larger by itself.
-    private func respond(_ answer: ByteBuffer, _ json: JSONSpelling, on exchange: HTTPExchange) {
+    private func begin(
+        _ stream: JSONStream, _ open: @escaping (V3Caller, any Outlet) -> any Inlet, _ decoder: JSONRequestDecoder
+    ) -> JSONStreamInput {
+        let input = JSONStreamInput(decoder, stream)
+        decoder.exchange.onClose { [caller = decoder.caller] in
+            caller.leave()
+            stream.close()
+        }
+        let inlet = services.open(open, decoder.caller, stream)
+        if !stream.hasEnded { stream.inlet = inlet }
+        return input
+    }
+
+    /// A megabyte takes the time of many requests, so a large response is converted on another thread.
+    private static func respond(_ answer: ByteBuffer, _ json: JSONSpelling, on exchange: HTTPExchange) {
         let count = answer.readableBytes
-        if count <= Self.bytesOnLoopMax { return exchange.respond(.ok, .json, body: json.answer(answer)) }
-        guard bytesBesideLoop == 0 || bytesBesideLoop + count < Self.bytesBesideLoopMax else {
-            return exchange.respond(V3Error.tooManyRequests.code.status, .json, body: V3Error.tooManyRequests.body)
-        }
-        bytesBesideLoop += count
+        if count <= bytesOnLoopMax { return exchange.respond(.ok, .json, body: json.answer(answer)) }
+        // The request may have changed something, which this error leaves open.
+        guard exchange.account.maySend(count) else { return refuse(exchange, .timedOut) }
         // There is an answer; nobody else has to give one.
         exchange.onInputClosed {}
-        let spell = json.answer
-        let bound = NIOLoopBound((self, exchange), eventLoop: exchange.eventLoop)
-        NIOThreadPool.singleton.runIfActive(eventLoop: exchange.eventLoop) { spell(answer) }.whenSuccess { text in
-            let (gateway, exchange) = bound.value
-            gateway.bytesBesideLoop -= count
-            exchange.respond(.ok, .json, body: text)
+        let charge = exchange.account.budget.cappedCharge(answer.allocatedBytes)
+        exchange.chargeBuffered(charge)
+        // The decoded message, and two copies of its base64.
+        exchange.runOffLoop(reserving: 4 * count, for: .responseEncoding) {
+            json.answer(answer)
+        } then: { text in
+            exchange.chargeBuffered(-charge)
+            if let text { exchange.respond(.ok, .json, body: text) } else { refuse(exchange, .timedOut) }
         }
     }
 
     private static let bytesOnLoopMax = 32 << 10
-    private static let bytesBesideLoopMax = 64 << 20
 
     private static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
         V3Caller(
@@ -115,41 +140,17 @@ final class JSONGateway {
         on exchange: HTTPExchange
     ) {
         let caller = Self.caller(request, token: socket.token)
-        let stream = JSONStream(exchange, caller, method.json, .frames)
-        let inlet = services.open(open, caller, stream)
-        stream.inlet = inlet
-        exchange.onClose {
-            caller.leave()
-            stream.close()
-        }
-        // In JSON a message is longer by a third than its bytes, and has names besides.
-        var reader = WebSocketReader(bytesMax: services.core.limits.messageBytesMax * 2)
-        exchange.switchProtocols(fields: socket.writeFields) { [self] bytes in
-            // What still comes is nobody's.
-            if stream.hasEnded { return exchange.abort() }
-            reader.add(bytes)
-            while exchange.isOpen {
-                switch reader.next() {
-                case .incomplete: return
-                case .message(let text):
-                    do throws(V3Error) {
-                        for object in JSONObjects.split(text) { inlet.receive(try read(object, method)) }
-                    } catch {
-                        caller.ends(error.code)
-                        caller.leave()
-                        stream.finish(error)
-                    }
-                case .ping(let data):
-                    var pong = ByteBuffer()
-                    pong.writeWebSocketHead(.pong, bytes: data.readableBytes)
-                    pong.writeImmutableBuffer(data)
-                    exchange.send(pong) { _ in }
-                case .closed, .malformed:
-                    caller.leave()
-                    return stream.finish(nil)
-                }
-            }
-        }
+        let core = services.core
+        let decoder = JSONRequestDecoder(core: core, json: method.json, caller: caller, exchange: exchange, isStream: true)
+        // The large messages of an anonymous client would not be parsed, so they are not buffered either.
+        let isAnonymous = decoder.authenticate() != nil && !core.authority.mustWait(for: caller)
+        let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : JSONRequestDecoder.maxBytes(core.limits)
+        let session = WebSocketSession(exchange, maxMessageBytes: maxBytes)
+        let stream = JSONStream(exchange, caller, method.json, socket: session)
+        let input = begin(stream, open, decoder)
+        session.onMessage = { [weak input] in input?.add(text: $0) }
+        session.onClose = { [weak stream] in stream?.abort(nil) }
+        exchange.switchProtocols(fields: socket.writeFields, handlers: session.makeHandlers())
     }
 }
 
@@ -166,7 +167,8 @@ struct WebSocketOffer {
             switch name.lowercased() {
             case "upgrade": isUpgrade = value.lowercased() == "websocket"
             case "sec-websocket-key": key = value
-            case "sec-websocket-protocol": protocols = value.split(separator: ",").map { PeerURL.trimmed(String($0)) }
+            case "sec-websocket-protocol":
+                protocols = value.split(separator: ",", maxSplits: 2).map { PeerURL.trimmed(String($0)) }
             default: break
             }
         }

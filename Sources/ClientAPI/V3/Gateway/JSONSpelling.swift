@@ -4,9 +4,9 @@ import SwiftProtobuf
 
 /// How the messages of a method are spelled in JSON (spec v3.md §2): names as in the protocol, 64-bit numbers as strings, bytes in base64,
 /// nothing that is zero.
-struct JSONSpelling {
+struct JSONSpelling: Sendable {
     /// From the text of one object to a request.
-    let request: (ByteBuffer) throws(V3Error) -> ByteBuffer
+    let request: @Sendable (ByteBuffer) throws(V3Error) -> ByteBuffer
     let answer: @Sendable (ByteBuffer) -> ByteBuffer
 
     static func of<Request: SwiftProtobuf.Message, Answer: SwiftProtobuf.Message>(_: Request.Type, _: Answer.Type) -> JSONSpelling {
@@ -101,6 +101,25 @@ enum JSONObjects {
         }
         if start >= 0, let rest = body.getSlice(at: body.readerIndex + start, length: text.count - start) { objects.append(rest) }
         return objects
+    }
+
+    /// Whether there are more than `limit` brackets and commas outside of strings. Allocates nothing.
+    static func hasMoreTokens(_ body: ByteBuffer, than limit: Int) -> Bool {
+        guard body.readableBytes > limit else { return false }
+        let text = body.readableBytesUInt8Span
+        var (tokens, index, isText) = (0, 0, false)
+        while index < text.count, tokens <= limit {
+            switch text[index] {
+            case UInt8(ascii: "\""): isText.toggle()
+            case UInt8(ascii: "\\") where isText: index += 1
+            case UInt8(ascii: "{"), UInt8(ascii: "}"), UInt8(ascii: "["), UInt8(ascii: "]"), UInt8(ascii: ","):
+                if !isText { tokens += 1 }
+            default: break
+            }
+            index += 1
+            if isText { index = text.skip(from: index) { $0.marks(of: UInt8(ascii: "\"")) | $0.marks(of: UInt8(ascii: "\\")) } }
+        }
+        return tokens > limit
     }
 
     /// The same text with each escape that stands for an ordinary character replaced by it.

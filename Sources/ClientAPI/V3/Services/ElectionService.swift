@@ -119,6 +119,8 @@ final class ObserveCall: Inlet {
     private let caller: V3Caller
     private let outlet: any Outlet
     private var prefix: [UInt8]?
+    /// The newest value while the client does not read. It skips the values in between, which would otherwise pile up.
+    private var unsent: (state: KeyValue, revision: Int64)?
 
     init(_ core: V3Core, _ caller: V3Caller, _ outlet: any Outlet) {
         self.core = core
@@ -132,6 +134,7 @@ final class ObserveCall: Inlet {
         do throws(V3Error) {
             try core.authorize(caller, .known)
             prefix = StoreRecipes.prefix(Array(try V3electionpb_LeaderRequest(decoding: message).name))
+            outlet.chargeState(3 * message.readableBytes)
             look()
         } catch {
             outlet.finish(error)
@@ -189,7 +192,15 @@ final class ObserveCall: Inlet {
         }
     }
 
+    func takesMore() {
+        guard let (state, revision) = unsent else { return }
+        unsent = nil
+        send(state, revision)
+    }
+
     private func send(_ state: KeyValue, _ revision: Int64) {
+        guard outlet.takesMore else { return unsent = (state, revision) }
+        unsent = nil
         outlet.send(.leader(state, core.header(revision)))
         outlet.flush()
     }

@@ -92,6 +92,7 @@ final class KVService {
 
     private func change(_ operation: Operation, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         let token = core.revisions.propose(.operation(operation), client: caller.client) { [core] result in
+            if case .done(.responseTooLarge, _) = result { return answer(.failure(.appliedResponseTooLarge)) }
             answer(
                 core.answer(result) { outcome, header in
                     if case .operation(let result) = outcome { result.encoded(header) } else { ByteBuffer(header: header) }

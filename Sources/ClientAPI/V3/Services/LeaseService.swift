@@ -132,6 +132,8 @@ final class KeepAliveCall: Inlet {
 
     /// Requests without answer; more end the call.
     private static let askedMax = 10_000
+    /// The approximate memory of one of them, here and in the replica.
+    private static let bytesPerRequest = 256
 
     init(_ core: V3Core, _ caller: V3Caller, _ outlet: any Outlet) {
         self.core = core
@@ -151,6 +153,7 @@ final class KeepAliveCall: Inlet {
             guard asked.count < Self.askedMax else { throw .tooManyRequests }
             let number = first + asked.count
             asked.append(Asked(lease: lease))
+            outlet.chargeState(Self.bytesPerRequest)
             core.revisions.keepAlive(lease: lease) { [weak self] in self?.take($0, number) }
         } catch {
             finish(error)
@@ -172,6 +175,7 @@ final class KeepAliveCall: Inlet {
         while let next = asked.first, let seconds = next.seconds {
             asked.removeFirst()
             first += 1
+            outlet.chargeState(-Self.bytesPerRequest)
             var answer = ByteBuffer(header: core.header)
             answer.writeField(2, next.lease)
             answer.writeField(3, seconds)

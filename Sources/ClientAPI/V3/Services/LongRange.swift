@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 import ReplicaHost
 import Revisions
@@ -16,7 +17,7 @@ final class LongRange {
     private var first: (revision: Int64, header: Int64, count: Int64)?
     private var triesLeft = 3
     /// Nil while all of it is in its first piece.
-    private var place: LongAnswers.Place?
+    private var place: MemoryReservation?
 
     private static let pieceKeys: Int64 = 1000
     private static let pieceBytes = 1 << 20
@@ -47,13 +48,14 @@ final class LongRange {
         guard var known = core.revisions.keptAnswer(to: asked) else { return read(asked) }
         guard known.readableBytes <= Self.pieceBytes || takePlace(for: known.readableBytes) else { return }
         known.writeHeader(core.header)
-        answer(.success(known))
+        succeed(known)
     }
 
     /// - Returns: false: it begins anew when there is one.
     private func takePlace(for bytes: Int) -> Bool {
         if place != nil { return true }
-        place = core.longAnswers.ask(bytes: bytes, for: caller) { [self] place in
+        let isWanted = { [caller] in !caller.hasLeft }
+        place = core.budget.reserve(bytes, for: .forResponse(bytes: bytes), isWanted: isWanted) { [self] place in
             guard let place else { return answer(.failure(.tooManyRequests)) }
             self.place = place
             readOrRemember()
@@ -101,7 +103,7 @@ final class LongRange {
             let bytes = found.found.reduce(0) { $0 + ProtobufSize.message($1.encodedBytes) }
             let whole = Self.whole(bytes, of: Int64(found.found.count), among: keys)
             guard keys <= found.found.count || takePlace(for: whole) else { return }
-            body.reserveCapacity(min(whole, LongAnswers.bytesMax))
+            body.reserveCapacity(min(whole, core.budget.maxBytes))
         }
         self.first = first
         sentKeys += Int64(found.found.count)
@@ -121,6 +123,12 @@ final class LongRange {
         var whole = body
         body = ByteBuffer()
         whole.writeHeader(core.header(first.header))
-        answer(.success(whole))
+        succeed(whole)
+    }
+
+    /// The connection's account takes over from the reservation.
+    private func succeed(_ response: ByteBuffer) {
+        place = nil
+        answer(.success(response))
     }
 }

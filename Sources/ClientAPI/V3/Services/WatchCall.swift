@@ -14,6 +14,11 @@ final class WatchCall: Inlet {
         let identity: V3Caller.Identity?
         /// Why the server ends it.
         var reason = ""
+
+        /// Its approximate memory, here and in the replica's index of watches.
+        var allocatedBytes: Int {
+            if case .before(let end) = range.end { 768 + range.start.count + end.count } else { 768 + range.start.count }
+        }
     }
 
     private let core: V3Core
@@ -51,6 +56,7 @@ final class WatchCall: Inlet {
         // A part of what was read would keep all of that.
         self.late?.behind.append(ByteBuffer(bytes: message.readableBytesView))
         self.late?.bytes += message.readableBytes + 256
+        outlet.chargeState(message.readableBytes + 256)
         // The refusal stands.
         if late.bytes > Self.lateBytesMax { goOn() }
     }
@@ -88,12 +94,14 @@ final class WatchCall: Inlet {
     private func lookAgain(at message: ByteBuffer) {
         lateNumber += 1
         let number = lateNumber
-        late = (number, message, [], 0)
+        late = (number, ByteBuffer(bytes: message.readableBytesView), [], 0)
+        outlet.chargeState(message.readableBytes)
         core.authority.wait(for: caller) { [self] in if late?.number == number { goOn() } }
     }
 
     private func goOn() {
-        guard let (_, refused, behind, _) = late else { return }
+        guard let (_, refused, behind, bytes) = late else { return }
+        outlet.chargeState(-refused.readableBytes - bytes)
         late = nil
         for message in [refused] + behind { take(message, isLate: true) }
     }
@@ -143,6 +151,7 @@ final class WatchCall: Inlet {
         watch.id = lastNumber
         numbers[id] = lastNumber
         watches[lastNumber] = Watch(id: id, isFragmented: isFragmented, wantsPrevious: watch.wantsPrevious, range: watch.range, identity: caller.identity)
+        outlet.chargeState(watches[lastNumber]?.allocatedBytes ?? 0)
         core.revisions.add(watch, to: stream)
         return true
     }
@@ -248,6 +257,7 @@ extension WatchCall: RevisionWatchSink {
 
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
         guard let known = watches.removeValue(forKey: watch) else { return }
+        outlet.chargeState(-known.allocatedBytes)
         // Unless another has it by now.
         if numbers[known.id] == watch { numbers[known.id] = nil }
         // The revision of one that came too late is that of its store, and etcd tells none.

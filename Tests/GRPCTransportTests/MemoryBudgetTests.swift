@@ -1,0 +1,106 @@
+import HTTPTransport
+import NIOCore
+import NIOEmbedded
+import Testing
+
+@testable import GRPCTransport
+
+@Suite("The memory budget")
+struct MemoryBudgetTests {
+    private static let zeroWindow: [UInt8] = [0, 4, 0, 0, 0, 0]
+
+    private func account(_ budget: MemoryBudget, evicted: @escaping () -> Void = {}) -> MemoryAccount {
+        let account = MemoryAccount(budget: budget)
+        budget.register(account) {
+            evicted()
+            account.close()
+        }
+        return account
+    }
+
+    /// Lets the budget's timers run out.
+    private func finish(_ loop: EmbeddedEventLoop, _ accounts: MemoryAccount...) {
+        for account in accounts { account.close() }
+        loop.advanceTime(by: .seconds(2))
+    }
+
+    @Test func requestsWaitWhileResponsesAreUnread() throws {
+        let client = try TestClient(says: Self.zeroWindow)
+        try client.send(1, 4, 1, TestClient.head("/t/EchoAll"))
+        let requests = Array([[UInt8]](repeating: TestClient.message([1, 2]), count: 2000).joined())
+        for _ in 0..<10 { try client.send(0, 0, 1, requests) }
+        try client.send(0, 1, 1, [])
+        #expect(client.server.received < 20_000, "no more than one call's limit of unsent bytes is answered")
+        #expect((140_000..<300_000).contains(client.server.heldBytes))
+        for stream: UInt32 in [0, 1] { try client.send(8, 0, stream, [0, 0x20, 0, 0]) }
+        let frames = try client.frames()
+        #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 140_000 && frames.last?.flags == 5)
+        #expect(client.server.budget.usedBytes == 0)
+    }
+
+    @Test func responderHearsOfCallThatTransportEnds() throws {
+        let client = try TestClient()
+        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        #expect(client.server.budget.stateBytes > 0)
+        try client.send(0, 0, 1, [0, 0x7f, 0, 0, 0])
+        #expect(client.responder.ended == 1 && client.server.budget.usedBytes == 0)
+    }
+
+    @Test func smallCallIsServedWhileBudgetIsExhausted() throws {
+        let loop = EmbeddedEventLoop()
+        let budget = MemoryBudget(maxBytes: 1 << 20, loop: loop)
+        let other = account(budget)
+        other.addBuffered(2 << 20)
+        let client = try TestClient(budget: budget)
+        let message = TestClient.message(Array("split".utf8))
+        try client.send(1, 4, 1, TestClient.head("/t/Echo"))
+        try client.send(0, 0, 1, Array(message[..<7]))
+        try client.send(0, 1, 1, Array(message[7...]))
+        #expect(TestClient.answer(try client.frames(), stream: 1).text == "split")
+        finish(loop, other)
+    }
+
+    @Test func pausedStreamResumesWhenMemoryIsFree() throws {
+        let loop = EmbeddedEventLoop()
+        let budget = MemoryBudget(maxBytes: 1 << 20, loop: loop)
+        let other = account(budget)
+        let client = try TestClient(budget: budget)
+        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        let call = try #require(client.responder.held.first)
+        var resumed = 0
+        call.onWritable = { resumed += 1 }
+        other.addBuffered(2 << 20)
+        #expect(!call.isWritable)
+        loop.advanceTime(by: .seconds(1))
+        #expect(resumed == 0)
+        finish(loop, other)
+        #expect(resumed == 1 && call.isWritable)
+    }
+
+    @Test func stalledConnectionIsEvictedAndReadingOneIsNot() {
+        let loop = EmbeddedEventLoop()
+        let budget = MemoryBudget(maxBytes: 1000, loop: loop)
+        var evicted: [String] = []
+        let stalled = account(budget) { evicted.append("stalled") }
+        let reading = account(budget) { evicted.append("reading") }
+        stalled.addBuffered(400)
+        reading.addBuffered(700)
+        for _ in 0..<5 {
+            reading.recordTransfer(100)
+            loop.advanceTime(by: .seconds(1))
+        }
+        #expect(evicted == ["stalled"] && budget.usedBytes == 700)
+        finish(loop, reading)
+    }
+
+    @Test func connectionWithMostStateIsEvictedAtOnce() {
+        let loop = EmbeddedEventLoop()
+        let budget = MemoryBudget(maxBytes: 1000, loop: loop)
+        let (modest, greedy) = (account(budget), account(budget))
+        modest.addState(100)
+        greedy.addState(1000)
+        loop.run()
+        #expect(budget.usedBytes == 100 && budget.evictedTotal == 1)
+        finish(loop, modest)
+    }
+}
