@@ -7,12 +7,17 @@
 /* Bytes at the end of a page. */
 enum { CHECKSUM_BYTES = 8 };
 
+/* The database header (sqlite.org/fileformat2.html#the_database_header): its size and its write version. */
+enum { HEADER_BYTES = 100, WRITE_VERSION = 18, VERSION_WAL = 2, VERSION_SEALED = 3 };
+
 static _Thread_local unsigned int damaged_page;
-static _Thread_local int is_tolerant;
 
 unsigned int etclite_page_checksum_damaged_page(void) { return damaged_page; }
 
-void etclite_page_checksum_tolerate(int on) { is_tolerant = on; }
+static int damaged(uint32_t number) {
+    damaged_page = number;
+    return SQLITE_IOERR_DATA;
+}
 
 static inline uint64_t fold(uint64_t a, uint64_t b) {
     unsigned __int128 product = (unsigned __int128)a * b;
@@ -64,30 +69,76 @@ static int is_page(const vfs_file *file, int amount, sqlite3_int64 offset) {
     return file->page_bytes != 0 && amount == file->page_bytes && offset % amount == 0;
 }
 
+void etclite_page_encode(const vfs_file *database, unsigned char *page, uint32_t number) {
+    if (number == 1 && database->is_sealed) page[WRITE_VERSION] = VERSION_SEALED;
+    uint64_t sum = checksum(page, database->page_bytes, number);
+    memcpy(page + database->page_bytes - CHECKSUM_BYTES, &sum, CHECKSUM_BYTES);
+}
+
+int etclite_page_decode(vfs_file *database, unsigned char *page, uint32_t number) {
+    uint64_t stored;
+    memcpy(&stored, page + database->page_bytes - CHECKSUM_BYTES, CHECKSUM_BYTES);
+    if (stored != checksum(page, database->page_bytes, number)) return damaged(number);
+    if (number == 1 && page[WRITE_VERSION] == VERSION_SEALED) {
+        page[WRITE_VERSION] = VERSION_WAL;
+        database->is_sealed = 1;
+    }
+    return SQLITE_OK;
+}
+
+/* Only page 1 can begin with the header string: all others begin with a page type or a page number. While it is in the WAL,
+ * the header in the main file is never verified, so it must not decide whether pages have checksums. */
+int etclite_page_inspect(vfs_file *database, unsigned char *page, int bytes) {
+    if (memcmp(page, "SQLite format 3", 16) != 0) return SQLITE_OK;
+    learn(database, page);
+    if (has_lost_mark(database, page, bytes)) return damaged(1);
+    if (database->page_bytes == 0 || page[WRITE_VERSION] != VERSION_SEALED) return SQLITE_OK;
+    return database->page_bytes == bytes ? etclite_page_decode(database, page, 1) : damaged(1);
+}
+
+/* A short read means that the file was truncated, with one exception: a writer may read a page that its open transaction has
+ * appended, which lies wholly beyond the end of the file. */
+static int read_page(vfs_file *file, unsigned char *page, uint32_t number) {
+    const sqlite3_io_methods *real = file->real->pMethods;
+    sqlite3_int64 offset = (sqlite3_int64)(number - 1) * file->page_bytes, size = 0;
+    int result = real->xRead(file->real, page, file->page_bytes, offset);
+    if (result != SQLITE_IOERR_SHORT_READ) return result != SQLITE_OK ? result : etclite_page_decode(file, page, number);
+    result = real->xFileSize(file->real, &size);
+    if (result != SQLITE_OK) return result;
+    return file->is_read_only || size > offset ? damaged(number) : SQLITE_IOERR_SHORT_READ;
+}
+
+/* Since 3.45, SQLite reads the payload of overflow pages directly, without the bytes at their ends. */
+static int read_parts_of_pages(vfs_file *file, unsigned char *buffer, int amount, sqlite3_int64 offset) {
+    unsigned char page[PAGE_BYTES_MAX];
+    while (amount > 0) {
+        int start = (int)(offset % file->page_bytes);
+        int bytes = amount < file->page_bytes - start ? amount : file->page_bytes - start;
+        uint32_t number = (uint32_t)(offset / file->page_bytes) + 1;
+        int result = read_page(file, page, number);
+        if (result != SQLITE_OK) return result == SQLITE_IOERR_SHORT_READ ? damaged(number) : result;
+        memcpy(buffer, page + start, (size_t)bytes);
+        buffer += bytes;
+        offset += bytes;
+        amount -= bytes;
+    }
+    return SQLITE_OK;
+}
+
 int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
     int result = etclite_wal_flush(file);
     if (result != SQLITE_OK) return result;
-    result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
-    if (result == SQLITE_IOERR_SHORT_READ && is_page(file, amount, offset)) {
-        /* A page behind the end of the file was never written; one that is cut through was, and the rest of it is lost. */
-        sqlite3_int64 size = 0;
-        if (!file->is_tolerated && !is_tolerant && file->real->pMethods->xFileSize(file->real, &size) == SQLITE_OK && size > offset) {
-            damaged_page = (unsigned int)(offset / amount) + 1;
-            return SQLITE_IOERR_DATA;
-        }
+    /* SQLite reads the header before it opens the WAL, when a crash may have left page 1 torn. It reads the whole page later. */
+    int is_header = offset + amount <= HEADER_BYTES;
+    if (is_header || file->page_bytes == 0) {
+        result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
+        if (result != SQLITE_OK || offset != 0 || amount < HEADER_BYTES) return result;
+        learn(file, buffer);
+        if (has_lost_mark(file, buffer, amount)) return damaged(1);
+        if (is_header || file->page_bytes == 0) return SQLITE_OK;
     }
-    if (result != SQLITE_OK) return result;
-    if (offset == 0 && amount >= 100) learn(file, buffer);
-    if (offset == 0 && has_lost_mark(file, buffer, amount) && !is_tolerant && !file->is_tolerated) {
-        damaged_page = 1;
-        return SQLITE_IOERR_DATA;
-    }
-    if (!is_page(file, amount, offset)) return SQLITE_OK;
-    uint64_t number = (uint64_t)(offset / amount) + 1, stored;
-    memcpy(&stored, (unsigned char *)buffer + amount - CHECKSUM_BYTES, CHECKSUM_BYTES);
-    if (is_tolerant || file->is_tolerated || stored == checksum(buffer, amount, number)) return SQLITE_OK;
-    damaged_page = (unsigned int)number;
-    return SQLITE_IOERR_DATA;
+    if (is_page(file, amount, offset)) return read_page(file, buffer, (uint32_t)(offset / amount) + 1);
+    return read_parts_of_pages(file, buffer, amount, offset);
 }
 
 enum { GATHERED_PAGES_BYTES = 16 * 1024 };
@@ -106,20 +157,28 @@ static int write_page(vfs_file *file, const void *page, int amount, sqlite3_int6
 }
 
 int etclite_page_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
-    if (offset == 0 && amount >= 100) learn(file, buffer);
-    if (!is_page(file, amount, offset)) {
-        if (file->left_out != NULL && offset % amount == 0 && etclite_wal_leaves_out(file, (uint32_t)(offset / amount) + 1)) return SQLITE_OK;
-        return write_page(file, buffer, amount, offset);
+    if (offset == 0 && amount >= HEADER_BYTES) {
+        learn(file, buffer);
+        if (((const unsigned char *)buffer)[WRITE_VERSION] != VERSION_WAL) file->is_sealed = 0;
     }
+    if (file->page_bytes == 0) return write_page(file, buffer, amount, offset);
+    /* A partial write would leave a wrong checksum. */
+    if (!is_page(file, amount, offset)) return SQLITE_IOERR_WRITE;
     /* SQLite's buffer is not ours to change. */
     unsigned char copy[PAGE_BYTES_MAX];
     memcpy(copy, buffer, (size_t)amount);
-    uint64_t sum = checksum(copy, amount, (uint64_t)(offset / amount) + 1);
-    memcpy(copy + amount - CHECKSUM_BYTES, &sum, CHECKSUM_BYTES);
+    etclite_page_encode(file, copy, (uint32_t)(offset / amount) + 1);
     return write_page(file, copy, amount, offset);
 }
 
-void etclite_page_file_opened(vfs_file *file) { file->is_tolerated = is_tolerant; }
+int etclite_page_checksum_needs_seal(sqlite3 *db) {
+    vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    return file != NULL && file->page_bytes != 0 && !file->is_sealed;
+}
+
+void etclite_page_checksum_seal(sqlite3 *db) {
+    if (etclite_page_checksum_needs_seal(db)) etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER)->is_sealed = 1;
+}
 
 /* Stamps the pages of an open file. Returns a SQLite result code. */
 static int stamp(sqlite3_file *real) {

@@ -5,7 +5,7 @@
 #include "internal.h"
 
 sqlite3_vfs *etclite_system_vfs;
-static sqlite3_vfs vfs;
+static vfs_shim vfs;
 static pthread_once_t registered = PTHREAD_ONCE_INIT;
 static int registration_result;
 
@@ -19,7 +19,7 @@ static int file_close(sqlite3_file *base) {
 }
 static int file_read(sqlite3_file *base, void *buffer, int amount, sqlite3_int64 offset) {
     vfs_file *file = FILE_OF(base);
-    if (file->is_wal) return etclite_wal_read(file, buffer, amount, offset);
+    if (file->is_wal) return etclite_wal_checksum_read(file, buffer, amount, offset);
     return file->is_main_database ? etclite_page_read(file, buffer, amount, offset) : file->real->pMethods->xRead(file->real, buffer, amount, offset);
 }
 static int file_sync(sqlite3_file *base, int flags) {
@@ -28,7 +28,7 @@ static int file_sync(sqlite3_file *base, int flags) {
     return result != SQLITE_OK ? result : REAL(base)->pMethods->xSync(REAL(base), flags);
 }
 static int write_any(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
-    if (file->is_wal) return etclite_wal_write(file, buffer, amount, offset);
+    if (file->is_wal) return etclite_wal_checksum_write(file, buffer, amount, offset);
     return file->is_main_database ? etclite_page_write(file, buffer, amount, offset) : file->real->pMethods->xWrite(file->real, buffer, amount, offset);
 }
 static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite3_int64 offset) {
@@ -100,15 +100,15 @@ static const sqlite3_io_methods methods = {
 };
 
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base, int flags, int *out) {
-    (void)vfs;
+    sqlite3_vfs *lower = ((vfs_shim *)vfs)->lower;
     vfs_file *file = FILE_OF(base);
     memset(file, 0, sizeof *file);
     file->real = (sqlite3_file *)(file + 1);
     file->is_main_database = (flags & SQLITE_OPEN_MAIN_DB) != 0;
+    file->is_read_only = (flags & SQLITE_OPEN_READONLY) != 0;
     file->is_wal = (flags & SQLITE_OPEN_WAL) != 0;
-    file->wal.frames = -1;
-    etclite_page_file_opened(file);
-    int result = etclite_system_vfs->xOpen(etclite_system_vfs, name, file->real, flags, out);
+    if (file->is_wal) file->database = FILE_OF(sqlite3_database_file_object(name));
+    int result = lower->xOpen(lower, name, file->real, flags, out);
     /* A file that has methods will be closed by SQLite, also after a failure. */
     if (file->real->pMethods != NULL) base->pMethods = &methods;
     return result;
@@ -126,6 +126,15 @@ void etclite_vfs_sync_every(sqlite3 *db, int bytes) {
         if (files[i] != NULL) files[i]->synced_every = bytes;
 }
 
+void etclite_vfs_init(vfs_shim *shim, const char *name, sqlite3_vfs *lower) {
+    shim->lower = lower;
+    shim->base = *lower;
+    shim->base.pNext = NULL;
+    shim->base.zName = name;
+    shim->base.szOsFile = (int)sizeof(vfs_file) + lower->szOsFile;
+    shim->base.xOpen = vfs_open;
+}
+
 static void register_once(void) {
     /* Memory statistics are kept under one lock for all threads, and nobody reads them. */
     sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
@@ -134,12 +143,8 @@ static void register_once(void) {
         registration_result = SQLITE_ERROR;
         return;
     }
-    vfs = *etclite_system_vfs;
-    vfs.pNext = NULL;
-    vfs.zName = "etclite";
-    vfs.szOsFile = (int)sizeof(vfs_file) + etclite_system_vfs->szOsFile;
-    vfs.xOpen = vfs_open;
-    registration_result = sqlite3_vfs_register(&vfs, 0);
+    etclite_vfs_init(&vfs, "etclite", etclite_system_vfs);
+    registration_result = sqlite3_vfs_register(&vfs.base, 0);
 }
 
 int etclite_vfs_register(void) {

@@ -4,8 +4,6 @@
 
 #include "internal.h"
 
-enum { WAL_HEADER_BYTES = 32, FRAME_HEADER_BYTES = 24 };
-
 /* What gathers before it goes out unasked. SQLite's own VFS writes no more than 131,071 bytes at a time, and takes a longer write for a full disk. */
 enum { GATHERED_BYTES_MAX = 120 * 1024 };
 
@@ -15,10 +13,6 @@ enum { SMALL_COMMIT_BYTES = 2 * 1024, CACHE_PAGE_BYTES = 4096, GROWN_PAGES = 64 
 
 /* Bytes of the shared memory by which writers and checkpoints exclude each other (sqlite.org/walformat.html#wal_locks). */
 enum { WRITE_LOCK = 0, CHECKPOINT_LOCK = 1 };
-
-static uint32_t number(const unsigned char *bytes) {
-    return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];
-}
 
 /* --- Writing --- */
 
@@ -69,43 +63,42 @@ int etclite_wal_flush(vfs_file *file) {
     int result = is_synced_at_commits && ends_before(file, wal->waiting_offset + bytes)
         ? write_new_part(file, wal->waiting, bytes, wal->waiting_offset)
         : file->real->pMethods->xWrite(file->real, wal->waiting, bytes, wal->waiting_offset);
-    /* Its transaction failed, though it seemed complete. */
-    if (result != SQLITE_OK) wal->frames = -1;
-    else if (wal->gathers && bytes <= SMALL_COMMIT_BYTES) grow_behind_commit(file, wal->waiting_offset + bytes);
+    if (result == SQLITE_OK && wal->gathers && bytes <= SMALL_COMMIT_BYTES) grow_behind_commit(file, wal->waiting_offset + bytes);
     return result;
 }
 
-/* Keeps `pages` up to date, by what SQLite writes, the header of each frame by itself, or finds in a WAL. What a transaction that was taken back has written
- * is written over by the next one. */
-static void note(wal_writes *wal, const unsigned char *buffer, int amount, sqlite3_int64 offset) {
-    if (offset == 0 && amount == WAL_HEADER_BYTES) {
-        uint32_t page_bytes = number(buffer + 8);
-        wal->page_bytes = page_bytes <= PAGE_BYTES_MAX ? (int)page_bytes : 0;
-        wal->frames = wal->committed = 0;
-        return;
+static void note_header(wal_writes *wal, const unsigned char *header) {
+    uint32_t page_bytes = big_endian_32(header + 8);
+    wal->page_bytes = page_bytes <= PAGE_BYTES_MAX ? (int)page_bytes : 0;
+}
+
+static int is_buffered(const wal_writes *wal, int amount, sqlite3_int64 offset) {
+    return offset >= wal->waiting_offset && offset + amount <= wal->waiting_offset + wal->waiting_bytes;
+}
+
+static int flush_if_overlapping(vfs_file *file, int amount, sqlite3_int64 offset) {
+    const wal_writes *wal = &file->wal;
+    int overlaps = offset < wal->waiting_offset + wal->waiting_bytes && offset + amount > wal->waiting_offset;
+    return overlaps ? etclite_wal_flush(file) : SQLITE_OK;
+}
+
+int etclite_wal_peek(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
+    if (is_buffered(&file->wal, amount, offset)) {
+        memcpy(buffer, file->wal.waiting + (offset - file->wal.waiting_offset), (size_t)amount);
+        return SQLITE_OK;
     }
-    if (amount != FRAME_HEADER_BYTES || wal->frames < 0 || wal->page_bytes == 0) return;
-    sqlite3_int64 frame = (offset - WAL_HEADER_BYTES) / (FRAME_HEADER_BYTES + wal->page_bytes);
-    if (frame > wal->frames || frame > INT32_MAX / 2) {
-        wal->frames = -1;
-        return;
+    int result = flush_if_overlapping(file, amount, offset);
+    return result != SQLITE_OK ? result : file->real->pMethods->xRead(file->real, buffer, amount, offset);
+}
+
+int etclite_wal_patch(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
+    if (is_buffered(&file->wal, amount, offset)) {
+        memcpy(file->wal.waiting + (offset - file->wal.waiting_offset), buffer, (size_t)amount);
+        return SQLITE_OK;
     }
-    if (frame >= wal->frames_max) {
-        int count = wal->frames_max == 0 ? 1024 : wal->frames_max * 2;
-        uint32_t *pages = realloc(wal->pages, (size_t)count * sizeof *pages);
-        if (pages == NULL) {
-            wal->frames = -1;
-            return;
-        }
-        wal->pages = pages;
-        wal->frames_max = count;
-    }
-    wal->pages[frame] = number(buffer);
-    wal->frames = (int)frame + 1;
-    uint32_t database_pages = number(buffer + 4);
-    if (database_pages == 0) return;
-    wal->committed = wal->frames;
-    wal->database_pages = database_pages;
+    file->wal.has_around = 0;
+    int result = flush_if_overlapping(file, amount, offset);
+    return result != SQLITE_OK ? result : file->real->pMethods->xWrite(file->real, buffer, amount, offset);
 }
 
 int etclite_write_gathered(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
@@ -140,12 +133,12 @@ int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_in
     /* A header whose sum is written anew, at the end of a transaction, has just been read, and no page follows. */
     int is_frame_header = amount == FRAME_HEADER_BYTES && offset >= WAL_HEADER_BYTES && offset != wal->read_offset;
     wal->is_written = 1;
-    note(wal, buffer, amount, offset);
+    if (offset == 0 && amount == WAL_HEADER_BYTES) note_header(wal, buffer);
     int more_follows = is_frame_header || wal->is_in_frame;
     wal->is_in_frame = 0;
     int result = wal->gathers ? etclite_write_gathered(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
     if (result != SQLITE_OK) return result;
-    wal->is_in_frame = is_frame_header && number((const unsigned char *)buffer + 4) == 0;
+    wal->is_in_frame = is_frame_header && big_endian_32((const unsigned char *)buffer + 4) == 0;
     return more_follows || wal->gathers ? SQLITE_OK : etclite_wal_flush(file);
 }
 
@@ -180,7 +173,7 @@ static int read_for_index(vfs_file *file, void *buffer, int amount, sqlite3_int6
     if (offset == 0) file->wal.has_around = 0;
     int result = read_around(file, buffer, amount, offset);
     if (result == SQLITE_NOTFOUND) result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
-    if (result == SQLITE_OK) note(&file->wal, buffer, offset == 0 ? WAL_HEADER_BYTES : FRAME_HEADER_BYTES, offset);
+    if (result == SQLITE_OK && offset == 0) note_header(&file->wal, buffer);
     return result;
 }
 
@@ -188,15 +181,8 @@ int etclite_wal_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 off
     wal_writes *wal = &file->wal;
     wal->read_offset = offset;
     /* What a transaction that was taken back has left is nobody's business. */
-    if (offset < wal->waiting_offset + wal->waiting_bytes && offset + amount > wal->waiting_offset) {
-        int result = etclite_wal_flush(file);
-        if (result != SQLITE_OK) return result;
-    }
-    if (file->left_out != NULL && amount == wal->page_bytes) {
-        sqlite3_int64 frame = (offset - WAL_HEADER_BYTES) / (FRAME_HEADER_BYTES + wal->page_bytes);
-        /* Whatever stands in the buffer will not be written. */
-        if (frame >= 0 && frame < wal->committed && etclite_wal_leaves_out(file, wal->pages[frame])) return SQLITE_OK;
-    }
+    int flushed = flush_if_overlapping(file, amount, offset);
+    if (flushed != SQLITE_OK) return flushed;
     /* Who writes reads whole frames, too, to sum them up anew. */
     if (!wal->is_written && ((offset == 0 && amount == WAL_HEADER_BYTES) || (wal->page_bytes > 0 && amount == FRAME_HEADER_BYTES + wal->page_bytes)))
         return read_for_index(file, buffer, amount, offset);
@@ -210,88 +196,10 @@ int etclite_wal_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 off
 void etclite_wal_free(vfs_file *file) {
     free(file->wal.waiting);
     free(file->wal.around);
-    free(file->wal.pages);
-    file->wal = (wal_writes){.frames = -1};
+    file->wal = (wal_writes){0};
 }
 
 /* --- Checkpoints --- */
-
-int etclite_wal_leaves_out(const vfs_file *file, uint32_t page) {
-    return file->left_out != NULL && page / 8 < (uint32_t)file->left_out_bytes && file->left_out[page / 8] >> (page & 7) & 1;
-}
-
-typedef struct {
-    vfs_file *database, *wal;
-    /* The newest frame of each page, counted from 1; 0: it stands in the database file. */
-    uint32_t *frames;
-    unsigned char *page;
-} pages_now;
-
-static const unsigned char *read_page(const pages_now *now, uint32_t page) {
-    int bytes = now->wal->wal.page_bytes;
-    uint32_t frame = now->frames[page];
-    sqlite3_file *real = frame == 0 ? now->database->real : now->wal->real;
-    sqlite3_int64 offset = frame == 0 ? (sqlite3_int64)(page - 1) * bytes
-                                      : WAL_HEADER_BYTES + (sqlite3_int64)(frame - 1) * (FRAME_HEADER_BYTES + bytes) + FRAME_HEADER_BYTES;
-    return real->pMethods->xRead(real, now->page, bytes, offset) == SQLITE_OK ? now->page : NULL;
-}
-
-/* Marks the leaves of the list of free pages (sqlite.org/fileformat2.html#the_freelist); its trunks hold something. Returns 0 when the list
- * is not what it should be. */
-static int mark_free(const pages_now *now, unsigned char *left_out) {
-    uint32_t pages = now->wal->wal.database_pages, leaves_max = (uint32_t)now->wal->wal.page_bytes / 4 - 2, count = 0;
-    const unsigned char *page = read_page(now, 1);
-    if (page == NULL || memcmp(page, "SQLite format 3", 16) != 0) return 0;
-    uint32_t trunk = number(page + 32), expected = number(page + 36);
-    while (trunk != 0) {
-        if (trunk > pages || count >= expected || (page = read_page(now, trunk)) == NULL) return 0;
-        uint32_t leaves = number(page + 4);
-        if (leaves > leaves_max) return 0;
-        for (uint32_t i = 0; i < leaves; i++) {
-            uint32_t leaf = number(page + 8 + 4 * i);
-            if (leaf < 2 || leaf > pages) return 0;
-            left_out[leaf / 8] |= (unsigned char)(1u << (leaf & 7));
-        }
-        count += leaves + 1;
-        trunk = number(page);
-    }
-    return count == expected;
-}
-
-/* A commit can fail behind its last frame, when the index of the WAL cannot grow: then the index knows fewer frames
- * (sqlite.org/walformat.html#the_wal_index_header). */
-static int is_all_committed(const vfs_file *database, const wal_writes *writes) {
-    void volatile *index = NULL;
-    return database->real->pMethods->xShmMap(database->real, 0, 32768, 0, &index) == SQLITE_OK && index != NULL &&
-           ((volatile uint32_t *)index)[4] == (uint32_t)writes->committed;
-}
-
-/* A reader that began before sees an older moment, in which a page may have held something; it finds that in the WAL, which cannot begin anew before
- * it ends. Who begins later sees the moment of this list, or a later one. */
-void etclite_wal_leave_out_free_pages(sqlite3 *db, int on) {
-    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER), *wal = etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER);
-    if (database == NULL || wal == NULL || !wal->is_wal) return;
-    free(database->left_out);
-    database->left_out = wal->left_out = NULL;
-    const wal_writes *writes = &wal->wal;
-    if (!on || writes->frames <= 0 || writes->committed == 0 || database->page_bytes != 0) return;
-    if (etclite_wal_flush(wal) != SQLITE_OK || !is_all_committed(database, writes)) return;
-    int bytes = (int)(writes->database_pages / 8 + 1);
-    unsigned char *left_out = calloc(1, (size_t)bytes);
-    pages_now now = {database, wal, calloc((size_t)writes->database_pages + 1, sizeof *now.frames), malloc((size_t)writes->page_bytes)};
-    if (left_out != NULL && now.frames != NULL && now.page != NULL) {
-        for (int frame = 0; frame < writes->committed; frame++)
-            if (writes->pages[frame] <= writes->database_pages) now.frames[writes->pages[frame]] = (uint32_t)frame + 1;
-        if (mark_free(&now, left_out)) {
-            database->left_out = wal->left_out = left_out;
-            database->left_out_bytes = wal->left_out_bytes = bytes;
-            left_out = NULL;
-        }
-    }
-    free(left_out);
-    free(now.frames);
-    free(now.page);
-}
 
 /* SQLite cuts and syncs the file after it has copied all, and believes what that says; when readers keep it from some of the WAL it asks for nothing more.
  * It looks for them before it copies anything, by a lock for each (sqlite.org/walformat.html#wal_locks), and none that comes later can be in the way:

@@ -6,7 +6,8 @@ import Storage
 struct NewDirectory {
     let path: String
     let partial: DataDirectory
-    private static let memberFiles = ["log.db", "tree.db"].flatMap { [$0, $0 + "-wal", $0 + "-shm", $0 + "-journal"] }
+    private static let memberFiles = ["log.db", "tree.db"]
+        .flatMap { [$0, $0 + "-wal", $0 + "-shm", $0 + "-journal", $0 + "-checkpoint"] }
 
     /// Builds with `body`. Nothing is left behind when it throws.
     static func build<Value>(

@@ -71,7 +71,7 @@ package enum ReplicaNotice: Sendable {
     /// - Parameter version: of the cluster, as this member has applied it; may be empty.
     case restarting(MemberID, cluster: MemberID, commit: Index, version: String)
     case treeRebuilt(from: Index)
-    /// Another program has written to the file after a crash; its contents are checked whole before they are used.
+    /// The file's WAL is damaged; its contents are checked whole before they are used.
     case treeProven(file: String)
     case tornTail(file: String, frames: Int)
     case electionStarted(MemberID, term: Term)

@@ -125,10 +125,9 @@ extension ReplicaService {
         // A broken frame with sound ones behind it can be what a crash of the machine left, since this WAL is not synced at each
         // commit; or a flipped bit. The contents tell.
         let wal = try WALFile.inspect(directory.tree + "-wal", afterPowerLoss: false)
-        let mayLackPageChecksums = !wal.hasCommits && directory.mayLackPageChecksums
-        if wal.isDamaged || mayLackPageChecksums {
+        if wal.isDamaged {
             notice(.treeProven(file: directory.tree))
-            try TreeStore.prove(directory.tree, mayLackPageChecksums: mayLackPageChecksums)
+            try TreeStore.prove(directory.tree)
         }
         let tree = try TreeStore(directory.tree, historyEvents: configuration.historyEvents, wal: wal)
         try Verification.quick(log: log, tree: tree)

@@ -180,14 +180,8 @@ package final class Connection {
     }
 
     /// A reader in the way is not an error: the result says how far it came. sqlite.org/c3ref/wal_checkpoint_v2.html
-    ///
-    /// - Parameter leavingOutFreePages: what they have held is not copied; not for a file whose pages have checksums.
     @discardableResult
-    package func checkpoint(
-        _ mode: CheckpointMode, patienceMilliseconds: Int32 = 0, leavingOutFreePages: Bool = false
-    ) throws(SQLiteError) -> Checkpoint {
-        if leavingOutFreePages { etclite_wal_leave_out_free_pages(handle, 1) }
-        defer { if leavingOutFreePages { etclite_wal_leave_out_free_pages(handle, 0) } }
+    package func checkpoint(_ mode: CheckpointMode, patienceMilliseconds: Int32 = 0) throws(SQLiteError) -> Checkpoint {
         var frames: Int32 = 0
         var copied: Int32 = 0
         sqlite3_busy_timeout(handle, patienceMilliseconds)

@@ -1,18 +1,19 @@
 import CVFS
 import Glibc
 
-/// The checksums at the end of each page of `tree.db`; what they are is said in `vfs.h`.
-package enum PageChecksums {
-    /// Runs `body` with wrong checksums let pass on this thread, and later on connections that were opened in it. Whoever calls it
-    /// proves the contents in another way.
-    package static func tolerated<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(Failure) -> Value {
-        etclite_page_checksum_tolerate(1)
-        defer { etclite_page_checksum_tolerate(0) }
-        return try body()
-    }
-}
-
+/// The checksums at the end of each page of `tree.db`, and the seal that protects them; see `vfs.h`.
 extension Connection {
+    /// True when the database has page checksums, and other programs can still write pages without them.
+    package var needsSeal: Bool { etclite_page_checksum_needs_seal(handle) != 0 }
+
+    /// Makes the database read-only for other programs, and adds checksums to the pages in its WAL. The WAL must be empty.
+    package func seal() throws(SQLiteError) {
+        let version = try integer("PRAGMA user_version") ?? 0
+        etclite_page_checksum_seal(handle)
+        // Rewrites page 1, which carries the seal.
+        try execute("PRAGMA user_version=\(version)")
+    }
+
     /// Copies the database as this connection sees it into a new file, without the space that it has to spare.
     package func copy(to path: String) throws(SQLiteError) {
         let statement = try prepare("VACUUM INTO ?")

@@ -25,7 +25,7 @@ final class ReplicaLog: Sendable {
             writeCapabilities(version)
         case .treeRebuilt(let index): storage.warning("tree.db was missing; it is made again from the log, from index \(index)")
         case .treeProven(let file):
-            storage.warning("another program may have written to \(file) since the last run; its contents are checked against the state hash")
+            storage.warning("the WAL of \(file) is damaged; the file's contents are checked against the state hash")
         case .tornTail(let file, let frames):
             storage.warning("\(file) ends in \(frames) frames of a transaction that was never acknowledged; they are cut off")
         case .electionStarted(let member, let term): raft.info("\(member) is starting a new election at term \(term)")

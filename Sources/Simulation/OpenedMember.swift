@@ -23,7 +23,7 @@ struct OpenedMember {
         }
         let wal = try WALFile.inspect(directory.tree + "-wal", afterPowerLoss: false)
         if wal.isDamaged {
-            try TreeStore.prove(directory.tree, mayLackPageChecksums: false)
+            try TreeStore.prove(directory.tree)
         }
         tree = try TreeStore(directory.tree, historyEvents: World.historyEvents, wal: wal)
         try Verification.quick(log: log, tree: tree)

@@ -26,11 +26,6 @@ extension DataDirectory {
         return .process(FileOperations.systemFile(path).flatMap { Int($0.prefix { $0.isNumber }) })
     }
 
-    /// `mayLackPageChecksums` for whoever only looks, and so does not take the lock.
-    var mayLackPageChecksumsUnlocked: Bool {
-        holder == .nobody && (FileOperations.size(lockFile) ?? 0) > 0 && treeMayBeAnothers
-    }
-
     /// How a file of this directory is opened to look at it.
     ///
     /// A WAL wants its `-shm` file beside it. Where that cannot be made, a database without a WAL can still be read.
@@ -41,6 +36,7 @@ extension DataDirectory {
 
     /// Opens a file to look at it, and holds one moment of it. Its schema is ours.
     func openToLook(_ file: String, _ catalogue: [Migration]) throws(StorageError) -> Connection {
+        if let problem = SQLiteLibrary.problem { throw .refused(problem) }
         try FileOperations.requireFile(file, followLinks: false)
         guard !FileReplacement.isUnderWay(file) else {
             throw .refused("\(file) was being replaced by a copy when the server died; start it once, so that it finishes that")
@@ -48,13 +44,8 @@ extension DataDirectory {
         let wal = file + "-wal"
         if FileOperations.kind(wal) != nil { try FileOperations.requireFile(wal, followLinks: false) }
         let connection: Connection
-        let mayLackChecksums = file == tree && mayLackPageChecksumsUnlocked
         do {
-            let profile = readingProfile(file)
-            connection =
-                mayLackChecksums
-                ? try PageChecksums.tolerated { () throws(SQLiteError) in try Connection(file, as: profile) }
-                : try Connection(file, as: profile)
+            connection = try Connection(file, as: readingProfile(file))
             try connection.execute("BEGIN")
             // The moment is that of the first read.
             _ = try connection.integer("SELECT count(*) FROM sqlite_schema")
@@ -64,7 +55,7 @@ extension DataDirectory {
             throw .refused("\(file) has a WAL, and \(member) cannot be written to: copy the directory elsewhere and look there")
         }
         try Schema.require(connection, catalogue)
-        if mayLackChecksums {
+        if file == tree, holder == .nobody, CheckpointMarker(of: file).needsVerification(connection) {
             let reader = try TreeReader(connection)
             try TreeSummary(reader).require(reader.state(), file: file)
         }

@@ -1,4 +1,5 @@
 import Glibc
+import SQLite
 
 /// The data directory of a member. Every path of the program is made here.
 ///
@@ -7,6 +8,7 @@ import Glibc
 ///         ├── lock              held while a server runs; its text is the pid
 ///         ├── log.db  (-wal)    identity, hard state, entries, where the log was cut
 ///         ├── tree.db (-wal)    key tree, events, members, applied position
+///         ├── tree.db-checkpoint  how far the last checkpoint came (`CheckpointMarker`)
 ///         ├── tree.db.incoming  a snapshot that is taking the tree's place
 ///         ├── reserve           room for a start on a full disk (`Reserve`)
 ///         └── transfer/         unfinished copies; emptied at start-up
@@ -36,6 +38,7 @@ package final class DataDirectory {
 
     /// Makes what is missing and takes the lock. Returns the names that do not belong here.
     package func openForServing() throws(StorageError) -> [String] {
+        if let problem = SQLiteLibrary.problem { throw .refused(problem) }
         try FileOperations.makeDirectories(path)
         if FileOperations.exists(path + "/proxy"), FileOperations.exists(member) {
             throw .refused("invalid datadir. Both member and proxy directories exist.")
@@ -106,25 +109,6 @@ package final class DataDirectory {
             throw .refused("cannot write to member directory: \(lockFile): \(FileOperations.systemText(code))")
         }
         lockDescriptor = descriptor
-    }
-
-    /// True when a program that knows nothing of page checksums may have been the last to write `tree.db`.
-    ///
-    /// A server that dies leaves a WAL in which something is committed (`TreeStore.signWAL`). A plain SQLite shell that is the last to close the file
-    /// afterwards copies the WAL into it, rightly but without checksums, and removes the WAL. Call it before opening anything.
-    package var mayLackPageChecksums: Bool {
-        endedUncleanly && treeMayBeAnothers
-    }
-
-    /// Nothing that a server wrote stands in the WAL: it may have gone into the file by another hand.
-    var treeMayBeAnothers: Bool {
-        guard FileOperations.exists(tree) else { return false }
-        switch try? WALFile.inspect(tree + "-wal") {
-        // In its first round that can be what is left of a proof (`TreeStore.prove`) that was interrupted. A later one is a server's, which was
-        // killed in the first commit after a checkpoint. (Or a shell's that had written much; then its pages are found when they are read.)
-        case .sound(frames: 0), .torn(frames: 0, _): return WALFile.rounds(tree + "-wal") == 0
-        default: return false
-        }
     }
 
     /// The file stays: removing it would race with the next holder. Emptied, it says that the server stopped in order.

@@ -20,7 +20,7 @@ struct OperatorTests {
         usleep(500_000)
         for sql in Self.meddling {
             let run = try Program.sqlite3(server.directory + "/member/" + name, sql)
-            #expect(run.text.contains("locked") || run.text.contains("1|-1|-1"), "\(sql): \(run.text)")
+            #expect(["locked", "readonly", "1|-1|-1"].contains { run.text.contains($0) }, "\(sql): \(run.text)")
             #expect(try client.put("/meanwhile", "1").isSuccess)
         }
         #expect(try Program.sqlite3(server.directory + "/member/tree.db", "SELECT count(*) FROM keys").isClean)
@@ -31,7 +31,7 @@ struct OperatorTests {
         #expect(try Program.etcliteutl("check", server.directory).isClean)
     }
 
-    @Test("A shell that had a write transaction open before the member came is named, and waited for, or the start says what to do", .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db", "tree.db"])
+    @Test("A shell that had a write transaction open before the member came is named, and waited for, or the start says what to do", .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db"])
     func lockedBefore(name: String) throws {
         let place = try Workplace()
         let server = try Server(place("data"))

@@ -49,10 +49,10 @@ struct RestartTests {
         let server = try Server(place("data"))
         #expect(try server.client().put("/a", String(repeating: "v", count: 100_000)).isSuccess)
         let tree = server.directory + "/member/tree.db"
-        #expect(eventually(within: 30) { Files.size(tree) > 100_000 && (1..<16 << 10).contains(Files.size(tree + "-wal")) }, "it never comes to rest")
+        #expect(eventually(within: 30) { Files.size(tree) > 100_000 && Files.size(tree + "-wal") < 16 << 10 }, "it never comes to rest")
         for _ in 0..<2 {
             server.kill()
-            #expect(try !Program.etcliteutl("check", server.directory).text.contains("another program"))
+            #expect(try Program.etcliteutl("check", server.directory).isClean)
             try server.restart()
             #expect(!server.log.contains("checked against the state hash"), "\(server.log)")
         }

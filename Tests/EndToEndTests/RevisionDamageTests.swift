@@ -107,8 +107,7 @@ struct RevisionDamageTests {
         for (number, sql) in Self.edits.enumerated() {
             let directory = place("edit-\(number)")
             try Files.copy(place("sound"), to: directory)
-            let edit = try Program.sqlite3(directory + "/member/tree.db", sql)
-            try #require(edit.isClean, "\(edit.text)")
+            try ForeignEdit.runWithoutChecksums(sql, on: directory + "/member/tree.db")
             #expect(try isRefused(directory, naming: "tree.db", sound, sql), "\(sql)")
             Files.remove(directory)
         }

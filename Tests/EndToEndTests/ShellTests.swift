@@ -64,7 +64,7 @@ struct ShellTests {
             _ = try entries(directory)
             #expect(!Files.exists(directory + "/member/log.db-wal"), "the shell was not the last to close it")
             let check = try Program.etcliteutl("check", directory)
-            #expect(check.isClean && check.text.contains("another program"), "\(check.text)")
+            #expect(check.isClean, "\(check.text)")
             for command in [["status"], ["ls"], ["backup", place("b\(round)")], ["compact", "--into", place("c\(round)")]] {
                 let run = try Run(Program.offlineTool, [command[0], directory] + command.dropFirst())
                 #expect(run.isClean, "\(command): \(run.text)")
@@ -74,18 +74,13 @@ struct ShellTests {
         }
     }
 
-    @Test("A change that a shell makes to the tree behind our back is found")
-    func changedByShell() throws {
+    @Test("A shell cannot change the tree of a member that does not run")
+    func shellCannotWriteTree() throws {
         let place = try Workplace()
-        let (directory, _) = try Sample.short().copy(to: place("data"))
+        let (directory, ledger) = try Sample.short().copy(to: place("data"))
         let edit = try Program.sqlite3(directory + "/member/tree.db", "update nodes set value = 'forged' where name = 'k1'")
-        try #require(edit.isClean, "\(edit.text)")
-        let server = try Server(spawning: directory)
-        #expect(server.child.wait(seconds: 20) == .exit(1))
-        #expect(server.messages.last?.contains("/member/tree.db") == true, "\(server.log)")
-        for command in ["check", "ls", "status"] {
-            let run = try Program.etcliteutl(command, directory)
-            #expect(run.ending == .exit(1) && run.text.contains("/member/tree.db"), "\(command): \(run.text)")
-        }
+        #expect(!edit.isClean && edit.text.contains("readonly"), "\(edit.text)")
+        let server = try Server(directory)
+        try ledger.requireNoComplaints(about: server)
     }
 }

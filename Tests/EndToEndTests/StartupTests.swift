@@ -137,12 +137,10 @@ struct StartupTests {
         let place = try Workplace()
         let (directory, ledger) = try Sample.short().copy(to: place("data"))
         let path = directory + "/member/" + file
-        let edit = try Program.sqlite3(path, "insert into schema_migrations values (99, 'from the future', '')")
-        try #require(edit.isClean, "\(edit.text)")
+        try ForeignEdit.run("insert into schema_migrations values (99, 'from the future', '')", on: path)
         let sentence = try refusal(directory)
         #expect(sentence.contains(path) && sentence.contains("99"), "\(sentence)")
-        let undo = try Program.sqlite3(path, "delete from schema_migrations where number = 99")
-        try #require(undo.isClean)
+        try ForeignEdit.run("delete from schema_migrations where number = 99", on: path)
         let server = try Server(directory)
         try ledger.requireNoComplaints(about: server)
     }

@@ -1,9 +1,7 @@
-import Glibc
 import SQLite
 import TestSupport
 import Testing
 
-/// Checkpoints that leave out what holds nothing any more.
 @Suite("Free pages and checkpoints")
 struct FreePageTests {
     private let directory: TemporaryDirectory
@@ -12,33 +10,6 @@ struct FreePageTests {
     init() throws {
         directory = try TemporaryDirectory()
         path = directory.file("a.db")
-    }
-
-    private func blocks(_ path: String) -> Int {
-        var status = stat()
-        return stat(path, &status) == 0 ? Int(status.st_blocks) * 512 : -1
-    }
-
-    @Test("What was deleted before the checkpoint is not copied, also when a crash came between; the file is whole without its WAL", arguments: [false, true])
-    func leftOut(afterACrash: Bool) throws {
-        var (path, writer) = (path, try Connection(path, as: .durableWriter))
-        try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
-        for id in 0..<1000 { try writer.execute("INSERT INTO t VALUES (\(id), randomblob(1500))") }
-        if afterACrash {
-            let crashed = directory.file("crashed.db")
-            for end in ["", "-wal"] { try Files.write(try Files.read(path + end), to: crashed + end) }
-            (path, writer) = (crashed, try Connection(crashed, as: .durableWriter))
-        }
-        try writer.execute("DELETE FROM t WHERE id < 950")
-        #expect(try writer.checkpoint(.restart, leavingOutFreePages: true).isComplete)
-        #expect(blocks(path) < 400_000, "\(blocks(path)) bytes of 1.5 MB")
-        let file = try Connection(path, as: .immutable)
-        #expect(try file.integer("SELECT count(*) FROM t") == 50)
-        #expect(try file.text("PRAGMA integrity_check") == "ok")
-        // The places are used again.
-        for id in 0..<900 { try writer.execute("INSERT INTO t VALUES (\(id), zeroblob(1500))") }
-        #expect(try writer.text("PRAGMA integrity_check") == "ok")
-        #expect(try writer.integer("SELECT sum(length(value)) FROM t") == 950 * 1500)
     }
 
     /// What a reader saw when it began is what it sees until it ends, whatever is checkpointed beside it.
@@ -73,14 +44,14 @@ struct FreePageTests {
                 let reader = readers.remove(at: Int.random(in: 0..<readers.count, using: &generator))
                 #expect(try sum(reader.connection) == reader.seen)
             default:
-                try writer.checkpoint(Bool.random(using: &generator) ? .passive : .restart, leavingOutFreePages: true)
+                try writer.checkpoint(Bool.random(using: &generator) ? .passive : .restart)
             }
         }
         for reader in readers { #expect(try sum(reader.connection) == reader.seen) }
         readers = []
         let last = try sum(writer)
         #expect(try writer.text("PRAGMA integrity_check") == "ok")
-        #expect(try writer.checkpoint(.restart, leavingOutFreePages: true).isComplete)
+        #expect(try writer.checkpoint(.restart).isComplete)
         let file = try Connection(path, as: .immutable)
         #expect(try sum(file) == last)
         #expect(try file.text("PRAGMA integrity_check") == "ok")

@@ -126,20 +126,6 @@ struct PageChecksumTests {
         #expect(error?.isDamage == true)
     }
 
-    @Test("Who asks for it may read damaged pages, and only he and only then")
-    func tolerated() throws {
-        let copy = directory.file("copy.db")
-        var bytes = sound
-        bytes[bytes.count - 1] ^= 1
-        try Files.write(bytes, to: copy)
-        let count = try PageChecksums.tolerated { () throws(SQLiteError) in
-            try Connection(copy, as: .immutable).integer("SELECT sum(length(value)) FROM t")
-        }
-        #expect(count == 27000)
-        let connection = try Connection(copy, as: .immutable)
-        #expect(throws: SQLiteError.self) { try connection.integer("SELECT sum(length(value)) FROM t") }
-    }
-
     @Test("A file that was made without checksums is read and written as it is")
     func plainFile() throws {
         let plain = directory.file("plain.db")

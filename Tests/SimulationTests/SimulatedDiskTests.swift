@@ -175,7 +175,6 @@ struct SimulatedDiskTests {
             try first.execute("DELETE FROM t")
         }
         let writer = try Connection(path, as: .durableWriter)
-        // What is free is known of a WAL that began under this connection.
         try writer.checkpoint(.restart)
         let frames = writer.countFrames()
         var rows: Int64 = 0
@@ -187,7 +186,7 @@ struct SimulatedDiskTests {
         try #require(frames.frames < 4063)
         disk.setFull(volume, true)
         #expect(throws: SQLiteError.self) { try writer.execute("DELETE FROM t WHERE id < \(rows - 10)") }
-        try writer.checkpoint(.passive, leavingOutFreePages: true)
+        try writer.checkpoint(.passive)
         disk.setFull(volume, false)
         try writer.execute("INSERT INTO t VALUES (\(rows + 1), 'x')")
         let reader = try Connection(path, as: .reader)

@@ -73,7 +73,7 @@ struct StateChecksumTests {
         #expect(try shown.integer("SELECT count(*) FROM members") == 2)
         shown.close()
         try requireDamage("table state, checksum", of: crashed) { _ = try TreeStore(crashed, historyEvents: 1000) }
-        try requireDamage("table state, checksum", of: crashed) { try TreeStore.prove(crashed, mayLackPageChecksums: false) }
+        try requireDamage("table state, checksum", of: crashed) { try TreeStore.prove(crashed) }
     }
 
     @Test(

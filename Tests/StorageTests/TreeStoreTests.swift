@@ -223,7 +223,7 @@ struct TreeStoreTests {
         #expect(found > 0)
     }
 
-    @Test("A proof for the sake of the WAL does not forgive a page with a wrong checksum, one for a foreign hand does")
+    @Test("A proof for the sake of the WAL does not forgive a page with a wrong checksum")
     func proofAndChecksums() throws {
         let bench = try makeTree(path, entries: 300)
         #expect(try bench.store.checkpointIfDue(force: true))
@@ -233,13 +233,11 @@ struct TreeStoreTests {
         image.main[2 * 4096 - 1] ^= 1
         let copy = directory.file("copy.db")
         try image.restore(to: copy)
-        let error = try #require(throws: StorageError.self) { try TreeStore.prove(copy, mayLackPageChecksums: false) }
+        let error = try #require(throws: StorageError.self) { try TreeStore.prove(copy) }
         guard case .damaged = error else {
             Issue.record("\(error)")
             return
         }
-        try image.restore(to: copy)
-        try TreeStore.prove(copy)
     }
 
     @Test(
@@ -260,127 +258,5 @@ struct TreeStoreTests {
         #expect(
             try Shell.run(log, "SELECT * FROM entries")
                 == "1|1|keys|set|/key/1|value 1|1970-01-01T00:00:01.000000000Z|1.2.3.4:5\n")
-    }
-}
-
-@Suite("A tree file that a plain shell has written to after a crash")
-struct ProofTests {
-    private let directory: TemporaryDirectory
-    private let data: DataDirectory
-
-    /// A data directory as a killed server leaves it: the WAL not yet copied, the pid in the lock file.
-    init() throws {
-        directory = try TemporaryDirectory()
-        data = DataDirectory(path: directory.file("data"))
-        let server = DataDirectory(path: directory.file("server"))
-        _ = try server.openForServing()
-        _ = try data.openForServing()
-        data.unlock()
-        let bench = try makeTree(server.tree)
-        try DiskImage(of: server.tree).restore(to: data.tree)
-        try bench.close()
-    }
-
-    private func crashedAndOpened() throws -> DataDirectory {
-        let opened = DataDirectory(path: data.path)
-        _ = try opened.openForServing()
-        return opened
-    }
-
-    @Test("Without such a shell nothing has to be proven")
-    func nobodyElse() throws {
-        #expect(try !crashedAndOpened().mayLackPageChecksums)
-        _ = try TreeStore(data.tree, historyEvents: 10)
-    }
-
-    @Test("Nor when it was killed at rest, with all of the WAL in the file, in the first commit after that, or right after a start")
-    func killedAtRest() throws {
-        let store = try TreeStore(data.tree, historyEvents: 10)
-        #expect(try store.cutWAL())
-        let atRest = try DiskImage(of: data.tree)
-        var inCommit = atRest
-        inCommit.wal.removeLast(1000)
-        try store.close()
-        let started = try TreeStore(data.tree, historyEvents: 10)
-        for image in [atRest, inCommit, try DiskImage(of: data.tree)] {
-            #expect(image.wal.count < 16 << 10)
-            let other = DataDirectory(path: directory.file("other"))
-            _ = try other.openForServing()
-            other.unlock()
-            try image.restore(to: other.tree)
-            let opened = DataDirectory(path: other.path)
-            _ = try opened.openForServing()
-            #expect(opened.endedUncleanly && !opened.mayLackPageChecksums)
-            opened.unlock()
-            #expect(try TreeStore(other.tree, historyEvents: 10).state == started.state)
-        }
-    }
-
-    @Test("A server that stopped in order needs no proof either")
-    func cleanStop() throws {
-        let first = try crashedAndOpened()
-        #expect(first.endedUncleanly)
-        try TreeStore(data.tree, historyEvents: 10).close()
-        first.unlock(isClean: true)
-        let second = try crashedAndOpened()
-        #expect(!second.endedUncleanly && !second.mayLackPageChecksums)
-    }
-
-    @Test(
-        "The shell's pages have no checksums: refused as they are, right after the proof",
-        .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
-    func shellCheckpointed() throws {
-        #expect(try Shell.run(data.tree, "SELECT count(*) FROM nodes") == "101\n")
-        #expect(FileOperations.size(data.tree + "-wal") ?? 0 == 0, "the shell was the last one, and has copied the WAL")
-        #expect(try crashedAndOpened().mayLackPageChecksums)
-        #expect(throws: StorageError.self) {
-            let store = try TreeStore(data.tree, historyEvents: 10)
-            _ = try TreeSummary(store.reader())
-        }
-        try TreeStore.prove(data.tree)
-        let store = try TreeStore(data.tree, historyEvents: 10)
-        #expect(store.state.applied.index == 100)
-        #expect(try TreeSummary(store.reader()).hash == store.state.hash)
-    }
-
-    @Test(
-        "A proof that was interrupted is made again",
-        .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
-    func interrupted() throws {
-        _ = try Shell.run(data.tree, "SELECT count(*) FROM nodes")
-        var image = try DiskImage(of: data.tree)
-        // The first frame of what a proof writes.
-        try PageChecksums.tolerated {
-            let connection = try Connection(data.tree, as: .viewWriter)
-            defer { connection.close() }
-            try connection.execute("VACUUM")
-            image.wal = Array(try DiskImage(of: data.tree).wal[..<(32 + 24 + 4096)])
-        }
-        try image.restore(to: data.tree)
-        guard case .torn(frames: 0, _) = try WALFile.inspect(data.tree + "-wal") else {
-            Issue.record("the first transaction has more than one frame")
-            return
-        }
-        #expect(try crashedAndOpened().mayLackPageChecksums)
-        try TreeStore.prove(data.tree)
-        #expect(try TreeStore(data.tree, historyEvents: 10).state.applied.index == 100)
-    }
-
-    @Test(
-        "What the shell has changed is found by the state hash",
-        .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"),
-        arguments: [
-            "UPDATE nodes SET value = 'other' WHERE name = '50'", "DELETE FROM nodes WHERE name = '50'",
-            "INSERT INTO nodes VALUES ('', 'new', 0, 'v', 1, 1, NULL, NULL)", "UPDATE nodes SET expiration = 1 WHERE name = '3'",
-            "UPDATE state SET state_hash = '00000000000000000000000000000001', checksum = NULL",
-        ])
-    func tampered(sql: String) throws {
-        _ = try Shell.run(data.tree, sql)
-        let error = try #require(throws: StorageError.self) { try TreeStore.prove(data.tree) }
-        guard case .damaged(let file, let place, _) = error else {
-            Issue.record("\(error)")
-            return
-        }
-        #expect(file == data.tree && place == "table nodes")
     }
 }

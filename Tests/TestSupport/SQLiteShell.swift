@@ -16,11 +16,13 @@ package enum Shell {
         posix_spawn_file_actions_addclose(&actions, pipes[0])
         defer { posix_spawn_file_actions_destroy(&actions) }
         var child: pid_t = 0
-        let words: [String] = [path, "-batch", "-init", "/dev/null", database, sql]
+        // The shell refuses any library but its own, and tools/test-sqlite-versions selects another one.
+        let launcher = "/usr/bin/env"
+        let words: [String] = [launcher, "-u", "LD_LIBRARY_PATH", path, "-batch", "-init", "/dev/null", database, sql]
         var arguments: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) }
         arguments.append(nil)
         defer { for argument in arguments { free(argument) } }
-        let result = posix_spawn(&child, path, &actions, nil, &arguments, environ)
+        let result = posix_spawn(&child, launcher, &actions, nil, &arguments, environ)
         close(pipes[1])
         guard result == 0 else { throw SystemFailure(call: "posix_spawn", code: result) }
         var output: [UInt8] = []

@@ -72,11 +72,6 @@ package final class FullVerification {
 
     private func openTree() throws(StorageError) -> Connection? {
         guard FileOperations.kind(directory.tree) != nil else { return nil }
-        if directory.mayLackPageChecksumsUnlocked {
-            notes.append(
-                "\(directory.tree): another program, such as a SQLite shell, may have been the last to write it, so its pages may lack "
-                    + "their checksums; the state hash proves its nodes")
-        }
         return try directory.openToLook(directory.tree, Schema.tree)
     }
 

@@ -11,6 +11,7 @@ enum ManifestedTree {
     static func open(
         _ path: String, manifest: String, madeBy sql: String, _ abandonment: Abandonment = Abandonment()
     ) throws(StorageError) -> Connection? {
+        if let problem = SQLiteLibrary.problem { throw .refused(problem) }
         let connection = try storing { () throws(SQLiteError) in try Connection(path, as: .immutable) }
         connection.interrupt { abandonment.isAbandonedAfterPause() }
         do throws(StorageError) {

@@ -38,14 +38,9 @@ package enum TreeCopy {
         if source == .immutable {
             try FileOperations.copy(directory.tree, to: path)
         } else {
-            let mayLackChecksums = directory.mayLackPageChecksumsUnlocked
             try FileOperations.makePrivate(path)
             try storing { () throws(SQLiteError) in
-                // `bringUp` proves what was copied.
-                let connection =
-                    mayLackChecksums
-                    ? try PageChecksums.tolerated { () throws(SQLiteError) in try Connection(directory.tree, as: .copier) }
-                    : try Connection(directory.tree, as: .copier)
+                let connection = try Connection(directory.tree, as: .copier)
                 defer { connection.close() }
                 try connection.copy(to: path)
             }

@@ -30,14 +30,6 @@ package enum WALFile {
         package var isDamaged: Bool {
             if case .damaged = self { true } else { false }
         }
-
-        /// Something was committed in it, and all of that can be read.
-        package var hasCommits: Bool {
-            switch self {
-            case .sound(let frames), .torn(let frames, _): frames > 0
-            case .damaged: false
-            }
-        }
     }
 
     private static let headerBytes = 32
@@ -116,7 +108,7 @@ package enum WALFile {
         }
         for number in first..<end {
             guard let next = frame(number), next.page > 0 else { continue }
-            // The checksum at its end is given to a page only when it is copied.
+            // In the WAL of a file that is not sealed yet, pages have no checksums.
             let length = header.pageBytes - pageChecksumBytes
             if let copy = file.read((Int(next.page) - 1) * header.pageBytes, length), isNearlyEqual(copy, next.bytes[frameHeaderBytes...].prefix(length)) {
                 return true
@@ -167,16 +159,6 @@ package enum WALFile {
             let place = offset - start
             return place + count <= block.count ? Array(block[place..<place + count]) : nil
         }
-    }
-
-    /// How often it was begun anew since it was made, as SQLite counts in its header; 0 when it has none.
-    static func rounds(_ path: String) -> Int {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return 0 }
-        defer { close(descriptor) }
-        let bytes = read(descriptor, 0, headerBytes)
-        guard bytes.count == headerBytes, case .success(let header?) = Header.parse(bytes) else { return 0 }
-        return header.rounds
     }
 
     /// `read` takes offset and count, and gives nil when the file ends before.
@@ -275,7 +257,6 @@ package enum WALFile {
     private struct Header {
         let pageBytes: Int
         let isBigEndian: Bool
-        let rounds: Int
         let salts: (UInt32, UInt32)
         let sum: Sum
 
@@ -296,7 +277,7 @@ package enum WALFile {
             guard sum == Sum(word(bytes, 24), word(bytes, 28)) else { return .failure(Damage(reason: "its checksum is wrong")) }
             return .success(
                 Header(
-                    pageBytes: pageBytes, isBigEndian: isBigEndian, rounds: Int(word(bytes, 12)), salts: (word(bytes, 16), word(bytes, 20)), sum: sum))
+                    pageBytes: pageBytes, isBigEndian: isBigEndian, salts: (word(bytes, 16), word(bytes, 20)), sum: sum))
         }
     }
 

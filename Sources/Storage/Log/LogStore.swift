@@ -148,7 +148,7 @@ package final class LogStore {
             try connection.execute("INSERT INTO growth VALUES (zeroblob(\((frames - 64) * pageBytes)))")
         }
         try connection.execute("DROP TABLE growth")
-        try connection.checkpoint(.restart, leavingOutFreePages: true)
+        try connection.checkpoint(.restart)
         try beginWALAnew(connection)
     }
 
@@ -205,7 +205,7 @@ package final class LogStore {
         // is copied when that is due anyway; a start that waited for it would take twice as long.
         guard framesDropped > 0, FileOperations.hasRoomForWAL(of: path) else { return }
         do {
-            try storing { () throws(SQLiteError) in _ = try connection.checkpoint(.restart, patienceMilliseconds: 200, leavingOutFreePages: true) }
+            try storing { () throws(SQLiteError) in _ = try connection.checkpoint(.restart, patienceMilliseconds: 200) }
         } catch .diskFull {} catch { throw error }
     }
 
@@ -213,7 +213,7 @@ package final class LogStore {
     package func close() throws(StorageError) {
         do {
             try storing { () throws(SQLiteError) in
-                guard try connection.checkpoint(.restart, patienceMilliseconds: 200, leavingOutFreePages: true).isComplete else { return }
+                guard try connection.checkpoint(.restart, patienceMilliseconds: 200).isComplete else { return }
                 try LogStore.beginWALAnew(connection)
             }
         } catch .diskFull {} catch { throw error }
@@ -310,7 +310,7 @@ package final class LogStore {
         isJustCut = false
         guard backlog.isDue(frames.frames, every: policy.hasPortion ? 1 : step) else { return }
         Failpoint.pass("log.checkpoint.begin")
-        let result = try storing { () throws(SQLiteError) in try connection.checkpoint(.passive, leavingOutFreePages: true) }
+        let result = try storing { () throws(SQLiteError) in try connection.checkpoint(.passive) }
         backlog.tried(at: frames.frames, every: min(step, LogCheckpointPolicy.betweenTriesMax / frameBytes), isComplete: result.isComplete)
         if result.isComplete { bytesUncopied = 0 }
         Failpoint.pass("log.checkpoint.end")
@@ -327,7 +327,7 @@ package final class LogStore {
     package func makeRoom() throws(StorageError) {
         do {
             let result = try storing { () throws(SQLiteError) in
-                try connection.checkpoint(.truncate, patienceMilliseconds: 50, leavingOutFreePages: true)
+                try connection.checkpoint(.truncate, patienceMilliseconds: 50)
             }
             backlog.tried(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
             if result.isComplete { bytesUncopied = 0 }

@@ -62,28 +62,10 @@ extension TreeStore {
 
     /// Copies the WAL into the file and cuts both to what they hold. Returns false when a reader is in the way.
     package func cutWAL() throws(StorageError) -> Bool {
-        let result = try storing { () throws(SQLiteError) in try connection.checkpoint(.truncate, patienceMilliseconds: 50) }
+        let result = try checkpoint(.truncate, patienceMilliseconds: 50)
         guard result.isComplete else { return false }
         noteCheckpoint(result)
-        try signWAL()
+        try TreeStore.seal(connection)
         return true
-    }
-
-    /// Leaves one commit in an empty WAL. Else a start after a kill could not know that no other program was the last to write the file
-    /// (`DataDirectory.treeMayBeAnothers`), and would have to prove all that it holds, which takes the longer the more that is.
-    func signWAL() throws(StorageError) {
-        guard FileOperations.size(connection.path + "-wal") == 0 else { return }
-        do {
-            try storing { () throws(SQLiteError) in
-                try connection.transaction { () throws(SQLiteError) in
-                    // There and back: SQLite does not write what stays as it is.
-                    try connection.execute("UPDATE state SET change = change + 1; UPDATE state SET change = change - 1")
-                }
-            }
-            // Commits of the tree are not synced, and this one is to survive a loss of power.
-            try FileOperations.synchronize(connection.path + "-wal")
-        } catch .diskFull {
-            // Then it has to be proven.
-        } catch { throw error }
     }
 }

@@ -50,12 +50,17 @@ package final class TreeStore {
         let hasWAL = (FileOperations.size(path + "-wal") ?? 0) > 0
         // Before there is any connection: who closes a file gives back all locks that the process has on it, SQLite's too.
         let isDropped = hasWAL && !isSound && WALFile.isDroppedAndCopied(path)
+        let marker = CheckpointMarker(of: path)
         // SQLite reads all of a WAL for the first who opens the file; the next one shares what it has found.
-        let looking = hasWAL ? try? Connection(path, as: .reader) : nil
+        let looking = hasWAL || marker.exists ? try? Connection(path, as: .reader) : nil
         defer { looking?.close() }
-        if let looking, isDropped || TreeStore.isAheadOfItsWAL(looking) { try TreeStore.prove(path, mayLackPageChecksums: false) }
+        if let looking, isDropped || marker.needsVerification(looking) || (hasWAL && TreeStore.isAheadOfItsWAL(looking)) {
+            try TreeStore.prove(path)
+        }
         let connection = try storing { () throws(SQLiteError) in try Connection(path, as: .viewWriter) }
         do {
+            try Migrator.requireKnown(connection, Schema.tree)
+            try TreeStore.seal(connection)
             _ = try Migrator.migrate(connection, Schema.tree)
             // Before anything is read: a strange view in the place of a table would get to run.
             try Schema.require(connection, Schema.tree)
@@ -116,9 +121,15 @@ package final class TreeStore {
         // Whatever the WAL holds at the start is made durable once, so that `durable` is known.
         guard !isCopiedLater, FileOperations.hasRoomForWAL(of: connection.path) else { return }
         do {
-            if try storing({ () throws(SQLiteError) in try connection.checkpoint(.passive) }).isComplete { durable = state.applied }
+            if try checkpoint(.passive).isComplete { durable = state.applied }
         } catch .diskFull {} catch { throw error }
-        try signWAL()
+    }
+
+    func checkpoint(
+        _ mode: Connection.CheckpointMode, patienceMilliseconds: Int32 = 0
+    ) throws(StorageError) -> Connection.Checkpoint {
+        try CheckpointMarker(of: connection.path)
+            .checkpoint(connection, mode, applied: state.applied.index, patienceMilliseconds: patienceMilliseconds)
     }
 
     /// A checkpoint has copied more into the file than its WAL shows now.
@@ -137,27 +148,11 @@ package final class TreeStore {
         return inFile > shown
     }
 
-    /// For a file that another program may have written to (`DataDirectory.mayLackPageChecksums`), or whose WAL is damaged: proves by
-    /// the state hash that the nodes are what they were, and starts the WAL anew.
+    /// Verifies a file whose WAL is damaged or lost, and truncates the WAL. Nothing is repaired.
     ///
-    /// Pages that another program wrote have no checksums: if there are any, every page is written anew, with its checksum, which
-    /// takes as much room again as the file has. Of the rest, `StateChecksum` proves that it is of the same moment, and what applying
-    /// depends on; the contents of events are left.
-    ///
-    /// - Parameter mayLackPageChecksums: false after damage to the WAL: whatever no sum speaks of must have right page checksums.
-    package static func prove(_ path: String, mayLackPageChecksums: Bool = true) throws(StorageError) {
-        guard mayLackPageChecksums else { return try proveContents(of: path, rewriting: false) }
-        do {
-            // A server that was killed on a full disk leaves the same signs, and there may be no room to write everything twice.
-            return try proveContents(of: path, rewriting: false)
-        } catch .damaged {
-            try PageChecksums.tolerated { () throws(StorageError) in try proveContents(of: path, rewriting: true) }
-        } catch {
-            throw error
-        }
-    }
-
-    private static func proveContents(of path: String, rewriting: Bool) throws(StorageError) {
+    /// Every page must have a valid checksum; the state hash and `StateChecksum` show that the pages belong to the same
+    /// transaction.
+    package static func prove(_ path: String) throws(StorageError) {
         let connection = try storing { () throws(SQLiteError) in try Connection(path, as: .viewWriter) }
         defer { connection.close() }
         guard try storing({ () throws(SQLiteError) in try Migrator.version(of: connection) }) > 0 else { return }
@@ -180,10 +175,11 @@ package final class TreeStore {
         if let problem = try reader.problemOfEvents(state) {
             throw .damaged(file: path, place: "table events", reason: "\(problem); \(StorageError.waysOutOfDamage)")
         }
-        if rewriting { try storing { () throws(SQLiteError) in try connection.execute("VACUUM") } }
         // On a full disk the WAL stays as it is, and the next start proves it once more.
         guard FileOperations.hasRoomForWAL(of: path) else { return }
-        do { try storing { () throws(SQLiteError) in _ = try connection.checkpoint(.truncate) } } catch .diskFull {} catch { throw error }
+        do {
+            _ = try CheckpointMarker(of: path).checkpoint(connection, .truncate, applied: state.applied.index)
+        } catch .diskFull {} catch { throw error }
     }
 
     /// Writes one layer in one transaction, the applied position with it.
@@ -273,11 +269,9 @@ package final class TreeStore {
         Failpoint.pass("tree.checkpoint.begin")
         // Our own readers hold on for moments and are waited for, so that the next commit starts the WAL anew. Whoever was in the way
         // the last time, and still is, is not one of them.
-        let result = try storing { () throws(SQLiteError) in
-            let first = try connection.checkpoint(.passive)
-            let isSameReader = !first.isComplete && first.copied == stuckAt
-            return isSameReader ? first : try connection.checkpoint(.restart, patienceMilliseconds: 50)
-        }
+        let first = try checkpoint(.passive)
+        let isSameReader = !first.isComplete && first.copied == stuckAt
+        let result = isSameReader ? first : try checkpoint(.restart, patienceMilliseconds: 50)
         noteCheckpoint(result)
         Failpoint.pass("tree.checkpoint.end")
         return result.isComplete
@@ -301,7 +295,7 @@ package final class TreeStore {
     /// What does not fit on a full disk stays in the WAL.
     package func close() throws(StorageError) {
         do {
-            try storing { () throws(SQLiteError) in _ = try connection.checkpoint(.truncate, patienceMilliseconds: 200) }
+            _ = try checkpoint(.truncate, patienceMilliseconds: 200)
         } catch .diskFull {} catch { throw error }
         connection.close()
     }

@@ -1,0 +1,105 @@
+import Glibc
+import SQLite
+import TestSupport
+import Testing
+
+@Suite("Sealed databases, and the library under them")
+struct SealTests {
+    private let directory: TemporaryDirectory
+    private let path: String
+    private let writer: Connection
+
+    init() throws {
+        directory = try TemporaryDirectory()
+        path = directory.file("a.db")
+        writer = try Connection(path, as: .viewWriter)
+        try writer.seal()
+        try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
+    }
+
+    private func insertLongValue() throws {
+        try writer.execute("INSERT INTO t VALUES (1, hex(zeroblob(5000)) || '~' || hex(zeroblob(5000)))")
+    }
+
+    /// Flips a bit in the middle of the long value.
+    private func corrupt(_ file: String) throws {
+        var bytes = try Files.read(file)
+        let mark = try #require(bytes.firstRange(of: Array("0000~0000".utf8)))
+        bytes[mark.lowerBound] ^= 1
+        try Files.write(bytes, to: file)
+    }
+
+    private func expectValueIsRefused() throws {
+        let error = #expect(throws: SQLiteError.self) { try Connection(path, as: .reader).text("SELECT value FROM t") }
+        #expect(error?.isDamage == true)
+    }
+
+    @Test func libraryPassesStartupTest() {
+        #expect(SQLiteLibrary.problem == nil)
+        // Set by tools/test-sqlite-versions, so that it cannot test the system's library by mistake.
+        if let expected = getenv("ETCLITE_EXPECTED_SQLITE") { #expect(SQLiteLibrary.version == String(cString: expected)) }
+    }
+
+    @Test func oldLibraryIsRefused() {
+        #expect(SQLiteLibrary.versionProblem(number: 3_036_000, name: "3.36.0")?.contains("3.37.0 or later") == true)
+        #expect(SQLiteLibrary.versionProblem(number: 3_037_000, name: "3.37.0") == nil)
+    }
+
+    @Test func corruptOverflowPageIsNotServed() throws {
+        try insertLongValue()
+        try writer.checkpoint(.truncate)
+        writer.close()
+        try corrupt(path)
+        try expectValueIsRefused()
+    }
+
+    @Test func pageCorruptedInOpenWALIsNeitherServedNorCheckpointed() throws {
+        try insertLongValue()
+        try corrupt(path + "-wal")
+        try expectValueIsRefused()
+        let error = #expect(throws: SQLiteError.self) { try writer.checkpoint(.passive) }
+        #expect(error?.isDamage == true)
+    }
+
+    @Test func pageBeyondEndOfTruncatedFileIsNotServedAsZeros() throws {
+        try insertLongValue()
+        try writer.checkpoint(.truncate)
+        // With a commit in the WAL, SQLite takes the size of the database from there.
+        try writer.execute("PRAGMA user_version=1")
+        writer.close()
+        try Files.write(Array(Files.read(path).dropLast(4096)), to: path)
+        try expectValueIsRefused()
+    }
+
+    @Test(.enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
+    func shellCheckpointsValidPagesAfterSpillsAndRollbacks() throws {
+        var generator = SeededGenerator(seed: 1)
+        let digest = "SELECT count(*) || ' ' || ifnull(group_concat(hex(substr(value, -4)), ''), '') FROM t"
+        try writer.execute("PRAGMA cache_size=10; PRAGMA cache_spill=10")
+        for round in 1...15 {
+            try writer.execute("BEGIN")
+            for step in 1...30 {
+                let (id, bytes) = (Int.random(in: 0..<40, using: &generator), Int.random(in: 0..<20_000, using: &generator))
+                let insert = "INSERT OR REPLACE INTO t VALUES (\(id), randomblob(\(bytes)))"
+                try writer.execute(step % 7 == 0 ? "SAVEPOINT s; \(insert); ROLLBACK TO s; RELEASE s" : insert)
+            }
+            try writer.execute(round % 4 == 0 ? "ROLLBACK" : "COMMIT")
+            if round % 5 == 0 { try writer.checkpoint(.restart) }
+            let crashed = directory.file("crashed\(round).db")
+            for suffix in ["", "-wal"] { try Files.write(Files.read(path + suffix), to: crashed + suffix) }
+            let expected = try #require(try writer.text(digest))
+            #expect(try Shell.run(crashed, digest) == expected + "\n")
+            #expect(!Files.exists(crashed + "-wal"))
+            let reader = try Connection(crashed, as: .reader)
+            #expect(try reader.text("PRAGMA integrity_check") == "ok")
+            #expect(try reader.text(digest) == expected)
+        }
+    }
+
+    @Test func copyOfSealedDatabaseIsNotSealed() throws {
+        try writer.checkpoint(.truncate)
+        #expect(try Files.read(path)[18] == 3)
+        try Connection(path, as: .copier).copy(to: directory.file("copy.db"))
+        #expect(try Files.read(directory.file("copy.db"))[18] == 1)
+    }
+}
