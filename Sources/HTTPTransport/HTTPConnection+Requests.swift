@@ -169,7 +169,7 @@ extension HTTPConnection {
     private func dispatch(_ request: HTTPRequest) {
         var request = request
         request.remoteAddress = remoteAddress
-        if let encryption { (request.isEncrypted, request.commonName) = (true, encryption.commonName) }
+        if let encryption { (request.isEncrypted, request.connectionCommonName) = (true, encryption.commonName) }
         // Only these are answered in bounded time.
         if request.verb != .put, request.verb != .post { leavePlace() }
         let isSmall = request.byteCount <= HTTPServerLimits.unchargedRequestBytesMax

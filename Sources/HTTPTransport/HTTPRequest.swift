@@ -23,8 +23,14 @@ package struct HTTPRequest {
     /// The peer as text, `127.0.0.1:1234`; `@` for a unix socket.
     package var remoteAddress: [UInt8] = []
     package var isEncrypted = false
-    /// The common name of the certificate that the client has shown and that was verified; empty for none, and where none is required.
-    package var commonName: [UInt8] = []
+    /// The common name of the connection's verified certificate; empty for none, and where none is required. It may be a proxy's.
+    package var connectionCommonName: [UInt8] = []
+
+    /// The common name that identifies the sender of this request. Empty for a forwarded request, whose certificate is the proxy's.
+    package var commonName: [UInt8] {
+        guard !connectionCommonName.isEmpty else { return [] }
+        return allFields.contains { ["x-forwarded-for", "forwarded", "via"].contains($0.name.lowercased()) } ? [] : connectionCommonName
+    }
 
     /// Shared, because a request is handed on many times.
     let head: Head

@@ -13,8 +13,10 @@ enum ForwardedFields {
         "date", "access-control-allow-headers", "access-control-allow-methods", "access-control-allow-origin",
     ]
 
-    /// What a member is sent.
-    static func head(of request: HTTPRequest, bodyBytes: Int) -> HTTPRequestHead {
+    /// The head that a member is sent.
+    ///
+    /// - Parameter via: The proxy's own `Via` value. It tells the member that the connection's certificate is not the client's.
+    static func head(of request: HTTPRequest, bodyBytes: Int, via: String) -> HTTPRequestHead {
         let fields = request.allFields
         let named = named(in: fields.map { ($0.name, $0.value) })
         var headers = HTTPHeaders()
@@ -27,8 +29,10 @@ enum ForwardedFields {
                 headers.add(name: name, value: value)
             }
         }
-        if let client = address(of: request.remoteAddress) { forwardedFor.append(client) }
-        if !forwardedFor.isEmpty { headers.add(name: "X-Forwarded-For", value: forwardedFor.joined(separator: ", ")) }
+        // Also for a client of a unix socket: older members recognise a proxy by this field alone.
+        forwardedFor.append(address(of: request.remoteAddress) ?? "unknown")
+        headers.add(name: "X-Forwarded-For", value: forwardedFor.joined(separator: ", "))
+        headers.add(name: "Via", value: via)
         switch request.verb {
         case .get, .head, .delete, .options: if bodyBytes > 0 { headers.add(name: "Content-Length", value: String(bodyBytes)) }
         case .put, .post, .other: headers.add(name: "Content-Length", value: String(bodyBytes))
@@ -76,7 +80,7 @@ enum ForwardedFields {
             for word in value.split(separator: ",") { names.insert(word.filter { $0 != " " && $0 != "\t" }.lowercased()) }
         }
         // A client could make the member take the request for another's.
-        names.subtract(["host", "authorization", "content-type", "x-forwarded-for"])
+        names.subtract(["host", "authorization", "content-type", "origin", "via", "x-forwarded-for"])
         return names
     }
 

@@ -21,14 +21,18 @@ final class Forwarding: MemberConnection.Hearer {
     private let head: HTTPRequestHead
 
     init(_ request: HTTPRequest, on exchange: HTTPExchange, to endpoints: [HTTPURL], door: ProxyDoor) {
-        body = request.verb == .get || request.verb == .head ? ByteBuffer() : request.body
+        switch request.verb {
+        case .put, .post, .delete: body = request.body
+        // NIO writes the body of a TRACE without a length, and a member would read it as the next request.
+        case .get, .head, .options, .other: body = ByteBuffer()
+        }
         var request = request
         request.body = ByteBuffer()
         self.request = request
         self.exchange = exchange
         self.endpoints = endpoints
         self.door = door
-        head = ForwardedFields.head(of: request, bodyBytes: body.readableBytes)
+        head = ForwardedFields.head(of: request, bodyBytes: body.readableBytes, via: door.via)
     }
 
     func begin() {
@@ -75,6 +79,12 @@ final class Forwarding: MemberConnection.Hearer {
     func heard(_ news: MemberConnection.News) {
         guard exchange.isOpen, !isOver else { return end(closing: true) }
         if let head = news.head {
+            if head.status == .loopDetected, let url = connection?.url {
+                connection?.close()
+                connection = nil
+                door.endpoints.demote(url, because: "it leads back to this proxy; correct the member's --advertise-client-urls")
+                return tryNext()
+            }
             hasBegun = true
             door.metrics.handled(request.verb, status: UInt16(head.status.code), after: .now() - start)
             if news.isEnd, !isForHead(head) { return answer(head, news.body) }
@@ -104,10 +114,9 @@ final class Forwarding: MemberConnection.Hearer {
             return exchange.abort()
         }
         door.metrics.dropped(request.verb, .failedSending)
-        // One that was kept may have been closed at just that moment, which says nothing about the member. Nor does what comes of a verb that no
-        // client of the API sends: anybody could have all members set aside with it.
         guard isBlamed, request.verb != .other else { return giveUp(1) }
-        if let broken, !broken.isUsed { door.endpoints.setAside(broken.url, because: reason) }
+        // A kept connection may have been closed at just that moment, which says nothing about the member.
+        if let broken, !broken.isUsed { door.endpoints.demote(broken.url, because: reason) }
         let changesNothing =
             switch request.verb {
             case .get, .head, .options: true

@@ -140,8 +140,10 @@ final class MemberConnection: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { fail("\(error)", blames: !Self.isOfRequest(error)) }
 
-    /// The library refuses to write it.
-    private static func isOfRequest(_ error: any Error) -> Bool { (error as? HTTPParserError) == .invalidHeaderToken }
+    /// The library refuses to write the request, or to read a response that echoes too much of it. Any member would do the same.
+    private static func isOfRequest(_ error: any Error) -> Bool {
+        [.invalidHeaderToken, .headerOverflow].contains(error as? HTTPParserError)
+    }
 
     private static let smallBytesMax = 64 << 10
 

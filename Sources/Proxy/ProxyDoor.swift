@@ -1,6 +1,7 @@
 import HTTPTransport
 import Logging
 import NIOCore
+import NIOHTTP1
 
 /// Hands requests on to a cluster of which this process is no member (server.md §9.1). Knows nothing of what is asked there. Confined to its
 /// loop, on which the listeners run as well.
@@ -8,6 +9,8 @@ package final class ProxyDoor: HTTPResponder {
     package let endpoints: ProxyEndpoints
     let connections: MemberConnections
     let metrics = ProxyMetrics()
+    /// This process's value of the `Via` field, by which it recognises a request that has come back to it (RFC 9110 §7.6.3).
+    let via = "1.1 etclite-" + String(UInt64.random(in: .min ... .max), radix: 16)
     private let configuration: ProxyConfiguration
     private let policy: BrowserPolicy
     private let process: (inout ByteBuffer) -> Void
@@ -76,6 +79,9 @@ package final class ProxyDoor: HTTPResponder {
             }
         }
         if path == "/v2/config/local/proxy" { return respondWithEndpoints(to: request, on: exchange) }
+        if request.allFields.contains(where: { $0.name.lowercased() == "via" && $0.value.contains(via) }) {
+            return Self.refuse(exchange, HTTPStatus(UInt16(HTTPResponseStatus.loopDetected.code)), "the request has come back to this proxy")
+        }
         metrics.came(request.verb)
         if request.bodyState == .tooLarge {
             return Self.refuse(exchange, .payloadTooLarge, "failed to read request body: it is too large")

@@ -50,7 +50,16 @@ package final class ProxyEndpoints {
         log.info("endpoints found [\(all.map { "\"\($0.url.text)\"" }.joined(separator: " "))]")
     }
 
-    /// A request could not be directed there.
+    /// Moves an endpoint to the end of the order, after it accepted a connection and failed a request.
+    ///
+    /// It stays available, because the request may have been the cause: a watch that outlasts the read timeout fails on every member.
+    func demote(_ url: HTTPURL, because reason: String) {
+        guard let index = all.firstIndex(where: { $0.url == url }) else { return }
+        log.warning("failed to direct request to \(url.text): \(reason)")
+        all.append(all.remove(at: index))
+    }
+
+    /// Leaves an endpoint out for a while, after a connection to it could not be made.
     func setAside(_ url: HTTPURL, because reason: String, at now: NIODeadline = .now()) {
         guard let place = all.firstIndex(where: { $0.url == url }), all[place].isSetAsideUntil == nil else { return }
         log.warning("failed to direct request to \(url.text): \(reason)")

@@ -18,6 +18,10 @@ extension ReplicaService {
             answer(.unavailable(reason))
             return .answered
         }
+        if command.addsData, alarms.contains(where: { $0.kind == .noSpace }) || !mayGrow(by: size) {
+            answer(.unavailable(.failed("database space exceeded; delete keys or raise --quota-backend-bytes")))
+            return .answered
+        }
         let request = proposals.newRequest()
         let payload = CommandCodec.encode(command, time: clock.now, client: client, request: request)
         proposals.add(payload, start: WallClock.steady, patience: configuration.requestTimeoutNanoseconds, .keys(answer))
@@ -257,5 +261,15 @@ extension ReplicaService {
     package var appendCounts: (received: UInt64, sent: UInt64) {
         let peers = links?.statistics ?? []
         return (peers.reduce(0) { $0 + $1.appendsReceived }, peers.reduce(0) { $0 + $1.appendsSent })
+    }
+}
+
+extension Command {
+    /// Whether the quota applies. Deletes free space, and a refresh only moves an expiration, so that locks survive a full store.
+    fileprivate var addsData: Bool {
+        switch operation {
+        case .set, .create, .createInOrder, .update, .compareAndSwap: !isRefresh
+        case .delete, .compareAndDelete, .expire: false
+        }
     }
 }

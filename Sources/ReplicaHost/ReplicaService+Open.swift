@@ -134,7 +134,8 @@ extension ReplicaService {
         if !hadTree, !isNew, log.tail.position.index > 0 { notice(.treeRebuilt(from: 1)) }
         let file = try TreeReader(path: directory.tree, as: .reader)
         let applier = try EntryApplier(
-            file: file, historyEvents: configuration.historyEvents, countedMax: Applier.countedMax)
+            file: file, historyEvents: configuration.historyEvents,
+            historyBytes: HistoryWindow.bytesMax(quota: configuration.storeBytesMax), countedMax: Applier.countedMax)
         if let reason = configuration.refusal(ofClusterVersion: applier.clusterVersion) { throw .refused(reason) }
         if configuration.forcesNewCluster, !isNew {
             let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)

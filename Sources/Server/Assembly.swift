@@ -126,6 +126,7 @@ final class Assembly: @unchecked Sendable {
         }
         let log = embed
         var calls = GRPCLimits()
+        if configuration.maxConcurrentStreams > 0 { calls.callsMax = min(calls.callsMax, configuration.maxConcurrentStreams) }
         calls.messageBytesMax = api.v3.messageBytesMax
         (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds)
         let clientsMax = min(configuration.limits.connectionsMax, shares.clients)

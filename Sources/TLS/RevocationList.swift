@@ -9,6 +9,13 @@ struct RevocationList: Sendable {
 
     func contains(_ certificate: CertificateFacts) -> Bool { revoked[certificate.issuer]?.contains(certificate.serial) ?? false }
 
+    /// The log message for a revoked certificate; nil when it is not revoked.
+    func rejection(of certificate: CertificateFacts) -> String? {
+        guard contains(certificate) else { return nil }
+        let serial = certificate.serial.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        return "transport: certificate \(certificate.subject) with serial number \(serial) revoked"
+    }
+
     /// - Parameter authorities: a list of one of these must be signed by it. Of others, intermediate ones say, the file is believed, as etcd does.
     /// - Throws: one sentence with the file, for what is no list or has a wrong signature.
     init(file: String, _ authorities: Authorities) throws(TLSFailure) {

@@ -55,10 +55,13 @@ package final class TLSPolicy: Sendable {
 
     /// For a connection that somebody has made to this side.
     ///
+    /// - Parameter onRevoked: Called during the handshake, which then fails, with the reason when the chain has a revoked certificate.
     /// - Throws: when there is no certificate.
-    package func serverHandler() throws -> NIOSSLServerHandler {
-        guard let context = state.withLock({ $0.material.server }) else { throw TLSFailure("there is no certificate to listen with") }
-        return NIOSSLServerHandler(context: context)
+    package func serverHandler(onRevoked: @escaping (String) -> Void = { _ in }) throws -> NIOSSLServerHandler {
+        let material = state.withLock { $0.material }
+        guard let context = material.server else { throw TLSFailure("there is no certificate to listen with") }
+        guard let revocations = material.revocations else { return NIOSSLServerHandler(context: context) }
+        return try RevocationCheck.make(revocations, onRevoked: onRevoked).serverHandler(context)
     }
 
     /// For a connection that this side makes. The other must prove to be `host`, unless any server is trusted.
@@ -67,7 +70,11 @@ package final class TLSPolicy: Sendable {
     package func clientHandler(to host: String?) throws -> NIOSSLClientHandler {
         let host = host ?? "localhost"
         // The address that is dialled is the one that is checked.
-        return try NIOSSLClientHandler(context: clientContext(), serverHostname: IPAddress.bytes(host) == nil ? host : nil)
+        let (context, name) = (try clientContext(), IPAddress.bytes(host) == nil ? host : nil)
+        guard let revocations = state.withLock({ $0.material.revocations }) else {
+            return try NIOSSLClientHandler(context: context, serverHostname: name)
+        }
+        return try RevocationCheck.make(revocations, onRevoked: { _ in }).clientHandler(context, serverName: name)
     }
 
     private func clientContext() throws -> NIOSSLContext {
@@ -105,16 +112,16 @@ package final class TLSPolicy: Sendable {
         } catch {
             return .refused("tls: \(error)")
         }
-        if state.withLock({ $0.material.revocations?.contains(facts) ?? false }) {
-            return .refused("transport: certificate \(facts.subject) with serial number \(TLSPolicy.hex(facts.serial)) revoked")
-        }
+        if let reason = state.withLock({ $0.material.revocations?.rejection(of: facts) }) { return .refused(reason) }
         // A session that is resumed was verified when it began.
         if !isDialled, let problem = facts.dateProblem(at: Moment.now()) { return .refused("tls: \(problem)") }
-        if let name = settings.allowedCommonName, facts.commonName != name {
-            return .refused("tls: client certificate authentication failed: \(facts.subject) does not have the common name \(name)")
+        if !settings.allowedCommonNames.isEmpty, !settings.allowedCommonNames.contains(facts.commonName) {
+            let names = settings.allowedCommonNames.joined(separator: " or ")
+            return .refused("tls: client certificate authentication failed: \(facts.subject) does not have the common name \(names)")
         }
-        if let name = settings.allowedHostname, !facts.names(name) {
-            return .refused("tls: client certificate authentication failed: \(facts.subject) is not valid for \(name)")
+        if !settings.allowedHostnames.isEmpty, !settings.allowedHostnames.contains(where: facts.names) {
+            let names = settings.allowedHostnames.joined(separator: " or ")
+            return .refused("tls: client certificate authentication failed: \(facts.subject) is not valid for \(names)")
         }
         guard settings.checksAddress, !isDialled, let address, !(facts.addresses.isEmpty && facts.dnsNames.isEmpty) else {
             return .admitted(facts)
@@ -157,10 +164,6 @@ package final class TLSPolicy: Sendable {
         return facts.dnsNames.isEmpty
             ? "tls: certificate \(facts.subject) is not valid for \(address)"
             : "tls: \"\(address)\" does not match any of DNSNames [\(names)]"
-    }
-
-    private static func hex(_ bytes: [UInt8]) -> String {
-        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
     }
 
     // MARK: New files

@@ -10,9 +10,10 @@ package struct TLSSettings: Sendable, Equatable {
     package var revocationFile: String?
     /// Who comes must show a certificate. A trusted CA alone asks for one as well, as in etcd.
     package var requiresCertificate = false
-    /// Of what the other side shows.
-    package var allowedCommonName: String?
-    package var allowedHostname: String?
+    /// The other side's certificate must have one of these common names; empty allows any.
+    package var allowedCommonNames: [String] = []
+    /// The other side's certificate must be valid for one of these hosts; empty allows any.
+    package var allowedHostnames: [String] = []
     /// Who comes must come from an address that its certificate names, if it names any.
     package var checksAddress = false
     /// Whom this side dials need not prove who it is: the certificates were made by the members themselves.

@@ -47,6 +47,14 @@ struct GatewayTests {
         #expect(child.wait(seconds: 20) == .signal(SIGTERM))
     }
 
+    @Test func gatewayRefusesToStartWithItselfAsEndpoint() throws {
+        let port = try Ports.free()
+        let place = try Workplace()
+        let arguments = ["gateway", "start", "--endpoints", "127.0.0.1:1,localhost:\(port)", "--listen-addr", "127.0.0.1:\(port)"]
+        let child = try Child(Program.server, arguments, output: place("log"))
+        #expect(child.wait(seconds: 20) == .exit(1) && child.text.contains("the gateway's own address"), "\(child.text)")
+    }
+
     @Test("Who does not read is not read for; half of a connection may end first")
     func backPressure() throws {
         let place = try Workplace()

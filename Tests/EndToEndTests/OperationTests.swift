@@ -116,15 +116,23 @@ struct OperationTests {
     func hangup() throws {
         let place = try Workplace()
         let file = place("log.txt")
-        func configure(_ level: String) throws { try Files.write(Array("log-level: \(level)\nlog-outputs: ['\(file)']\n".utf8), to: place("conf.yml")) }
-        try configure("info")
         let port = try Ports.free(), peer = try Ports.free()
         let url = "http://127.0.0.1:\(port)", peerURL = "http://127.0.0.1:\(peer)"
-        let server = try Child(
-            Program.server,
-            ["--config-file", place("conf.yml"), "--data-dir", place("data"), "--listen-client-urls", url, "--advertise-client-urls", url,
-             "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default=\(peerURL)"],
-            output: place("output"))
+        func configure(_ level: String) throws {
+            let text = """
+                log-level: \(level)
+                log-outputs: ['\(file)']
+                data-dir: \(place("data"))
+                listen-client-urls: \(url)
+                advertise-client-urls: \(url)
+                listen-peer-urls: \(peerURL)
+                initial-advertise-peer-urls: \(peerURL)
+                initial-cluster: default=\(peerURL)
+                """
+            try Files.write(Array(text.utf8), to: place("conf.yml"))
+        }
+        try configure("info")
+        let server = try Child(Program.server, ["--config-file", place("conf.yml")], output: place("output"))
         func log(_ path: String) -> String { String(decoding: (try? Files.read(path)) ?? [], as: UTF8.self) }
         guard eventually(within: Server.startSeconds, { log(file).contains("ready to serve client requests") }) else {
             throw Failure("no start: \(server.text) \(log(file))")

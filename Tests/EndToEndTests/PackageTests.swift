@@ -58,13 +58,11 @@ struct PackageTests {
         let command = try #require(unit.firstMatch(of: /\nExecStart=(.*)\n/)).1.split(separator: " ").map(String.init)
         #expect(command == ["/usr/bin/etclite", "--config-file", "/etc/etclite/etclite.yml"])
         let configuration = String(decoding: try Files.read(image + "/etc/etclite/etclite.yml"), as: UTF8.self)
-        try Files.write(Array(configuration.replacing("/var/lib/etclite", with: place("data")).utf8), to: place("etclite.yml"))
         let port = try Ports.free(), peer = try Ports.free()
         let url = "http://127.0.0.1:\(port)"
-        let server = try Child(
-            image + command[0],
-            ["--config-file", place("etclite.yml"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls",
-             "http://127.0.0.1:\(peer)"], output: place("log"))
+        let urls = "listen-client-urls: \(url)\nadvertise-client-urls: \(url)\nlisten-peer-urls: http://127.0.0.1:\(peer)\n"
+        try Files.write(Array((configuration.replacing("/var/lib/etclite", with: place("data")) + urls).utf8), to: place("etclite.yml"))
+        let server = try Child(image + command[0], ["--config-file", place("etclite.yml")], output: place("log"))
         #expect(eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
         #expect(!server.text.contains("unknown key"), "\(server.text)")
         #expect(try Run(image + "/usr/bin/etcdctl", ["--endpoints", url, "set", "/k", "v"]).text == "v\n")
@@ -77,13 +75,14 @@ struct PackageTests {
         let place = try Workplace()
         let text = String(decoding: try Files.read(Self.root + "/tools/packaging/etclite.yml"), as: UTF8.self)
         let all = text.split(separator: "\n").map { line in line.firstMatch(of: /^#([a-z-]+: .*)$/).map { String($0.1) } ?? String(line) }
-        let lines = all.filter { !$0.contains("192.168.") } + ["listen-peer-urls: http://127.0.0.1:\(try Ports.free())"]
+        let url = "http://127.0.0.1:\(try Ports.free())"
+        let lines =
+            all.filter { !$0.contains("192.168.") } + [
+                "listen-peer-urls: http://127.0.0.1:\(try Ports.free())", "initial-cluster: node-1=http://localhost:2380",
+                "listen-client-urls: \(url)", "advertise-client-urls: \(url)",
+            ]
         try Files.write(Array(lines.joined(separator: "\n").replacing("/var/lib/etclite", with: place("data")).utf8), to: place("all.yml"))
-        let port = try Ports.free()
-        let server = try Child(
-            Program.server,
-            ["--config-file", place("all.yml"), "--initial-cluster", "node-1=http://localhost:2380", "--listen-client-urls",
-             "http://127.0.0.1:\(port)", "--advertise-client-urls", "http://127.0.0.1:\(port)"], output: place("log"))
+        let server = try Child(Program.server, ["--config-file", place("all.yml")], output: place("log"))
         #expect(eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
         #expect(!server.text.contains("unknown key") && server.text.contains("name = node-1"), "\(server.text)")
         server.kill()

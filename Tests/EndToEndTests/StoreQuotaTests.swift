@@ -23,13 +23,26 @@ struct StoreQuotaTests {
         #expect(try eventually(within: 10) { try health(server).contains("ALARM NOSPACE") })
         let alarms = try client.call("maintenance/alarm", ["action": "GET"])?["alarms"] as? [[String: Any]]
         #expect(alarms?.first?["alarm"] as? String == "NOSPACE")
-        // The keys of the v2 API are not what is bounded.
-        #expect(try server.client().put("/a", "1").isSuccess)
+        #expect(try server.client().put("/a", "1").text.contains("database space exceeded"))
         let gone = try client.call("kv/deleterange", ["key": RevisionClient.bytes("/full/"), "range_end": RevisionClient.bytes("/full0")])
         let revision = try #require(gone.flatMap(RevisionClient.revision))
         #expect(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
         #expect(try eventually(within: 20) { try client.put("/after", "1") != nil }, "\(server.log)")
         #expect(try health(server).contains("true"))
+    }
+
+    @Test func v2WritesStopAtTheQuotaAndResumeAfterADelete() throws {
+        let place = try Workplace()
+        let server = try Server(place("data"), flags: ["--quota-backend-bytes", "4000000"])
+        let client = server.client()
+        let value = String(repeating: "v", count: 100_000)
+        let refused = try #require(try (0..<200).first { try !client.put("/full/\($0)", value).isSuccess })
+        #expect(refused > 20 && refused < 150, "\(refused)")
+        #expect(try eventually(within: 10) { try health(server).contains("ALARM NOSPACE") })
+        #expect(try client.put("/small", "1").text.contains("database space exceeded"))
+        // One by one, so that each event of the history holds a deleted value.
+        for number in 0..<refused { #expect(try client.request("DELETE", "/v2/keys/full/\(number)").isSuccess) }
+        #expect(try eventually(within: 30) { try client.put("/after", value).isSuccess }, "\(server.log)")
     }
 
     @Test("With --strict-alarms somebody has to disarm it, as in etcd")

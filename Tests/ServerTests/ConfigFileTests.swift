@@ -73,11 +73,9 @@ struct ConfigFileTests {
         }
     }
 
-    @Test("Unknown keys are named", arguments: ["foo", "client-transport-security", "addr", "config-file"])
+    @Test("Unknown keys are named", arguments: ["foo", "addr", "config-file"])
     func unknownKeys(key: String) {
-        let text = key == "client-transport-security" ? "\(key): {foo: 1}" : "\(key): 1"
-        let shown = key == "client-transport-security" ? "\(key).foo" : key
-        #expect(outcome(text).notices.contains("W | etcdmain: unknown key \"\(shown)\" in the config file"))
+        #expect(outcome("\(key): 1").notices.contains("W | etcdmain: unknown key \"\(key)\" in the config file"))
     }
 
     @Test("Nested and flat security options reach the same flags")
@@ -87,6 +85,10 @@ struct ConfigFileTests {
             client-transport-security: {cert-file: /c, key-file: /k, client-cert-auth: true, trusted-ca-file: /t}
             peer-transport-security: {auto-tls: true}
             peer-crl-file: /r
+            peer-trusted-ca-file: /t
+            listen-client-urls: https://127.0.0.1:1
+            advertise-client-urls: https://127.0.0.1:1
+            listen-peer-urls: https://127.0.0.1:2
             cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]
             """
         ).configuration

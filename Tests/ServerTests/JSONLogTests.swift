@@ -29,10 +29,10 @@ struct JSONLogTests {
 
     @Test("What is said before there is a logger has the form that is asked for, by flag, variable or file")
     func beforeTheLogger() throws {
-        let file = Surroundings.memory(files: ["/c.yml": "log-format: json\n"])
+        let file = Surroundings.memory(files: ["/c.yml": "log-format: json\nheartbeat-interval: 0\n"])
         for outcome in [
             Outcome(["--log-format=json", "--heartbeat-interval=0"]), Outcome(["--heartbeat-interval=0"], environment: ["ETCD_LOGGER": "zap"]),
-            Outcome(["--config-file=/c.yml", "--heartbeat-interval=0"], surroundings: file),
+            Outcome(["--config-file=/c.yml"], surroundings: file),
         ] {
             #expect(outcome.code == 1)
             let lines = outcome.stderr.split(separator: "\n").map { try? JSONDecoder().decode([String: String].self, from: Data($0.utf8)) }

@@ -2,30 +2,34 @@ import Testing
 
 @testable import Server
 
-@Suite("Flag, then environment, then config file, then default (server.md §1.2)")
+@Suite("The config file alone; without one, flag, then environment, then default")
 struct PrecedenceTests {
-    @Test("Each source wins over the weaker ones, and the shadowed are named")
-    func order() {
-        let surroundings = Surroundings.memory(files: [
-            "/c.yml": "name: f\nheartbeat-interval: 30\nelection-timeout: 600"
-        ])
-        let outcome = Outcome(
-            ["--name=a", "--config-file", "/c.yml"],
-            environment: ["ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "20"], surroundings: surroundings)
+    @Test func flagWinsOverVariable() {
+        let outcome = Outcome(["--name=a"], environment: ["ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "20"])
         #expect(outcome.configuration.name == "a")
         #expect(outcome.configuration.heartbeatMilliseconds == 20)
-        #expect(outcome.configuration.electionMilliseconds == 600)
-        #expect(outcome.configuration.snapshotCount == 100_000)
         #expect(
-            outcome.notices.prefix(5) == [
+            outcome.notices.prefix(2) == [
                 "I | pkg/flags: recognized and used environment variable ETCD_HEARTBEAT_INTERVAL=20",
                 "W | pkg/flags: environment variable ETCD_NAME=e is shadowed by the command-line flag --name",
-                "I | etcdmain: Loading server configuration from \"/c.yml\". "
-                    + "Command line flags and environment variables win over it.",
-                "W | etcdmain: config file value of name is shadowed by the command-line flag --name",
-                "W | etcdmain: config file value of heartbeat-interval is shadowed by the environment variable "
-                    + "ETCD_HEARTBEAT_INTERVAL",
             ])
+    }
+
+    @Test func configFileReplacesAllFlagsAndVariables() {
+        let outcome = Outcome(
+            ["--name=a", "--snapshot-count=7", "--config-file", "/c.yml"],
+            environment: ["ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "not a number", "ETCD_CLIENT_CERT_AUTH": "false"],
+            surroundings: .memory(files: ["/c.yml": "name: f\nheartbeat-interval: 30"]))
+        #expect(outcome.configuration.name == "f")
+        #expect(outcome.configuration.heartbeatMilliseconds == 30)
+        #expect(outcome.configuration.snapshotCount == 100_000)
+        let ignored = [
+            "flag --name", "environment variable ETCD_NAME", "flag --snapshot-count", "environment variable ETCD_HEARTBEAT_INTERVAL",
+            "environment variable ETCD_CLIENT_CERT_AUTH",
+        ]
+        #expect(
+            outcome.notices.filter { $0.contains("is ignored") }
+                == ignored.map { "W | etcdmain: \($0) is ignored, because only the config file counts" })
     }
 
     @Test("The config file may be named by a variable")

@@ -46,16 +46,14 @@ struct TLSOptionTests {
         #expect(!outcome.configuration.clientAutoTLS && !outcome.configuration.peerAutoTLS && !outcome.configuration.peerTLS.trustsAnyServer)
         #expect(outcome.notices.contains("W | embed: ignoring client auto TLS since certs given"))
         #expect(outcome.notices.contains("W | embed: ignoring peer auto TLS since certs given"))
-        let clear = Outcome(["--client-cert-auth"] + Self.pair)
+        let mixed = ["--listen-client-urls=https://127.0.0.1:1,http://localhost:2379", "--advertise-client-urls=https://127.0.0.1:1"]
+        let clear = Outcome(["--client-cert-auth"] + mixed + Self.pair)
         #expect(
             clear.notices.contains(
                 "W | embed: The scheme of client url http://localhost:2379 is HTTP while peer key/cert files are presented. Ignored key/cert files."))
         #expect(clear.notices.contains { $0.contains("is HTTP while client cert auth (--client-cert-auth) is enabled") })
-        let useless = ["--client-crl-file=/r", "--client-cert-allowed-hostname=h", "--peer-crl-file=/r", "--peer-cert-allowed-cn=n"]
-        let open = Outcome(Self.encrypted + Self.pair + useless).notices.filter { $0.contains("no certificate is asked for") }
-        #expect(open.count == useless.count, "\(open)")
-        let asked = Outcome(Self.encrypted + Self.pair + useless + ["--trusted-ca-file=/ca", "--peer-client-cert-auth"]).notices
-        #expect(!asked.contains { $0.contains("no certificate is asked for") })
+        let restrictions = ["--client-crl-file=/r", "--client-cert-allowed-hostname=h", "--peer-crl-file=/r", "--peer-cert-allowed-cn=n"]
+        let asked = Outcome(Self.encrypted + Self.pair + restrictions + ["--trusted-ca-file=/ca", "--peer-client-cert-auth"]).notices
         #expect(asked.contains("W | embed: --peer-client-cert-auth without --peer-trusted-ca-file takes certificates of every authority that this system trusts"))
     }
 

@@ -31,13 +31,13 @@ struct AdmissionTests {
     @Test("A common name or a host name can be demanded")
     func names() throws {
         var settings = place.settings
-        settings.allowedCommonName = "peer"
+        settings.allowedCommonNames = ["other", "peer"]
         let byName = try TLSPolicy(settings)
         #expect(try refusal(byName, authority.issue("peer")) == nil)
         #expect(try refusal(byName, authority.issue("peers"))?.contains("CN=peers") == true)
         #expect(try refusal(byName, authority.issue("peers"), isDialled: true) != nil)
-        settings.allowedCommonName = nil
-        settings.allowedHostname = "a.etcd.local"
+        settings.allowedCommonNames = []
+        settings.allowedHostnames = ["a.etcd.local"]
         let byHost = try TLSPolicy(settings)
         for hosts in [["a.etcd.local"], ["*.etcd.local"], ["b", "A.Etcd.Local."]] {
             #expect(try refusal(byHost, authority.issue("x", hosts: hosts)) == nil, "\(hosts)")

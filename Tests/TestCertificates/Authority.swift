@@ -23,9 +23,13 @@ package final class TestAuthority: Sendable {
     private let subject: DistinguishedName
     /// PEM.
     package let certificate: String
+    /// The authority's own certificate and key, for revoking an intermediate authority.
+    package let pair: Pair
 
-    /// - Parameter days: from when to when it is valid, counted from now.
-    package init(_ name: String = "Test CA", days: ClosedRange<Double> = -0.05...30) throws {
+    /// - Parameters:
+    ///   - days: from when to when it is valid, counted from now.
+    ///   - parent: Signs an intermediate authority; nil makes a root.
+    package init(_ name: String = "Test CA", days: ClosedRange<Double> = -0.05...30, parent: TestAuthority? = nil) throws {
         self.name = name
         let key = P256.Signing.PrivateKey()
         let subject = try DistinguishedName {
@@ -35,13 +39,16 @@ package final class TestAuthority: Sendable {
         let now = Date()
         let certificate = try Certificate(
             version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey), notValidBefore: now + days.lowerBound * 86_400,
-            notValidAfter: now + days.upperBound * 86_400, issuer: subject, subject: subject, signatureAlgorithm: .ecdsaWithSHA256,
+            notValidAfter: now + days.upperBound * 86_400, issuer: parent?.subject ?? subject, subject: subject,
+            signatureAlgorithm: .ecdsaWithSHA256,
             extensions: Certificate.Extensions {
                 Critical(BasicConstraints.isCertificateAuthority(maxPathLength: nil))
                 Critical(KeyUsage(keyCertSign: true, cRLSign: true))
-            }, issuerPrivateKey: .init(key))
+            }, issuerPrivateKey: .init(parent?.key ?? key))
         (self.key, self.subject) = (key, subject)
-        self.certificate = try certificate.serializeAsPEM().pemString + "\n"
+        let text = try certificate.serializeAsPEM().pemString + "\n"
+        self.certificate = text
+        pair = Pair(certificate: text, key: key.pemRepresentation + "\n", serial: Array(certificate.serialNumber.bytes))
     }
 
     /// - Parameters:

@@ -1,4 +1,4 @@
-# How the service etclite is started. Every flag of etclite(8) is a key here; flags and variables (/etc/default/etclite) win over this file.
+# How the service etclite is started. Every flag of etclite(8) is a key here; other flags and ETCD_ variables are ignored.
 # As it stands it is a cluster of one member that serves this computer only.
 
 data-dir: /var/lib/etclite

@@ -71,8 +71,9 @@ final class Authenticator {
 
     /// The user whom the client's certificate names; it counts when no password is sent, and one that names nobody is no credential at all.
     private func shown(_ request: HTTPRequest) -> Verdict {
-        guard !request.commonName.isEmpty, replica.access.user(request.commonName) != nil else { return .guest }
-        return .user(request.commonName)
+        // For v2 keys only, a proxy's certificate counts for its clients, as in etcd.
+        let name = request.connectionCommonName
+        return !name.isEmpty && replica.access.user(name) != nil ? .user(name) : .guest
     }
 
     /// Hashes a password that is to be kept. `then` is told nil when too many wait.

@@ -30,6 +30,8 @@ final class ProtocolChoice: ChannelDuplexHandler, RemovableChannelHandler, Liste
     private var phase = Phase.waiting
     private var input = ByteBuffer()
     private var isReadHeld = false
+    /// Set when the handshake is about to fail because of a revoked certificate; the library's error does not name it.
+    private var revocation: String?
     private var context: ChannelHandlerContext?
 
     /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with it.
@@ -73,7 +75,7 @@ final class ProtocolChoice: ChannelDuplexHandler, RemovableChannelHandler, Liste
             return hand(over: context, encryption: nil)
         }
         do {
-            let handler = try policy.serverHandler()
+            let handler = try policy.serverHandler { [weak self] reason in self?.revocation = reason }
             let pipeline = context.pipeline.syncOperations
             try pipeline.addHandler(handler, position: .before(self))
             phase = .handshaking(handler, try SocketEnd(of: handler, in: pipeline))
@@ -159,7 +161,7 @@ final class ProtocolChoice: ChannelDuplexHandler, RemovableChannelHandler, Liste
         case .waiting, .judging: close()
         case .handshaking:
             // Who goes away in the middle is not worth a line: port scanners and load balancers do.
-            if let reason = TLSErrorText.text(error), reason != "EOF" { listener.tellRejected(context.remoteAddress, reason) }
+            if let reason = revocation ?? TLSErrorText.text(error), reason != "EOF" { listener.tellRejected(context.remoteAddress, reason) }
             close()
         case .leaving: context.fireErrorCaught(error)
         }

@@ -310,7 +310,8 @@ final class Applier: @unchecked Sendable {
         tree.swapAndWait()
         file = try TreeReader(path: treePath, as: .reader)
         let old = applier
-        applier = try EntryApplier(file: file, historyEvents: historyEvents, countedMax: Applier.countedMax)
+        applier = try EntryApplier(
+            file: file, historyEvents: historyEvents, historyBytes: applier.history.bytesMax, countedMax: Applier.countedMax)
         (applier.watched, applier.wantsPrevious, applier.requestsBegin) = (old.watched, old.wantsPrevious, old.requestsBegin)
         tree.history.removed(before: applier.revisions.compacted)
         gatheringSince = nil
@@ -339,7 +340,8 @@ final class Applier: @unchecked Sendable {
         tree.replaceAndWait()
         file = try TreeReader(path: treePath, as: .reader)
         let old = applier
-        applier = try EntryApplier(file: file, historyEvents: historyEvents, countedMax: Applier.countedMax)
+        applier = try EntryApplier(
+            file: file, historyEvents: historyEvents, historyBytes: applier.history.bytesMax, countedMax: Applier.countedMax)
         (applier.watched, applier.wantsPrevious, applier.requestsBegin) = (old.watched, old.wantsPrevious, old.requestsBegin)
         try catchUp.run(applier, upTo: old.state, isHashLate: old.isHashLate)
         gatheringSince = applier.hasChanges ? WallClock.steady : nil

@@ -43,6 +43,11 @@ enum GatewayProgram {
         }
         var configuration = Gateway.Configuration()
         configuration.endpoints = try options.remotes()
+        if let own = configuration.endpoints.first(where: { $0.port == Int(port) && reaches($0.host, listenerOn: listen.host) }) {
+            throw StartupFailure.plain(
+                "endpoint \(HostAndPort.bracketed(own.host)):\(own.port) is the gateway's own address, so each connection would loop. "
+                    + "Change --endpoints or --listen-addr")
+        }
         configuration.retryDelay = .milliseconds(options.retryMilliseconds)
         configuration.connectionsMax = max(4, Int(clamping: min(Surroundings.live.fileDescriptorLimit(), 1 << 20)) / 2 - 50)
         let settings = configuration
@@ -63,6 +68,16 @@ enum GatewayProgram {
         try loop.submit { gateway.value.close() }.wait()
         ProcessLog.flush()
         Signals.dieBy(signal)
+    }
+
+    /// Whether a connection to `host` can arrive at a socket of the same port that is bound to `listener` (CVE-2020-15114).
+    static func reaches(_ host: String, listenerOn listener: String) -> Bool {
+        func resolve(_ name: String) -> [String] { HostAddresses.of(name).map { String($0.trimmingPrefix("::ffff:")) } }
+        // Linux connects the unspecified address to the loopback address.
+        let targets = resolve(host).map { ["0.0.0.0": "127.0.0.1", "::": "::1"][$0] ?? $0 }
+        let bound = listener.isEmpty ? ["::"] : resolve(listener)
+        let isWildcard = bound.contains("::") || bound.contains("0.0.0.0")
+        return targets.contains { isWildcard ? Surroundings.live.isLocalAddress($0) : bound.contains($0) }
     }
 
     /// Those that prove who they are, of the ones that encrypt: a name server is easily made say something else.

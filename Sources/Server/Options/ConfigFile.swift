@@ -6,9 +6,20 @@ enum ConfigFile {
     /// Bound of the file's size in bytes; real ones have a few kilobytes.
     static let sizeMax = 1 << 20
 
-    private static let blocks = ["client-transport-security": "", "peer-transport-security": "peer-"]
+    /// The keys of each security block, with the option that each one sets.
+    private static let blocks: [String: [String: String]] = [
+        "client-transport-security": securityKeys(prefix: "", allowed: "client-cert-allowed-"),
+        "peer-transport-security": securityKeys(prefix: "peer-", allowed: "peer-cert-allowed-").merging(
+            ["skip-client-san-verification": "experimental-peer-skip-client-san-verification"], uniquingKeysWith: { first, _ in first }),
+    ]
 
-    /// Adds the file's values where neither flag nor variable spoke.
+    private static func securityKeys(prefix: String, allowed: String) -> [String: String] {
+        var keys = ["allowed-cn": allowed + "cn", "allowed-hostname": allowed + "hostname"]
+        for key in ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "ca-file", "auto-tls"] { keys[key] = prefix + key }
+        return keys
+    }
+
+    /// Adds the file's values to `settings`.
     ///
     /// - Parameter text: the file's content.
     /// - Throws: `.verification` for what is no YAML or of a wrong type, `.plain` for bad URLs, both in etcd's words.
@@ -21,9 +32,10 @@ enum ConfigFile {
             throw wrongType(root, "Go value of type embed.configYAML")
         }
         for (keyNode, node) in mapping {
-            let key = keyNode.scalar?.string ?? ""
-            if let prefix = blocks[key] {
-                try mergeBlock(node, named: key, prefix: prefix, into: &settings, notices: &notices)
+            // Go matches keys without regard to case.
+            let key = keyNode.scalar?.string.lowercased() ?? ""
+            if let keys = blocks[key] {
+                try mergeBlock(node, named: key, keys: keys, into: &settings, notices: &notices)
             } else {
                 try mergeValue(node, key: key, optionName: key, into: &settings, notices: &notices)
             }
@@ -56,16 +68,20 @@ enum ConfigFile {
     }
 
     private static func mergeBlock(
-        _ node: Node, named block: String, prefix: String, into settings: inout Settings, notices: inout [Notice]
+        _ node: Node, named block: String, keys: [String: String], into settings: inout Settings, notices: inout [Notice]
     ) throws(StartupFailure) {
         if node.null != nil { return }
         guard let mapping = node.mapping else {
             throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
         }
-        let members = ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "auto-tls"]
         for (keyNode, value) in mapping {
-            let key = keyNode.scalar?.string ?? ""
-            let name = members.contains(key) ? prefix + key : ""
+            let key = keyNode.scalar?.string.lowercased() ?? ""
+            guard let name = keys[key] else {
+                // etcd's keys for a separate client certificate stand in generated files without a value.
+                if ["client-cert-file", "client-key-file"].contains(key), value.null != nil || value.scalar?.string == "" { continue }
+                throw .verification(
+                    "unknown key \(Quoted.go("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))")
+            }
             try mergeValue(
                 value, key: "\(block).\(key)", optionName: name, structName: "securityConfig", into: &settings,
                 notices: &notices)
@@ -79,18 +95,24 @@ enum ConfigFile {
         guard let option = OptionTable.option(optionName), optionName == option.name || optionName == "log-output",
             option.group != .legacy, !["config-file", "version", "help"].contains(option.name)
         else {
+            guard !mayBeProtection(key) else {
+                throw .verification("unknown key \(Quoted.go(key)) in the config file. Check its spelling and indentation, or remove it")
+            }
             notices.append(Notice(.warning, "etcdmain", "unknown key \(Quoted.go(key)) in the config file"))
             return
         }
         if node.null != nil { return }
         let text = try value(node, of: option, field: "\(structName).\(key)")
-        if let source = settings.source(of: option.name) {
-            let winner =
-                source == .flag ? "command-line flag --\(option.name)" : "environment variable \(option.variable)"
-            notices.append(Notice(.warning, "etcdmain", "config file value of \(key) is shadowed by the \(winner)"))
-            return
+        if settings.isGiven(option.name), settings.text(option.name) != text {
+            throw .verification("the config file sets \(option.name) twice, with different values. Remove one of them")
         }
         settings.set(option.name, to: text, from: .file)
+    }
+
+    /// Whether an unknown top-level key looks like a misspelt or misplaced security setting, which must not be skipped with a warning.
+    /// A YAML merge key (`<<`) can bring in any setting.
+    private static func mayBeProtection(_ key: String) -> Bool {
+        key == "<<" || ["transport", "security", "cert-auth", "allowed-", "crl"].contains { key.contains($0) }
     }
 
     /// The value as it would stand on the command line; its YAML type has to fit, as in etcd.
@@ -99,10 +121,17 @@ enum ConfigFile {
         // host-whitelist is one string in the file, as log-outputs was under its name of 3.3.
         let isList = option.kind == .list && option.name != "host-whitelist" && !field.hasSuffix(".log-output")
         if isList {
+            // The names that certificates must have were a single string before etcd 3.5.13.
+            let isNames = option.name.contains("-allowed-")
+            if isNames, let name = node.scalar?.string, !name.contains(",") { return name }
             guard let sequence = node.sequence, sequence.allSatisfy({ $0.scalar != nil }) else {
                 throw wrongType(node, target)
             }
-            return sequence.compactMap { $0.scalar?.string }.joined(separator: ",")
+            let items = sequence.compactMap { $0.scalar?.string }
+            if isNames, let name = items.first(where: { $0.isEmpty || $0.contains(",") }) {
+                throw .verification("\(option.name) lists \(Quoted.go(name)). Use names that are not empty and have no comma")
+            }
+            return items.joined(separator: ",")
         }
         guard let scalar = node.scalar else { throw wrongType(node, target) }
         let text = scalar.string

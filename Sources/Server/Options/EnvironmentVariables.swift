@@ -1,20 +1,26 @@
 import Discovery
 
 /// `ETCD_*` variables (server.md §1.2): each flag's name in capitals with `-` as `_`.
-enum EnvironmentVariables {
+struct EnvironmentVariables {
+    private let environment: [String: String]
+
+    init(_ environment: [String: String]) { self.environment = Self.tidied(environment) }
+
+    /// The value of an option's variable; nil when it is unset or empty.
+    func value(of option: String) -> String? {
+        OptionTable.option(option).flatMap { environment[$0.variable] }.flatMap { $0.isEmpty ? nil : $0 }
+    }
+
     /// Adds the variables to `settings` where no flag spoke, and tells what was used, shadowed or unknown.
     /// An empty variable counts as unset.
     ///
     /// - Throws: `.verification` for a value that is none.
-    static func merge(
-        _ environment: [String: String], into settings: inout Settings, notices: inout [Notice]
-    ) throws(StartupFailure) {
-        let environment = tidied(environment)
+    func merge(into settings: inout Settings, notices: inout [Notice]) throws(StartupFailure) {
         var known: Set<String> = []
         for option in OptionTable.all.sorted(by: { $0.name < $1.name }) {
             known.insert(option.variable)
             guard let value = environment[option.variable], !value.isEmpty else { continue }
-            try merge(value, of: option, into: &settings, notices: &notices)
+            try Self.merge(value, of: option, into: &settings, notices: &notices)
         }
         for (name, value) in environment.sorted(by: { $0.key < $1.key })
         where name.hasPrefix("ETCD_") && !known.contains(name) {

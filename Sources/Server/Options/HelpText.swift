@@ -19,7 +19,7 @@ enum HelpText {
             Forward TCP connections to the members of a cluster.
 
           etclite --config-file PATH
-            Read options from a YAML file; flags and environment variables win over it.
+            Read options from a YAML file; other flags and environment variables are then ignored.
 
 
         """

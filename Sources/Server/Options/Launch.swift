@@ -51,9 +51,12 @@ private struct LaunchAttempt {
         if reader.settings.boolean("version") { return .exit(code: 0, stdout: BuildVersion.text, stderr: "") }
         notices = reader.notices
         var settings = reader.settings
-        try EnvironmentVariables.merge(environment, into: &settings, notices: &notices)
-        format = ServerConfiguration.logFormat(settings)
-        try readConfigFile(into: &settings)
+        let variables = EnvironmentVariables(environment)
+        if let path = settings.isGiven("config-file") ? settings.text("config-file") : variables.value(of: "config-file") {
+            settings = try readConfigFile(path, ignoring: settings, variables)
+        } else {
+            try variables.merge(into: &settings, notices: &notices)
+        }
         format = ServerConfiguration.logFormat(settings)
         try LegacyAddresses.translate(&settings, surroundings: surroundings)
         try StartupChecks.verify(settings)
@@ -82,20 +85,37 @@ private struct LaunchAttempt {
         return .run(configuration, notices: notices)
     }
 
-    private mutating func readConfigFile(into settings: inout Settings) throws(StartupFailure) {
-        guard settings.isGiven("config-file") else { return }
-        let path = settings.text("config-file")
+    /// Reads the configuration file, which is then the only source of settings, as in etcd. Packages export permissive defaults as
+    /// variables (`ETCD_CLIENT_CERT_AUTH=false`, clear-text URLs) and rely on the file to replace them.
+    ///
+    /// - Throws: also when an ignored flag or variable asks for a protection that the file does not set.
+    private mutating func readConfigFile(
+        _ path: String, ignoring flags: Settings, _ variables: EnvironmentVariables
+    ) throws(StartupFailure) -> Settings {
         notices.append(
             Notice(
                 .info, "etcdmain",
                 "Loading server configuration from \(Quoted.go(path)). "
-                    + "Command line flags and environment variables win over it."))
+                    + "Other configuration command line flags and environment variables will be ignored if provided."))
+        var settings = Settings()
         switch surroundings.readFile(path) {
         case .failed(let reason):
             throw .verification("open \(path): \(reason)")
         case .text(let text):
             try ConfigFile.merge(text, into: &settings, notices: &notices)
         }
+        for option in OptionTable.all where option.name != "config-file" {
+            let flag = flags.source(of: option.name).map { _ in flags.text(option.name) }
+            let sources = [("flag --\(option.name)", flag), ("environment variable \(option.variable)", variables.value(of: option.name))]
+            for case (let source, let value?) in sources {
+                if TLSOptions.protections.contains(option.name), option.departs(from: value), !settings.isGiven(option.name) {
+                    throw .verification(
+                        "\(source) would be ignored, because only the config file counts. Set \(option.name) in \(path), or remove it")
+                }
+                notices.append(Notice(.warning, "etcdmain", "\(source) is ignored, because only the config file counts"))
+            }
+        }
+        return settings
     }
 
     private func identityLines(_ configuration: ServerConfiguration, _ settings: Settings) -> [Notice] {

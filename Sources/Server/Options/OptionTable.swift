@@ -34,7 +34,7 @@ enum OptionTable {
         Option("max-wals", .unsigned(.uint), "5", .inert, in: .member, "Log files to keep."),
         Option(
             "quota-backend-bytes", .signed, "0", in: .member,
-            "Bytes in use from which on keys of the v3 API may only be deleted; 0: any."),
+            "Above this size in bytes, keys of both APIs can only be deleted; 0 disables the quota."),
         Option(
             "strict-alarms", .boolean, "false", in: .member,
             "Keep the alarm about that until somebody disarms it, as etcd does."),
@@ -42,7 +42,8 @@ enum OptionTable {
         Option("backend-batch-limit", .signed, "0", .inert, in: .member, "Most operations in a backend commit."),
         Option("max-txn-ops", .unsigned(.uint), "128", in: .member, "Operations in a v3 transaction."),
         Option(
-            "max-concurrent-streams", .unsigned(.uint32), "4294967295", .inert, in: .member, "HTTP/2 streams a client."),
+            "max-concurrent-streams", .unsigned(.uint32), "4294967295", in: .member,
+            "Concurrent gRPC calls on one connection; never more than 16384."),
         Option("grpc-keepalive-min-time", .duration, "5s", .inert, in: .member, "Shortest time between client pings."),
         Option("grpc-keepalive-interval", .duration, "2h", in: .member, "A client that is silent for so long is sent a ping; 0: never."),
         Option("grpc-keepalive-timeout", .duration, "20s", in: .member, "Wait for the answer to a ping."),
@@ -52,7 +53,7 @@ enum OptionTable {
             "etcd-version", .text, BuildVersion.etcdCompatibility, in: .member,
             "Version of etcd that clients are told; some decide by it what they use."),
         Option("enable-v2", .boolean, "true", in: .member, "Serve the v2 API."),
-        Option("config-file", .path, "", in: .member, "YAML file with these options; flags and variables win over it."),
+        Option("config-file", .path, "", in: .member, "YAML file with these options; other flags and variables are then ignored."),
         Option("version", .boolean, "false", in: .member, "Print the version and exit."),
         Option("help", .boolean, "false", in: .member, "Print this text and exit."),
     ]
@@ -120,8 +121,8 @@ enum OptionTable {
         Option("ca-file", .path, "", in: .security, "The same, with client certificates required."),
         Option("client-cert-auth", .boolean, "false", in: .security, "Require client certificates."),
         Option("client-crl-file", .path, "", in: .security, "Revoked client certificates."),
-        Option(
-            "client-cert-allowed-hostname", .text, "", in: .security, "Required name in client certificates."),
+        Option("client-cert-allowed-cn", .list, "", in: .security, "Accept only client certificates with one of these common names."),
+        Option("client-cert-allowed-hostname", .list, "", in: .security, "Accept only client certificates valid for one of these hosts."),
         Option("auto-tls", .boolean, "false", in: .security, "Generate a certificate for clients."),
         Option("peer-cert-file", .path, "", in: .security, "Certificate for peers."),
         Option("peer-key-file", .path, "", in: .security, "Key of the certificate for peers."),
@@ -129,8 +130,8 @@ enum OptionTable {
         Option("peer-ca-file", .path, "", in: .security, "The same, with peer certificates required."),
         Option("peer-client-cert-auth", .boolean, "false", in: .security, "Require peer certificates."),
         Option("peer-crl-file", .path, "", in: .security, "Revoked peer certificates."),
-        Option("peer-cert-allowed-cn", .text, "", in: .security, "Required common name of peers."),
-        Option("peer-cert-allowed-hostname", .text, "", in: .security, "Required name in peer certificates."),
+        Option("peer-cert-allowed-cn", .list, "", in: .security, "Accept only peer certificates with one of these common names."),
+        Option("peer-cert-allowed-hostname", .list, "", in: .security, "Accept only peer certificates valid for one of these hosts."),
         Option("peer-auto-tls", .boolean, "false", in: .security, "Generate a certificate for peers."),
         Option(
             "self-signed-cert-validity", .unsigned(.uint), "1", in: .security,

@@ -43,6 +43,8 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var strictReconfigCheck = true
     /// 0: no bound.
     package var quotaBytes: UInt64 = 0
+    /// Concurrent gRPC calls on one connection; 0 leaves the server's own limit, as in gRPC.
+    package var maxConcurrentStreams = Int(UInt32.max)
     package var strictAlarms = false
     /// Between two words to a quiet watch that wants to know how far it has heard.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
@@ -181,6 +183,7 @@ extension ServerConfiguration {
         electionMilliseconds = count("election-timeout")
         strictReconfigCheck = settings.boolean("strict-reconfig-check")
         // etcd takes a negative one for none, too.
+        maxConcurrentStreams = Int(clamping: settings.unsigned("max-concurrent-streams"))
         quotaBytes = UInt64(settings.text("quota-backend-bytes")) ?? 0
         strictAlarms = settings.boolean("strict-alarms")
         // To etcd 0 means the default, and nothing is less than a tenth of a second.

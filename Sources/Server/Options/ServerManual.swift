@@ -13,7 +13,7 @@ enum ServerManual {
             ProgramManual.Section(
                 "Environment",
                 [
-                    "Each flag has a variable: ETCD_ and its name in capitals, with _ for -. A flag wins over its variable, and both win over the file that --config-file names.",
+                    "Each flag has a variable: ETCD_ and its name in capitals, with _ for -. A flag wins over its variable. With --config-file only that file counts.",
                     "NOTIFY_SOCKET and WATCHDOG_USEC are systemd's: the server tells when it serves clients, that it is alive, and that it stops.",
                 ]),
             ProgramManual.Section(

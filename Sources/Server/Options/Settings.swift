@@ -1,7 +1,6 @@
 import Discovery
 
-/// What was asked for, by option name, from the strongest source that named it: flag, then environment
-/// variable, then config file (server.md §1.2).
+/// The options that were given, by name: those of the config file if there is one, else flags and then environment variables.
 struct Settings: Sendable {
     enum Source: Sendable {
         case flag, environment, file

@@ -3,18 +3,29 @@ import TLS
 
 /// The options about encryption: for clients, and with `peer-` in front for peers (server.md §2.4, §6).
 enum TLSOptions {
+    /// Options that restrict who may connect or that turn encryption on. None of them may be dropped with a mere warning.
+    static let protections = Set(
+        restrictions("") + restrictions("peer-")
+            + ["", "peer-"].flatMap { prefix in ["client-cert-auth", "trusted-ca-file", "ca-file", "cert-file"].map { prefix + $0 } })
+
+    /// Options that reject some of the certificates that the authority has signed.
+    private static func restrictions(_ prefix: String) -> [String] {
+        ["crl-file", "cert-allowed-cn", "cert-allowed-hostname"].map { (prefix.isEmpty ? "client-" : prefix) + $0 }
+    }
+
     static func clients(_ settings: Settings) -> TLSSettings {
         var tls = common(settings, "")
         tls.revocationFile = given("client-crl-file", settings)
-        tls.allowedHostname = given("client-cert-allowed-hostname", settings)
+        tls.allowedCommonNames = Blanks.items(settings.text("client-cert-allowed-cn"))
+        tls.allowedHostnames = Blanks.items(settings.text("client-cert-allowed-hostname"))
         return tls
     }
 
     static func peers(_ settings: Settings) -> TLSSettings {
         var tls = common(settings, "peer-")
         tls.revocationFile = given("peer-crl-file", settings)
-        tls.allowedCommonName = given("peer-cert-allowed-cn", settings)
-        tls.allowedHostname = given("peer-cert-allowed-hostname", settings)
+        tls.allowedCommonNames = Blanks.items(settings.text("peer-cert-allowed-cn"))
+        tls.allowedHostnames = Blanks.items(settings.text("peer-cert-allowed-hostname"))
         tls.checksAddress = !settings.boolean("experimental-peer-skip-client-san-verification")
         tls.trustsAnyServer = isAutomatic("peer-", settings)
         return tls
@@ -63,8 +74,9 @@ enum TLSOptions {
                 throw .fatal("KeyFile and CertFile must both be present[key: \(key), cert: \(certificate)]")
             }
         }
-        let (name, host) = (settings.text("peer-cert-allowed-cn"), settings.text("peer-cert-allowed-hostname"))
-        if !name.isEmpty, !host.isEmpty {
+        for kind in ["client", "peer"] {
+            let (name, host) = (settings.text(kind + "-cert-allowed-cn"), settings.text(kind + "-cert-allowed-hostname"))
+            guard !name.isEmpty, !host.isEmpty else { continue }
             throw .fatal("AllowedCN and AllowedHostname are mutually exclusive (cn=\(Quoted.go(name)), hostname=\(Quoted.go(host)))")
         }
         if !isListening("peer-", settings), let url = settings.urls("listen-peer-urls").first(where: \.scheme.isEncrypted) {
@@ -75,6 +87,30 @@ enum TLSOptions {
             throw .fatal(
                 "TLS key/cert (--cert-file, --key-file) must be provided for client url \(url.text) with HTTPS scheme")
         }
+        try verifyEnforced("", clients(settings), on: settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls"), settings)
+        // A proxy has no peer port: its peer options only say how it dials members.
+        if ["off", ""].contains(settings.text("proxy")) {
+            try verifyEnforced("peer-", peers(settings), on: settings.urls("listen-peer-urls"), settings)
+        }
+    }
+
+    /// Refuses a check of certificates that no connection would ever go through; etcd starts and serves everybody.
+    ///
+    /// A clear-text URL beside an encrypted one only gets a warning: that is the usual way to open a port for local tools.
+    private static func verifyEnforced(
+        _ prefix: String, _ tls: TLSSettings, on urls: [EndpointURL], _ settings: Settings
+    ) throws(StartupFailure) {
+        let asked = restrictions(prefix).filter { settings.isGiven($0) }
+        if let name = asked.first(where: { Blanks.items(settings.text($0)).isEmpty }) {
+            throw .fatal("--\(name) names nothing. Give it a value, or remove it")
+        }
+        if let name = asked.first, !tls.demandsCertificate {
+            throw .fatal("--\(name) has no effect while no certificate is required. Add --\(prefix)client-cert-auth, or remove it")
+        }
+        guard tls.requiresCertificate || !asked.isEmpty, !urls.contains(where: \.scheme.isEncrypted) else { return }
+        let name = asked.first ?? prefix + (settings.boolean(prefix + "client-cert-auth") ? "client-cert-auth" : "ca-file")
+        let flag = prefix.isEmpty ? "--listen-client-urls" : "--listen-peer-urls"
+        throw .fatal("--\(name) has no effect, because no URL of \(flag) is encrypted. Use https there, or remove it")
     }
 
     /// Whether there is a certificate for those who come.
@@ -90,15 +126,6 @@ enum TLSOptions {
                 notices.append(Notice(.warning, "embed", "ignoring \(kind) auto TLS since certs given"))
             }
             let tls = prefix.isEmpty ? clients(settings) : peers(settings)
-            let aboutCertificates = prefix.isEmpty
-                ? ["client-crl-file", "client-cert-allowed-hostname"]
-                : ["peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"]
-            for name in aboutCertificates where settings.isGiven(name) && !tls.demandsCertificate {
-                notices.append(
-                    Notice(
-                        .warning, "embed",
-                        "--\(name) keeps nobody out without --\(prefix)client-cert-auth or --\(prefix)trusted-ca-file: no certificate is asked for"))
-            }
             if tls.requiresCertificate, tls.trustedCAFile == nil {
                 notices.append(
                     Notice(

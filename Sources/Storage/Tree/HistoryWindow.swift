@@ -7,7 +7,7 @@ import Keyspace
 package struct HistoryWindow: Sendable {
     /// How many (`--history-events`).
     package let eventsMax: Int
-    private let bytesMax: Int
+    package let bytesMax: Int
     /// Index of the oldest event that is kept; of the next one when there is none.
     package private(set) var oldest: UInt64
     /// What each event takes, from `oldest` on; those before `start` are gone.
@@ -17,6 +17,10 @@ package struct HistoryWindow: Sendable {
 
     /// An event holds a value and the one before it, so of large values there are few.
     package static let bytesMaxDefault = 128 << 20
+
+    /// The size limit under a quota, where 0 means none. Events keep the values of deleted keys, and only newer events push them out; a
+    /// history that could fill the quota would leave a store that refuses writes with no way to free space.
+    package static func bytesMax(quota: UInt64) -> Int { quota == 0 ? bytesMaxDefault : min(bytesMaxDefault, Int(clamping: quota / 4)) }
 
     /// - Parameter next: index of the event that will come.
     init(eventsMax: Int, bytesMax: Int = bytesMaxDefault, next: UInt64) {

@@ -132,7 +132,6 @@ final class JSONGateway {
     /// Whoever asks has shown the certificate, and wants to ask. A proxy shows its own for all of its clients, and pages make browsers show somebody's.
     private static func isFirstHand(_ request: HTTPRequest) -> Bool {
         !request.commonName.isEmpty && request.bytes(of: .origin) == nil && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
-            && !request.allFields.contains { ["x-forwarded-for", "forwarded"].contains($0.name.lowercased()) }
     }
 
     private func talk(

@@ -1,0 +1,82 @@
+import Testing
+
+@testable import Server
+
+@Suite("A protection that is asked for is enforced, or the start fails")
+struct ProtectionTests {
+    private static let encrypted = """
+        listen-client-urls: https://127.0.0.1:1
+        advertise-client-urls: https://127.0.0.1:1
+        listen-peer-urls: https://127.0.0.1:2
+        cert-file: /c
+        key-file: /k
+        peer-cert-file: /c
+        peer-key-file: /k
+
+        """
+
+    private func start(_ file: String, _ flags: [String] = [], environment: [String: String] = [:]) -> Outcome {
+        Outcome(["--config-file=c"] + flags, environment: environment, surroundings: .memory(files: ["c": file]))
+    }
+
+    @Test func allowedNamesOfSecurityBlocksReachBothPorts() {
+        let names = start(
+            Self.encrypted + """
+                client-transport-security: {Client-Cert-Auth: true, allowed-cn: [a, b], allowed-hostname: null, client-cert-file: ""}
+                peer-transport-security: {client-cert-auth: true, allowed-cn: c}
+                """
+        ).configuration
+        #expect(names.clientTLS.allowedCommonNames == ["a", "b"] && names.peerTLS.allowedCommonNames == ["c"])
+        let hosts = start(
+            Self.encrypted + """
+                client-transport-security: {client-cert-auth: true, allowed-hostname: [a]}
+                peer-transport-security: {client-cert-auth: true, allowed-hostname: [b, c]}
+                """
+        ).configuration
+        #expect(hosts.clientTLS.allowedHostnames == ["a"] && hosts.peerTLS.allowedHostnames == ["b", "c"])
+    }
+
+    @Test(arguments: [
+        ("client-transport-security: {crl-file: /r}", "unknown key \"client-transport-security.crl-file\""),
+        ("peer-transport-security: {client-cert-file: /c}", "unknown key \"peer-transport-security.client-cert-file\""),
+        ("client-transport-securty: {client-cert-auth: true}", "unknown key"),
+        ("allowed-cn: [a]", "unknown key"),
+        ("<<: {client-cert-auth: true}", "unknown key"),
+        ("client-cert-auth: true\nclient-transport-security: {client-cert-auth: false}", "sets client-cert-auth twice"),
+        ("peer-transport-security: {client-cert-auth: true, allowed-cn: ['a,b']}", "have no comma"),
+        ("peer-transport-security: {client-cert-auth: true, allowed-cn: ['']}", "not empty"),
+        ("peer-transport-security: {client-cert-auth: true, allowed-cn: ' '}", "names nothing"),
+        ("peer-transport-security: {allowed-cn: [a]}", "no certificate is required"),
+        ("client-transport-security: {allowed-hostname: [a]}", "no certificate is required"),
+        ("client-crl-file: /r", "no certificate is required"),
+        ("peer-crl-file: /r", "no certificate is required"),
+    ])
+    func settingThatWouldProtectNothingStopsTheStart(lines: String, message: String) {
+        #expect(start(Self.encrypted).code == nil)
+        let outcome = start(Self.encrypted + lines)
+        #expect(outcome.code == 1 && outcome.stderr.contains(message), "\(outcome.stderr)")
+    }
+
+    @Test(arguments: ["--client-cert-auth", "--peer-client-cert-auth", "--ca-file=/ca"])
+    func requiredCertificatesWithoutAnEncryptedPortStopTheStart(flag: String) {
+        let outcome = Outcome([flag])
+        #expect(outcome.code == 1 && outcome.stderr.contains("is encrypted. Use https there"), "\(outcome.stderr)")
+    }
+
+    @Test func protectionBesideAConfigFileThatLacksItStopsTheStart() {
+        for outcome in [
+            start(Self.encrypted, ["--client-cert-auth"]), start(Self.encrypted, environment: ["ETCD_PEER_CERT_ALLOWED_CN": "a"]),
+        ] {
+            #expect(outcome.code == 1 && outcome.stderr.contains("would be ignored"), "\(outcome.stderr)")
+        }
+        #expect(start(Self.encrypted + "client-cert-auth: true", ["--client-cert-auth"]).configuration.clientTLS.requiresCertificate)
+    }
+
+    @Test(arguments: [
+        ("127.0.0.1", "127.0.0.1", true), ("localhost", "127.0.0.1", true), ("0.0.0.0", "127.0.0.1", true), ("127.0.0.2", "0.0.0.0", true),
+        ("127.0.0.1", "", true), ("::ffff:127.0.0.1", "127.0.0.1", true), ("127.0.0.2", "127.0.0.1", false), ("192.0.2.55", "0.0.0.0", false),
+    ])
+    func gatewayRecognisesItsOwnAddress(endpoint: String, listener: String, isOwn: Bool) {
+        #expect(GatewayProgram.reaches(endpoint, listenerOn: listener) == isOwn)
+    }
+}
