@@ -14,7 +14,8 @@ final class BackupEndpoint {
 
     init(replica: any ReplicaDoor) { self.replica = replica }
 
-    func respond(on exchange: HTTPExchange) {
+    /// - Parameter isStillAllowed: checked when the copy is ready, because it may contain entries applied since the request came.
+    func respond(on exchange: HTTPExchange, isStillAllowed: @escaping () -> Bool) {
         let token = replica.backup { result in
             switch result {
             case .failure(let reason):
@@ -22,6 +23,10 @@ final class BackupEndpoint {
                 PlainAnswers.message(exchange, .serviceUnavailable, error.cause)
             case .success(let copy):
                 guard exchange.isOpen else { return copy.done() }
+                guard isStillAllowed() else {
+                    copy.done()
+                    return PlainAnswers.insufficientCredentials(exchange)
+                }
                 Self.send(copy, on: exchange)
             }
         }

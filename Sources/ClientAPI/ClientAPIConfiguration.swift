@@ -1,3 +1,5 @@
+import ReplicaHost
+
 /// What the operator chose about the client API.
 package struct ClientAPIConfiguration: Sendable {
     /// Origins that browsers may call from; `*` stands for all (server.md §5.4).
@@ -7,6 +9,7 @@ package struct ClientAPIConfiguration: Sendable {
     package var isHostChecked = true
     /// False: each path below `/v2` is 404.
     package var isV2Enabled = true
+    package var accessPolicy = AccessPolicy()
     /// False: the v3 API is spoken over gRPC alone, and each path below `/v3` is 404.
     package var isJSONEnabled = true
     /// What `/version` shows: the etcd release whose API this is.

@@ -57,14 +57,15 @@ package final class ClientDoor: HTTPResponder {
         health.isReady = true
         let store = replica as? any V3Replica
         let desk = PasswordDesk(loop: loop)
-        let services = store.map { V3Services(V3Core($0, limits: configuration.v3, desk: desk, loop: loop)) }
+        let rules = configuration.accessPolicy
+        let services = store.map { V3Services(V3Core($0, limits: configuration.v3, policy: rules, desk: desk, loop: loop)) }
         if let services {
             if let listener { services.core.budget = listener.budget }
             calls.open(services)
             metrics.services = services
             AutoCompaction(services.core, configuration.v3.keptHistory).start()
         }
-        endpoints = ReplicaEndpoints(replica: replica, services: services, requests: requests, debug: debug, desk: desk)
+        endpoints = services.map { ReplicaEndpoints(replica: replica, services: $0, requests: requests) }
         held.release(to: self)
     }
 
@@ -99,20 +100,32 @@ package final class ClientDoor: HTTPResponder {
             guard route.takes(request.verb) else {
                 return PlainAnswers.methodNotAllowed(exchange, allowed: route.allowed)
             }
-            serve(route, request, path, query: query, on: exchange)
+            admit(route, request, path, query: query, on: exchange)
         }
     }
 
-    private func serve(_ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, on exchange: HTTPExchange) {
+    /// The only way to `serve`. A request that needs a decision waits until this member knows its users.
+    private func admit(_ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, on exchange: HTTPExchange) {
+        let rule = route.accessRule(for: request.verb)
+        let isOpenToAll = rule == .anyone || replica.map { configuration.accessPolicy.allows(rule, in: $0.access) } == true
+        if isOpenToAll, !rule.isLinearizable { return serve(route, request, path, query: query, by: nil, on: exchange) }
+        guard let endpoints else { return held.hold(request, on: exchange) { Self.refuse($0, route, on: exchange) } }
+        endpoints.admit(request, rule, on: exchange) { [self] in serve(route, request, path, query: query, by: $0, on: exchange) }
+    }
+
+    private func serve(
+        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
+        on exchange: HTTPExchange
+    ) {
         switch route {
         case .version: VersionPage.respond(configuration, clusterVersion: replica?.status.clusterVersion ?? "", on: exchange)
         case .health: health.respond(to: request, query: query, on: exchange)
         case .checks(let wanted): checks.respond(to: request, wanted, query: query, on: exchange)
         case .metrics: metrics.respond(on: exchange)
         case .debugVariables: debug.respondWithVariables(of: replica?.status ?? ReplicaStatus(), on: exchange)
-        case .localLog where replica?.isAccessEnabled != true: debug.setLogLevel(request, on: exchange)
+        case .localLog: debug.setLogLevel(request, on: exchange)
         default:
-            if let endpoints { return endpoints.serve(route, request, path, query: query, on: exchange) }
+            if let endpoints { return endpoints.serve(route, request, path, query: query, by: caller, on: exchange) }
             held.hold(request, on: exchange) { Self.refuse($0, route, on: exchange) }
         }
     }

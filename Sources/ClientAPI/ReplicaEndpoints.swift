@@ -11,93 +11,81 @@ final class ReplicaEndpoints {
     private let machines: MachinesEndpoint
     private let members: MembersEndpoint
     private let stats: StatsEndpoint
-    private let debug: DebugEndpoint
     private let backup: BackupEndpoint
     private let auth: AuthEndpoint
-    /// Nil: the replica has no store with revisions.
-    private let gateway: JSONGateway?
-    private let authenticator: Authenticator
-    /// Of the v3 API; nil: there is none.
-    private let authority: V3Authority?
+    private let gateway: JSONGateway
+    private let gate: AccessGate
+    private let authority: V3Authority
     private let watches = WatchGuard()
     /// Of the users, as last seen: whoever has the old one of a user may not go on watching.
     private var passwords: [AccessName: AccessName] = [:]
 
-    /// - Parameter loop: the replica's.
-    init(
-        replica: any ReplicaDoor, services: V3Services?, requests: RequestMetrics, debug: DebugEndpoint, desk: PasswordDesk
-    ) {
+    init(replica: any ReplicaDoor, services: V3Services, requests: RequestMetrics) {
         self.replica = replica
-        self.debug = debug
+        gate = services.core.gate
+        authority = services.core.authority
         machines = MachinesEndpoint(replica: replica)
-        authenticator = Authenticator(replica: replica, desk: desk)
+        let authenticator = gate.authenticator
         auth = AuthEndpoint(replica: replica, clusterID: clusterID, authenticator: authenticator)
         keys = KeysEndpoint(
-            replica: replica, metrics: requests, machines: machines, clusterID: clusterID, authenticator: authenticator, watches: watches)
+            replica: replica, metrics: requests, machines: machines, clusterID: clusterID, authenticator: authenticator,
+            watches: watches, policy: authority.policy)
         members = MembersEndpoint(replica: replica, clusterID: clusterID)
         stats = StatsEndpoint(replica: replica)
         backup = BackupEndpoint(replica: replica)
-        gateway = services.map(JSONGateway.init)
-        authority = services?.core.authority
+        gateway = JSONGateway(services)
         follow()
         replica.onAccessChange = { [weak self] in self?.follow() }
     }
 
-    /// - Parameter path: the whole path as it was sent, decoded.
-    func serve(_ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, on exchange: HTTPExchange) {
+    /// Runs `body` if the sender of `request` passes `rule`, and responds with the refusal otherwise.
+    func admit(_ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (V3Caller) -> Void) {
+        let credentials = request.bytes(of: .authorization) ?? []
+        let caller = V3Caller(address: request.remoteAddress, commonName: request.commonName, token: credentials)
+        gate.admit(caller, rule) { [keys] refusal in
+            guard exchange.isOpen else { return }
+            switch refusal {
+            case nil: body(caller)
+            case .denied? where rule == .keys(.v2): keys.refuseAsUnauthorized(on: exchange)
+            case .denied?: PlainAnswers.insufficientCredentials(exchange)
+            case .unavailable(let reason)?:
+                let status: HTTPStatus = reason == .overloaded ? .serviceUnavailable : .internalServerError
+                PlainAnswers.message(exchange, status, V2Error(reason).cause)
+            }
+        }
+    }
+
+    /// Serves a request that has passed the rule of its route.
+    ///
+    /// - Parameters:
+    ///   - path: the whole path as it was sent, decoded.
+    ///   - caller: nil if the rule asked for no credentials.
+    func serve(
+        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
+        on exchange: HTTPExchange
+    ) {
+        let user = (caller?.v2Identity ?? caller?.identity)?.user
         switch route {
         case .keys(let key):
             keys.respond(to: request, path: key, sent: path.dropFirst(KeysEndpoint.prefixBytes), query: query, on: exchange)
         case .machines: machines.respondWithClientURLs(on: exchange)
         case .leader: machines.respondWithLeader(on: exchange)
-        case .members(let name) where request.verb == .get: members.respond(to: request, name: name, on: exchange)
-        case .members(let name):
-            asOperator(request, on: exchange) { [members] in members.respond(to: request, name: name, on: exchange) }
+        case .members(let name): members.respond(to: request, name: name, on: exchange)
         case .statsSelf: stats.respondAboutSelf(on: exchange)
         case .statsLeader: stats.respondAboutLeader(on: exchange)
         case .statsStore: stats.respondAboutStore(on: exchange)
-        case .authEnable where request.verb == .get: auth.respondAboutEnabling(request, by: nil, on: exchange)
-        case .authEnable:
-            asRoot(request, on: exchange) { [auth] user in auth.respondAboutEnabling(request, by: user, on: exchange) }
-        case .authUsers: asRoot(request, on: exchange) { [auth] _ in auth.listUsers(on: exchange) }
-        case .authRoles: asRoot(request, on: exchange) { [auth] _ in auth.listRoles(on: exchange) }
-        case .authUser(let name):
-            asRoot(request, on: exchange) { [auth] user in auth.respond(aboutUser: name, request, by: user, on: exchange) }
-        case .authRole(let name):
-            asRoot(request, on: exchange) { [auth] user in auth.respond(aboutRole: name, request, by: user, on: exchange) }
+        case .authEnable: auth.respondAboutEnabling(request, by: user, on: exchange)
+        case .authUsers: auth.listUsers(on: exchange)
+        case .authRoles: auth.listRoles(on: exchange)
+        case .authUser(let name): auth.respond(aboutUser: name, request, by: user, on: exchange)
+        case .authRole(let name): auth.respond(aboutRole: name, request, by: user, on: exchange)
         case .authInvalid: PlainAnswers.message(exchange, .badRequest, "Invalid path")
-        case .v3(let path):
-            guard let gateway else { return PlainAnswers.notFound(exchange) }
-            gateway.respond(to: request, path: path, on: exchange)
-        case .backup: asOperator(request, on: exchange) { [backup] in backup.respond(on: exchange) }
-        case .localLog: asOperator(request, on: exchange) { [debug] in debug.setLogLevel(request, on: exchange) }
+        case .v3(let path): gateway.respond(to: request, path: path, on: exchange)
+        case .backup:
+            let rule = route.accessRule(for: request.verb)
+            backup.respond(on: exchange) { [gate] in gate.stillAllows(caller, rule) }
         // The door itself answers these, ready or not.
-        case .version, .health, .checks, .metrics, .debugVariables: PlainAnswers.notFound(exchange)
-        }
-    }
-
-    /// For what concerns the whole member, with the keys of both APIs: goes on when the request comes from the root of one whose users count. As long
-    /// as there is one, guests are nobody.
-    private func asOperator(_ request: HTTPRequest, on exchange: HTTPExchange, _ body: @escaping () -> Void) {
-        guard let authority, authority.access.isRangeAccessEnabled else { return asRoot(request, on: exchange) { _ in body() } }
-        authority.isRoot(request) { [self] isRoot in
-            guard exchange.isOpen else { return }
-            if isRoot { return body() }
-            guard replica.isAccessEnabled else { return PlainAnswers.insufficientCredentials(exchange) }
-            asRoot(request, on: exchange) { _ in body() }
-        }
-    }
-
-    /// Goes on when the request comes from a user with the role root, or when users do not count.
-    private func asRoot(_ request: HTTPRequest, on exchange: HTTPExchange, _ body: @escaping (AccessName?) -> Void) {
-        guard replica.isAccessEnabled else { return body(nil) }
-        authenticator.authenticate(request, on: exchange) { [replica] verdict in
-            guard exchange.isOpen else { return }
-            switch verdict {
-            case .user(let user) where replica.access.isRoot(user): body(user)
-            case .busy: PlainAnswers.message(exchange, .serviceUnavailable, V2Error(.overloaded).cause)
-            case .user, .guest, .refused: PlainAnswers.insufficientCredentials(exchange)
-            }
+        case .version, .health, .checks, .metrics, .debugVariables, .localLog: PlainAnswers.notFound(exchange)
         }
     }
 
@@ -107,6 +95,8 @@ final class ReplicaEndpoints {
         let now = Dictionary(access.users.map { ($0.name, $0.password) }) { first, _ in first }
         let changed = Set(passwords.filter { now[$0.key] != $0.value }.keys)
         passwords = now
-        watches.check(access, changedUsers: changed)
+        watches.check(access, policy: authority.policy, changedUsers: changed)
+        // The v2 switch also closes the v3 keys.
+        authority.follow()
     }
 }

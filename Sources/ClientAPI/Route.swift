@@ -1,5 +1,6 @@
 import HTTPTransport
 import Keyspace
+import ReplicaHost
 
 /// What a clean path leads to, and the verbs it takes (v2-keys.md §1, server.md §5.1).
 enum Route {
@@ -101,6 +102,22 @@ enum Route {
             return nil
         }
         return path[length...]
+    }
+
+    /// The callers that this route accepts. There is no `default`, so a new route does not compile until it states its rule.
+    func accessRule(for verb: HTTPVerb) -> AccessRule {
+        switch self {
+        case .version, .health, .checks, .metrics, .authInvalid: .anyone
+        // Each method has its own rule in `V3Services`.
+        case .v3: .anyone
+        case .keys: .keys(.v2)
+        case .machines, .leader, .statsSelf, .statsLeader, .statsStore: .clusterInfo(.v2)
+        // The replica confirms a membership change with a ReadIndex round of its own.
+        case .members: verb == .get ? .clusterInfo(.v2) : .root(.local)
+        case .authEnable: verb == .get ? .anyone : .rootOf(.v2, .linearizable)
+        case .authUsers, .authRoles, .authUser, .authRole: .rootOf(.v2, verb == .get ? .local : .linearizable)
+        case .debugVariables, .localLog, .backup: .root(.local)
+        }
     }
 
     /// The verbs as `Allow` shows them.

@@ -17,5 +17,10 @@ struct ForwardInbox: Sendable {
         return ForwardStream.mayFollow(number, last) ? .next : .gap
     }
 
+    /// Whether a message with this number has not been taken yet.
+    func isNew(_ number: UInt64, from member: MemberID, term current: Term) -> Bool {
+        number > (term == current ? taken[member] ?? 0 : 0)
+    }
+
     mutating func take(_ number: UInt64, from member: MemberID) { taken[member] = number }
 }

@@ -90,6 +90,11 @@ extension ReplicaMachine {
 
     // MARK: From and to other members
 
+    /// Whether this member leads in `term` and has not yet put the forwarded proposals with this number into its log.
+    package func isNewForward(_ number: UInt64, from member: MemberID, term: Term) -> Bool {
+        core.role == .leader && term == core.term && inbox.isNew(number, from: member, term: term)
+    }
+
     mutating func receive(_ message: PeerMessage, into effects: inout ReplicaEffects) {
         switch message {
         case .raft(let message, let payloads): receive(message, payloads, into: &effects)

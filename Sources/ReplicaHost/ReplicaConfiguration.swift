@@ -48,6 +48,7 @@ package struct ReplicaConfiguration: Sendable {
     package var keepsAlarms = false
     /// How long a token counts that nobody uses.
     package var tokenSeconds: UInt32 = 300
+    package var accessPolicy = AccessPolicy()
     /// For peer URLs that are `https`.
     package var peerTLS = TLSPolicy.system
 

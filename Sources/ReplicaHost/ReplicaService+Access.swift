@@ -60,6 +60,18 @@ extension ReplicaService: RangeAccessDoor {
 
     package func user(ofToken mark: [UInt8]) -> AccessName? { tokens.user(mark, rights.state.ranges, at: WallClock.steady) }
 
+    /// Removes from a forwarded batch the writes that `AccessPolicy` rejects, and tells the follower that they were denied.
+    func withoutClosedWrites(_ message: PeerMessage) -> PeerMessage {
+        guard case .forward(let from, let to, let term, let number, let payloads) = message else { return message }
+        let (policy, state) = (configuration.accessPolicy, rights.state)
+        let rejected = payloads.filter { policy.rejectsForwarded($0, in: state) }
+        // A repeated batch may already be in the log, so it must not be reported as denied.
+        guard !rejected.isEmpty, machine.isNewForward(number, from: from, term: term) else { return message }
+        send(rejected.map { .outcome(from: identity.member, to: from, term: term, request: $0.request, .denied) })
+        let kept = payloads.filter { !policy.rejectsForwarded($0, in: state) }
+        return .forward(from: from, to: to, term: term, number: number, payloads: kept)
+    }
+
     /// The log tells every member who has logged in.
     func see(_ outcome: RangeAccessOutcome) {
         if case .loggedIn(let user, let mark) = outcome { tokens.add(user, mark: mark, at: WallClock.steady) }

@@ -8,19 +8,39 @@ import Wire
 extension ReplicaService {
     package func change(_ change: MemberChange, answer: @escaping (MemberChangeResult) -> Void) {
         loop.assertInEventLoop()
-        turn { if configuration.isStrict { check(change, triesLeft: Self.checkTriesMax, answer) } else { propose(change, answer) } }
+        let version = rights.version
+        let proceed = { [self] in confirmAccess(version: version, answer) { [self] in propose(change, answer) } }
+        turn {
+            if configuration.isStrict { check(change, triesLeft: Self.checkTriesMax, answer, then: proceed) } else { proceed() }
+        }
+    }
+
+    /// Proceeds once a ReadIndex round has shown that the users and roles that authorised a change are current. A membership
+    /// entry names no user, so apply cannot check it. This follows the strict check, which refuses at once without a quorum.
+    func confirmAccess(version: UInt64, _ answer: @escaping (MemberChangeResult) -> Void, then proceed: @escaping () -> Void) {
+        if let reason = room.refusal() { return deliver(.other { answer(.unavailable(reason)) }) }
+        catchUp { [self] failure in
+            turn {
+                if let failure { return deliver(.other { answer(.unavailable(failure)) }) }
+                if rights.version == version { return proceed() }
+                refuse("etcdserver: users or roles changed while the request waited; send it again", answer)
+            }
+        }
     }
 
     /// etcd refuses at once. But that a member has started and is connected becomes known to each of the others a moment later than to those
     /// who wait for it, so whoever makes one change after another would be refused now and then.
-    private func check(_ change: MemberChange, triesLeft: Int, _ answer: @escaping (MemberChangeResult) -> Void) {
+    private func check(
+        _ change: MemberChange, triesLeft: Int, _ answer: @escaping (MemberChangeResult) -> Void,
+        then proceed: @escaping () -> Void
+    ) {
         let reason = membership.refusal(of: change, counted: machine.core.configuration, connections: connections)
-        guard !room.isStopping, let reason else { return propose(change, answer) }
+        guard !room.isStopping, let reason else { return proceed() }
         guard triesLeft > 0 else { return refuse(reason, answer) }
-        let bound = NIOLoopBound((self, answer), eventLoop: loop)
+        let bound = NIOLoopBound((self, answer, proceed), eventLoop: loop)
         loop.scheduleTask(in: Self.checkInterval) {
-            let (service, answer) = bound.value
-            service.turn { service.check(change, triesLeft: triesLeft - 1, answer) }
+            let (service, answer, proceed) = bound.value
+            service.turn { service.check(change, triesLeft: triesLeft - 1, answer, then: proceed) }
         }
     }
 

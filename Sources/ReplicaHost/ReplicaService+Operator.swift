@@ -54,7 +54,7 @@ extension ReplicaService: OperatorDoor {
 
     package func addLearner(peerURLs: [String], answer: @escaping (MemberChangeResult) -> Void) {
         loop.assertInEventLoop()
-        turn { propose(adding: peerURLs, isLearner: true, answer) }
+        turn { confirmAccess(version: rights.version, answer) { [self] in propose(adding: peerURLs, isLearner: true, answer) } }
     }
 
     package func promote(member id: UInt64, answer: @escaping (PromotionResult) -> Void) {

@@ -72,7 +72,7 @@ extension ReplicaService {
 
     private func receive(_ messages: [PeerMessage]) {
         guard !room.isStopping else { return }
-        turn { for message in messages where !takeOutcome(message) { step(.received(inTime(message))) } }
+        turn { for message in messages where !takeOutcome(message) { step(.received(inTime(withoutClosedWrites(message)))) } }
     }
 
     private func refusal(of hello: Hello) -> HelloRefusal? {

@@ -232,6 +232,7 @@ final class Assembly: @unchecked Sendable {
         settings.makeMemberID = { urls, time in
             MemberID(MemberIdentity.member(peerURLs: urls, clusterName: "", time: time))
         }
+        settings.accessPolicy = configuration.accessPolicy
         settings.isStrict = configuration.strictReconfigCheck
         settings.storeBytesMax = configuration.quotaBytes
         settings.keepsAlarms = configuration.strictAlarms
@@ -331,6 +332,7 @@ final class Assembly: @unchecked Sendable {
         api.corsOrigins = configuration.corsOrigins
         api.hostWhitelist = configuration.hostWhitelist
         api.isV2Enabled = configuration.enableV2
+        api.accessPolicy = configuration.accessPolicy
         api.isJSONEnabled = configuration.enableJSON
         api.serverVersion = configuration.etcdVersion
         api.v3.serverVersion = configuration.etcdVersion

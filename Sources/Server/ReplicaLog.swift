@@ -41,12 +41,15 @@ final class ReplicaLog: Sendable {
             }
         case .accessEnabled(let guestsMayDoEverything):
             server.notice("auth: enabled auth")
+            server.notice("auth: while v3 authentication is off, the v3 keys are closed unless --open-v3-keys is set")
             if guestsMayDoEverything {
                 server.warning(
                     "requests without a user may still read and write everything: the role guest has /*; revoke that when all clients name a user")
             }
         case .accessDisabled: server.notice("auth: disabled auth")
-        case .rangeAccessEnabled: server.notice("auth: enabled auth of the v3 API")
+        case .rangeAccessEnabled:
+            server.notice("auth: enabled auth of the v3 API")
+            server.notice("auth: while v2 authentication is off, the v2 keys are closed unless --open-v2-keys is set")
         case .rangeAccessDisabled: server.notice("auth: disabled auth of the v3 API")
         case .changeRefused(let reason): server.warning("rejecting the member change: \(reason)")
         case .joining(let member, let cluster): server.info("starting member \(member) in cluster \(cluster)")

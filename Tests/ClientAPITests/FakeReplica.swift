@@ -242,7 +242,7 @@ final class FakeReplica: ReplicaDoor {
         }
     }
 
-    private(set) var access = AccessState() { didSet { accessVersion += 1 } }
+    var access = AccessState() { didSet { accessVersion += 1 } }
     private(set) var accessVersion: UInt64 = 0
     var isAccessEnabled: Bool { access.isEnabled }
     var onAccessChange: (() -> Void)?
@@ -267,6 +267,7 @@ final class FakeReplica: ReplicaDoor {
         case .success(let outcome):
             if case .loggedIn(let user, let mark) = outcome { tokens[mark] = user.name }
             onRangeAccessChange?()
+            onAccessChange?()
             answer(.done(outcome))
         case .failure(let refusal): answer(.refused(refusal))
         }

@@ -21,7 +21,6 @@ struct NotReadyTests {
         #expect(try server.ask("GET", "/health").status == 503)
         #expect(try server.ask("GET", "/version").body.contains("not_decided"))
         #expect(try server.ask("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
-        #expect(try server.ask("GET", "/debug/vars").status == 200)
         #expect(try server.ask("GET", "/nothing").status == 404)
         #expect(try server.ask("OPTIONS", "/v2/keys/a").status == 200)
         try server.atDoor { door, replica in
@@ -29,6 +28,7 @@ struct NotReadyTests {
             door.show(replica)
         }
         #expect(try server.ask("GET", "/health").body.contains("NOT READY, NO LEADER"))
+        #expect(try server.ask("GET", "/debug/vars").status == 200, "authentication is known to be off")
         #expect(try server.ask("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
     }
 

@@ -29,7 +29,7 @@ final class Authenticator {
     }
 
     private let replica: any ReplicaDoor
-    private let passwords: PasswordBook
+    let passwords: PasswordBook
 
     /// Of a field that a connection remembers.
     private static let rememberedBytesMax = 512

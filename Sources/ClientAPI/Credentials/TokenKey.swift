@@ -22,6 +22,8 @@ package struct TokenKey: Sendable {
         var exp: Int64?
         /// It does not count before.
         var nbf: Int64?
+        /// A digest of the user's salted password hash at login. Tokens from etcd and from other issuers have none.
+        var credential: String?
     }
 
     private struct Head: Codable {
@@ -102,8 +104,8 @@ package struct TokenKey: Sendable {
     // MARK: Tokens
 
     /// Nil: there is only a public key.
-    func token(_ user: String, revision: UInt64, at seconds: Int64) -> String? {
-        let claims = Claims(username: user, revision: revision, exp: seconds + secondsToLive)
+    func token(_ user: String, revision: UInt64, credential: String? = nil, at seconds: Int64) -> String? {
+        let claims = Claims(username: user, revision: revision, exp: seconds + secondsToLive, credential: credential)
         guard let body = try? JSONEncoder().encode(claims) else { return nil }
         let signed = "\(head).\(Self.base64(body))"
         return signature(of: Array(signed.utf8)).map { "\(signed).\(Self.base64($0))" }

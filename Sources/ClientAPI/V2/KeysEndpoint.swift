@@ -15,6 +15,7 @@ final class KeysEndpoint {
     private var large = LargeFile()
     private let authenticator: Authenticator
     private let watches: WatchGuard
+    private let policy: AccessPolicy
 
     /// Of the path before the key: `/v2/keys`.
     static let prefixBytes = 8
@@ -23,7 +24,7 @@ final class KeysEndpoint {
 
     init(
         replica: any ReplicaDoor, metrics: RequestMetrics, machines: MachinesEndpoint, clusterID: ClusterIDField,
-        authenticator: Authenticator, watches: WatchGuard
+        authenticator: Authenticator, watches: WatchGuard, policy: AccessPolicy
     ) {
         self.replica = replica
         self.metrics = metrics
@@ -31,7 +32,10 @@ final class KeysEndpoint {
         self.clusterID = clusterID
         self.authenticator = authenticator
         self.watches = watches
+        self.policy = policy
     }
+
+    func refuseAsUnauthorized(on exchange: HTTPExchange) { refuse(.unauthorized, on: exchange) }
 
     /// - Parameters:
     ///   - sent: The key as it was sent, a slash at its end included.
@@ -72,6 +76,7 @@ final class KeysEndpoint {
         case .refused: return refuse(.unauthorized, on: exchange)
         case .busy: return refuse(V2Error(.overloaded), on: exchange)
         }
+        guard policy.allows(.keys(.v2), in: replica.access) else { return refuse(.unauthorized, on: exchange) }
         guard replica.access.allows(user, operation.act, key, recursive: recursive) else { return refuse(.unauthorized, on: exchange) }
         perform(operation, request, path, as: WatchRight(user: user, key: key, recursive: recursive), on: exchange)
     }
@@ -87,7 +92,7 @@ final class KeysEndpoint {
                 let status = replica.status
                 answer(machines.read(path), at: path, index: status.keysIndex, status, measure, on: exchange)
             } else {
-                read(path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, measure, on: exchange)
+                read(path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, as: right, measure, on: exchange)
             }
         case .watch(let recursive, let isStream, let since):
             // One that was opened when everybody might do everything needs a right when that ends.
@@ -156,7 +161,8 @@ final class KeysEndpoint {
 
 extension KeysEndpoint {
     private func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, _ measure: RequestMetrics.Measure, on exchange: HTTPExchange
+        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, as right: WatchRight?, _ measure: RequestMetrics.Measure,
+        on exchange: HTTPExchange
     ) {
         if !quorum, let reading = replica.cached(path, recursive: recursive) {
             let status = replica.status
@@ -170,7 +176,13 @@ extension KeysEndpoint {
             }
         }
         let encoder = ListingWriter(now: replica.status.now)
+        let accessVersion = replica.accessVersion
         let token = replica.read(path, recursive: recursive, quorum: quorum, encoder: encoder) { [self] result in
+            // A lagging member may have applied a change of rights, and later writes, while the read waited.
+            if replica.accessVersion != accessVersion {
+                let right = right ?? WatchRight(user: nil, key: path.bytes, recursive: recursive)
+                guard right.holds(in: replica.access, policy: policy) else { return refuse(.unauthorized, measure, on: exchange) }
+            }
             let status = replica.status
             if case .found(.directory(let node, let listed)) = result.outcome {
                 metrics.end(measure)

@@ -15,10 +15,14 @@ final class V3Caller {
         let user: AccessName
         /// The hash of his password then: with another one, he is another.
         let password: AccessName?
+        /// The auth revision in a signed token; nil for other credentials.
+        var revision: UInt64?
     }
 
     /// Who he was when he was last authorized; nil: he names nobody, or users do not count.
     var identity: Identity?
+    /// The v2 user that the caller has proven to be; set only for calls that a v2 user may make.
+    var v2Identity: Identity?
 
     private(set) var hasLeft = false
     private var onLeave: (() -> Void)?
@@ -33,7 +37,9 @@ final class V3Caller {
     }
 
     /// As the log keeps it; never empty, which would be the cluster itself.
-    var client: [UInt8] { Requester(user: identity?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address).client }
+    var client: [UInt8] {
+        Requester(user: (identity ?? v2Identity)?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address).client
+    }
 
     /// What his call is counted by, until it is over.
     private var counted: (figures: CallFigures, start: NIODeadline?)?

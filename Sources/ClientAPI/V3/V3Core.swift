@@ -11,10 +11,6 @@ enum V3Act {
     case anybody
     /// What belongs to no key, and everybody who is known may do.
     case known
-    /// For those who run the cluster.
-    case operate
-    /// The same, of a service that refuses in words of its own.
-    case maintain
 }
 
 /// What the services need of a replica.
@@ -26,17 +22,23 @@ final class V3Core {
     let revisions: any RevisionDoor
     let cluster: any OperatorDoor
     let authority: V3Authority
+    let gate: AccessGate
+    let leaseRights: LeaseRights
     let limits: V3Limits
     /// The listeners' budget, once there is one.
     var budget: MemoryBudget
     let loop: any EventLoop
 
     /// - Parameter desk: looks at passwords, for all APIs one after the other.
-    init(_ door: any V3Replica, limits: V3Limits, desk: PasswordDesk, loop: any EventLoop) {
+    init(
+        _ door: any V3Replica, limits: V3Limits, policy: AccessPolicy = AccessPolicy(), desk: PasswordDesk, loop: any EventLoop
+    ) {
         replica = door
         revisions = door
         cluster = door
-        authority = V3Authority(door, door, desk: desk, key: limits.tokenKey)
+        authority = V3Authority(door, door, desk: desk, key: limits.tokenKey, policy: policy)
+        gate = AccessGate(door, authority: authority, desk: desk)
+        leaseRights = LeaseRights(door)
         self.limits = limits
         budget = MemoryBudget(loop: loop)
         self.loop = loop
@@ -66,7 +68,10 @@ final class V3Core {
     }
 
     /// Somebody may have no right to what he asks for, or there is an alarm; and this member can learn whether that is still so.
-    var mayRefuse: Bool { (authority.access.isRangeAccessEnabled || !cluster.alarms.isEmpty) && replica.status.leader != 0 }
+    var mayRefuse: Bool {
+        let isAuthenticationOn = authority.access.isRangeAccessEnabled || replica.isAccessEnabled
+        return (isAuthenticationOn || !cluster.alarms.isEmpty) && replica.status.leader != 0
+    }
 
     /// Before a change.
     ///

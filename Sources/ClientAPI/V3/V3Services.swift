@@ -1,6 +1,7 @@
 import EtcdMessages
 import GRPCTransport
 import NIOCore
+import ReplicaHost
 import SwiftProtobuf
 
 /// Of a call that was over before it began.
@@ -46,92 +47,144 @@ final class V3Services {
     private func addStore() {
         let (core, kv) = (core, KVService(core))
         let json = JSONSpelling.self
-        add("KV/Range", ["kv/range"], json.of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeResponse.self), .unary(kv.range))
-        add("KV/Put", ["kv/put"], json.of(Etcdserverpb_PutRequest.self, Etcdserverpb_PutResponse.self), .unary(kv.put))
         add(
-            "KV/DeleteRange", ["kv/deleterange"], json.of(Etcdserverpb_DeleteRangeRequest.self, Etcdserverpb_DeleteRangeResponse.self),
-            .unary(kv.deleteRange))
-        add("KV/Txn", ["kv/txn"], json.of(Etcdserverpb_TxnRequest.self, Etcdserverpb_TxnResponse.self), .unary(kv.txn))
-        add("KV/Compact", ["kv/compaction"], json.of(Etcdserverpb_CompactionRequest.self, Etcdserverpb_CompactionResponse.self), .unary(kv.compact))
+            "KV/Range", ["kv/range"], .v3KeysAsUser, json.of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeResponse.self),
+            .unary(kv.range))
         add(
-            "KV/RangeStream", [], json.of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeStreamResponse.self),
+            "KV/Put", ["kv/put"], .v3KeysAsUser, json.of(Etcdserverpb_PutRequest.self, Etcdserverpb_PutResponse.self),
+            .unary(kv.put))
+        add(
+            "KV/DeleteRange", ["kv/deleterange"], .v3KeysAsUser,
+            json.of(Etcdserverpb_DeleteRangeRequest.self, Etcdserverpb_DeleteRangeResponse.self), .unary(kv.deleteRange))
+        add(
+            "KV/Txn", ["kv/txn"], .v3KeysAsUser, json.of(Etcdserverpb_TxnRequest.self, Etcdserverpb_TxnResponse.self),
+            .unary(kv.txn))
+        add(
+            "KV/Compact", ["kv/compaction"], .rootOf(.v3, .local),
+            json.of(Etcdserverpb_CompactionRequest.self, Etcdserverpb_CompactionResponse.self), .unary(kv.compact))
+        add(
+            "KV/RangeStream", [], .v3KeysAsUser, json.of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeStreamResponse.self),
             .stream { RangeStreamCall(core, $0, $1) })
-        add("Watch/Watch", ["watch"], json.of(Etcdserverpb_WatchRequest.self, Etcdserverpb_WatchResponse.self), .stream { WatchCall(core, $0, $1) })
+        add(
+            "Watch/Watch", ["watch"], .keys(.v3), json.of(Etcdserverpb_WatchRequest.self, Etcdserverpb_WatchResponse.self),
+            .stream { WatchCall(core, $0, $1) })
     }
 
     private func addLeases() {
         let (core, lease) = (core, LeaseService(core))
         add(
-            "Lease/LeaseGrant", ["lease/grant"], .of(Etcdserverpb_LeaseGrantRequest.self, Etcdserverpb_LeaseGrantResponse.self), .unary(lease.grant))
-        add("Lease/LeaseRevoke", ["lease/revoke", "kv/lease/revoke"], Etcdserverpb_LeaseRevokeResponse.self, lease.revoke)
-        add("Lease/LeaseTimeToLive", ["lease/timetolive", "kv/lease/timetolive"], Etcdserverpb_LeaseTimeToLiveResponse.self, lease.timeToLive)
-        add("Lease/LeaseLeases", ["lease/leases", "kv/lease/leases"], Etcdserverpb_LeaseLeasesResponse.self, lease.leases)
+            "Lease/LeaseGrant", ["lease/grant"], .v3KeysAsUser,
+            .of(Etcdserverpb_LeaseGrantRequest.self, Etcdserverpb_LeaseGrantResponse.self), .unary(lease.grant))
         add(
-            "Lease/LeaseKeepAlive", ["lease/keepalive"], .of(Etcdserverpb_LeaseKeepAliveRequest.self, Etcdserverpb_LeaseKeepAliveResponse.self),
+            "Lease/LeaseRevoke", ["lease/revoke", "kv/lease/revoke"], .v3KeysAsUser, Etcdserverpb_LeaseRevokeResponse.self,
+            lease.revoke)
+        add(
+            "Lease/LeaseTimeToLive", ["lease/timetolive", "kv/lease/timetolive"], .v3KeysAsUser,
+            Etcdserverpb_LeaseTimeToLiveResponse.self, lease.timeToLive)
+        add(
+            "Lease/LeaseLeases", ["lease/leases", "kv/lease/leases"], .v3KeysAsUser, Etcdserverpb_LeaseLeasesResponse.self,
+            lease.leases)
+        add(
+            "Lease/LeaseKeepAlive", ["lease/keepalive"], .v3KeysAsUser,
+            .of(Etcdserverpb_LeaseKeepAliveRequest.self, Etcdserverpb_LeaseKeepAliveResponse.self),
             .stream { KeepAliveCall(core, $0, $1) })
     }
 
     private func addCluster() {
         let (core, cluster, maintenance) = (core, ClusterService(core), MaintenanceService(core))
-        add("Cluster/MemberList", ["cluster/member/list"], Etcdserverpb_MemberListResponse.self, cluster.list)
-        add("Cluster/MemberAdd", ["cluster/member/add"], Etcdserverpb_MemberAddResponse.self, cluster.add)
-        add("Cluster/MemberRemove", ["cluster/member/remove"], Etcdserverpb_MemberRemoveResponse.self, cluster.remove)
-        add("Cluster/MemberUpdate", ["cluster/member/update"], Etcdserverpb_MemberUpdateResponse.self, cluster.update)
-        add("Cluster/MemberPromote", ["cluster/member/promote"], Etcdserverpb_MemberPromoteResponse.self, cluster.promote)
-        add("Maintenance/Status", ["maintenance/status"], Etcdserverpb_StatusResponse.self, maintenance.status)
-        add("Maintenance/Alarm", ["maintenance/alarm"], Etcdserverpb_AlarmResponse.self, maintenance.alarm)
-        add("Maintenance/Defragment", ["maintenance/defragment"], Etcdserverpb_DefragmentResponse.self, maintenance.defragment)
-        add("Maintenance/Hash", ["maintenance/hash"], Etcdserverpb_HashResponse.self, maintenance.hash)
-        add("Maintenance/HashKV", ["maintenance/hashkv"], Etcdserverpb_HashKVResponse.self, maintenance.hashKV)
-        add("Maintenance/MoveLeader", ["maintenance/transfer-leadership"], Etcdserverpb_MoveLeaderResponse.self, maintenance.moveLeader)
-        add("Maintenance/Downgrade", ["maintenance/downgrade"], Etcdserverpb_DowngradeResponse.self, maintenance.downgrade)
+        add("Cluster/MemberList", ["cluster/member/list"], .clusterInfo(.v3), Etcdserverpb_MemberListResponse.self, cluster.list)
+        add("Cluster/MemberAdd", ["cluster/member/add"], .root(.local), Etcdserverpb_MemberAddResponse.self, cluster.add)
         add(
-            "Maintenance/Snapshot", ["maintenance/snapshot"], .of(Etcdserverpb_SnapshotRequest.self, Etcdserverpb_SnapshotResponse.self),
-            .stream { SnapshotCall(core, $0, $1) })
+            "Cluster/MemberRemove", ["cluster/member/remove"], .root(.local), Etcdserverpb_MemberRemoveResponse.self,
+            cluster.remove)
+        add(
+            "Cluster/MemberUpdate", ["cluster/member/update"], .root(.local), Etcdserverpb_MemberUpdateResponse.self,
+            cluster.update)
+        add(
+            "Cluster/MemberPromote", ["cluster/member/promote"], .root(.linearizable), Etcdserverpb_MemberPromoteResponse.self,
+            cluster.promote)
+        add("Maintenance/Status", ["maintenance/status"], .clusterInfo(.v3), Etcdserverpb_StatusResponse.self, maintenance.status)
+        add("Maintenance/Alarm", ["maintenance/alarm"], .clusterInfo(.v3), Etcdserverpb_AlarmResponse.self, maintenance.alarm)
+        add(
+            "Maintenance/Defragment", ["maintenance/defragment"], .root(.local), Etcdserverpb_DefragmentResponse.self,
+            maintenance.defragment)
+        add("Maintenance/Hash", ["maintenance/hash"], .root(.local), Etcdserverpb_HashResponse.self, maintenance.hash)
+        add("Maintenance/HashKV", ["maintenance/hashkv"], .root(.local), Etcdserverpb_HashKVResponse.self, maintenance.hashKV)
+        add(
+            "Maintenance/MoveLeader", ["maintenance/transfer-leadership"], .root(.local), Etcdserverpb_MoveLeaderResponse.self,
+            maintenance.moveLeader)
+        add(
+            "Maintenance/Downgrade", ["maintenance/downgrade"], .root(.local), Etcdserverpb_DowngradeResponse.self,
+            maintenance.downgrade)
+        add(
+            "Maintenance/Snapshot", ["maintenance/snapshot"], SnapshotCall.accessRule,
+            .of(Etcdserverpb_SnapshotRequest.self, Etcdserverpb_SnapshotResponse.self), .stream { SnapshotCall(core, $0, $1) })
     }
 
     private func addAuth() {
-        let auth = AuthService(core)
-        add("Auth/AuthEnable", ["auth/enable"], Etcdserverpb_AuthEnableResponse.self, auth.enable)
-        add("Auth/AuthDisable", ["auth/disable"], Etcdserverpb_AuthDisableResponse.self, auth.disable)
-        add("Auth/AuthStatus", ["auth/status"], Etcdserverpb_AuthStatusResponse.self, auth.status)
-        add("Auth/Authenticate", ["auth/authenticate"], Etcdserverpb_AuthenticateResponse.self, auth.authenticate)
-        add("Auth/UserAdd", ["auth/user/add"], Etcdserverpb_AuthUserAddResponse.self, auth.addUser)
-        add("Auth/UserGet", ["auth/user/get"], Etcdserverpb_AuthUserGetResponse.self, auth.getUser)
-        add("Auth/UserList", ["auth/user/list"], Etcdserverpb_AuthUserListResponse.self, auth.listUsers)
-        add("Auth/UserDelete", ["auth/user/delete"], Etcdserverpb_AuthUserDeleteResponse.self, auth.deleteUser)
-        add("Auth/UserChangePassword", ["auth/user/changepw"], Etcdserverpb_AuthUserChangePasswordResponse.self, auth.changePassword)
-        add("Auth/UserGrantRole", ["auth/user/grant"], Etcdserverpb_AuthUserGrantRoleResponse.self, auth.grantRole)
-        add("Auth/UserRevokeRole", ["auth/user/revoke"], Etcdserverpb_AuthUserRevokeRoleResponse.self, auth.revokeRole)
-        add("Auth/RoleAdd", ["auth/role/add"], Etcdserverpb_AuthRoleAddResponse.self, auth.addRole)
-        add("Auth/RoleGet", ["auth/role/get"], Etcdserverpb_AuthRoleGetResponse.self, auth.getRole)
-        add("Auth/RoleList", ["auth/role/list"], Etcdserverpb_AuthRoleListResponse.self, auth.listRoles)
-        add("Auth/RoleDelete", ["auth/role/delete"], Etcdserverpb_AuthRoleDeleteResponse.self, auth.deleteRole)
-        add("Auth/RoleGrantPermission", ["auth/role/grant"], Etcdserverpb_AuthRoleGrantPermissionResponse.self, auth.grantRange)
-        add("Auth/RoleRevokePermission", ["auth/role/revoke"], Etcdserverpb_AuthRoleRevokePermissionResponse.self, auth.revokeRange)
+        let (auth, root) = (AuthService(core), AuthService.accessRule)
+        add("Auth/AuthEnable", ["auth/enable"], root, Etcdserverpb_AuthEnableResponse.self, auth.enable)
+        add("Auth/AuthDisable", ["auth/disable"], root, Etcdserverpb_AuthDisableResponse.self, auth.disable)
+        add("Auth/AuthStatus", ["auth/status"], root, Etcdserverpb_AuthStatusResponse.self, auth.status)
+        add("Auth/Authenticate", ["auth/authenticate"], .anyone, Etcdserverpb_AuthenticateResponse.self, auth.authenticate)
+        add("Auth/UserAdd", ["auth/user/add"], root, Etcdserverpb_AuthUserAddResponse.self, auth.addUser)
+        add("Auth/UserGet", ["auth/user/get"], .v3Account, Etcdserverpb_AuthUserGetResponse.self, auth.getUser)
+        add("Auth/UserList", ["auth/user/list"], root, Etcdserverpb_AuthUserListResponse.self, auth.listUsers)
+        add("Auth/UserDelete", ["auth/user/delete"], root, Etcdserverpb_AuthUserDeleteResponse.self, auth.deleteUser)
+        add(
+            "Auth/UserChangePassword", ["auth/user/changepw"], root, Etcdserverpb_AuthUserChangePasswordResponse.self,
+            auth.changePassword)
+        add("Auth/UserGrantRole", ["auth/user/grant"], root, Etcdserverpb_AuthUserGrantRoleResponse.self, auth.grantRole)
+        add("Auth/UserRevokeRole", ["auth/user/revoke"], root, Etcdserverpb_AuthUserRevokeRoleResponse.self, auth.revokeRole)
+        add("Auth/RoleAdd", ["auth/role/add"], root, Etcdserverpb_AuthRoleAddResponse.self, auth.addRole)
+        add("Auth/RoleGet", ["auth/role/get"], .v3Account, Etcdserverpb_AuthRoleGetResponse.self, auth.getRole)
+        add("Auth/RoleList", ["auth/role/list"], root, Etcdserverpb_AuthRoleListResponse.self, auth.listRoles)
+        add("Auth/RoleDelete", ["auth/role/delete"], root, Etcdserverpb_AuthRoleDeleteResponse.self, auth.deleteRole)
+        add(
+            "Auth/RoleGrantPermission", ["auth/role/grant"], root, Etcdserverpb_AuthRoleGrantPermissionResponse.self,
+            auth.grantRange)
+        add(
+            "Auth/RoleRevokePermission", ["auth/role/revoke"], root, Etcdserverpb_AuthRoleRevokePermissionResponse.self,
+            auth.revokeRange)
     }
 
     private func addRecipes() {
         let (core, lock, election) = (core, LockService(core), ElectionService(core))
-        add("Lock/Lock", ["lock/lock"], V3lockpb_LockResponse.self, of: "v3lockpb", lock.lock)
-        add("Lock/Unlock", ["lock/unlock"], V3lockpb_UnlockResponse.self, of: "v3lockpb", lock.unlock)
-        add("Election/Campaign", ["election/campaign"], V3electionpb_CampaignResponse.self, of: "v3electionpb", election.campaign)
-        add("Election/Proclaim", ["election/proclaim"], V3electionpb_ProclaimResponse.self, of: "v3electionpb", election.proclaim)
-        add("Election/Leader", ["election/leader"], V3electionpb_LeaderResponse.self, of: "v3electionpb", election.leader)
-        add("Election/Resign", ["election/resign"], V3electionpb_ResignResponse.self, of: "v3electionpb", election.resign)
+        add("Lock/Lock", ["lock/lock"], .v3KeysAsUser, V3lockpb_LockResponse.self, of: "v3lockpb", lock.lock)
+        add("Lock/Unlock", ["lock/unlock"], .v3KeysAsUser, V3lockpb_UnlockResponse.self, of: "v3lockpb", lock.unlock)
         add(
-            "Election/Observe", ["election/observe"], .of(V3electionpb_LeaderRequest.self, V3electionpb_LeaderResponse.self),
-            .stream { ObserveCall(core, $0, $1) }, of: "v3electionpb")
-        add("Health/Check", [], Grpc_Health_V1_HealthCheckResponse.self, of: "grpc.health.v1", HealthService.check)
+            "Election/Campaign", ["election/campaign"], .v3KeysAsUser, V3electionpb_CampaignResponse.self, of: "v3electionpb",
+            election.campaign)
         add(
-            "Health/Watch", [], .of(Grpc_Health_V1_HealthCheckRequest.self, Grpc_Health_V1_HealthCheckResponse.self),
+            "Election/Proclaim", ["election/proclaim"], .v3KeysAsUser, V3electionpb_ProclaimResponse.self, of: "v3electionpb",
+            election.proclaim)
+        add(
+            "Election/Leader", ["election/leader"], .v3KeysAsUser, V3electionpb_LeaderResponse.self, of: "v3electionpb",
+            election.leader)
+        add(
+            "Election/Resign", ["election/resign"], .v3KeysAsUser, V3electionpb_ResignResponse.self, of: "v3electionpb",
+            election.resign)
+        add(
+            "Election/Observe", ["election/observe"], .v3KeysAsUser,
+            .of(V3electionpb_LeaderRequest.self, V3electionpb_LeaderResponse.self), .stream { ObserveCall(core, $0, $1) },
+            of: "v3electionpb")
+        add("Health/Check", [], .anyone, Grpc_Health_V1_HealthCheckResponse.self, of: "grpc.health.v1", HealthService.check)
+        add(
+            "Health/Watch", [], .anyone, .of(Grpc_Health_V1_HealthCheckRequest.self, Grpc_Health_V1_HealthCheckResponse.self),
             .stream { HealthWatchCall($1) }, of: "grpc.health.v1")
     }
 
-    private func add(_ name: String, _ paths: [String], _ json: JSONSpelling, _ shape: V3Method.Shape, of package: String = "etcdserverpb") {
+    /// The maintenance methods whose authorisation errors etcd 3.5 does not translate.
+    private static let untranslated = Set(["Defragment", "Hash", "HashKV", "Snapshot"].map { "Maintenance/" + $0 })
+
+    /// Registers a method. Its handler runs only for callers that pass `rule`.
+    private func add(
+        _ name: String, _ paths: [String], _ rule: AccessRule, _ json: JSONSpelling, _ shape: V3Method.Shape,
+        of package: String = "etcdserverpb"
+    ) {
         let path = "/\(package).\(name)"
         let figures: CallFigures
-        var shape = shape
+        var shape = MethodGuard(core: core, rule: rule, usesMaintenanceErrors: Self.untranslated.contains(name)).guarding(shape)
         switch shape {
         case .unary(let serve):
             figures = CallFigures(method: path, isStream: false, isTimed: core.limits.isTimed)
@@ -196,11 +249,11 @@ final class V3Services {
 
     /// One whose request is a message of the library.
     func add<Request: SwiftProtobuf.Message, Answer: SwiftProtobuf.Message>(
-        _ name: String, _ paths: [String], _ answer: Answer.Type, of package: String = "etcdserverpb",
+        _ name: String, _ paths: [String], _ rule: AccessRule, _ answer: Answer.Type, of package: String = "etcdserverpb",
         _ serve: @escaping (Request, V3Caller, @escaping UnaryAnswer) -> Void
     ) {
         add(
-            name, paths, .of(Request.self, answer),
+            name, paths, rule, .of(Request.self, answer),
             .unary { message, caller, answer in
                 do throws(V3Error) {
                     serve(try Request(decoding: message), caller, answer)

@@ -143,6 +143,8 @@ enum OptionTable {
             "auth-token", .text, "simple", in: .security,
             "Tokens of the v3 API: simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m."),
         Option("auth-token-ttl", .unsigned(.uint), "300", in: .security, "Seconds after which an unused simple token ends."),
+        Option("open-v2-keys", .boolean, "false", in: .security, "Serve v2 keys to anyone while only v3 authentication is on."),
+        Option("open-v3-keys", .boolean, "false", in: .security, "Serve v3 keys to anyone while only v2 authentication is on."),
         Option("bcrypt-cost", .unsigned(.uint), "10", .inert, in: .security, "Cost of hashing v3 passwords."),
     ]
 

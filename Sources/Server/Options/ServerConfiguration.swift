@@ -1,5 +1,6 @@
 import ClientAPI
 import Discovery
+import ReplicaHost
 import TLS
 
 /// Everything the server was told, typed and checked; made by `launch` (server.md §1 to §3).
@@ -51,6 +52,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// Removes all other members at the start.
     package var forceNewCluster = false
     package var enableV2 = true
+    package var accessPolicy = AccessPolicy()
     package var enableJSON = true
     /// `*` for all, else origins such as `http://example.com:80`.
     package var corsOrigins = ["*"]
@@ -193,6 +195,8 @@ extension ServerConfiguration {
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")
         enableV2 = settings.boolean("enable-v2")
+        if settings.boolean("open-v2-keys") { accessPolicy.openKeys.insert(.v2) }
+        if settings.boolean("open-v3-keys") { accessPolicy.openKeys.insert(.v3) }
         enableJSON = settings.boolean("enable-grpc-gateway")
         corsOrigins = text("cors") == "*" ? ["*"] : ((try? EndpointURL.list(text("cors"), needsPort: false)) ?? []).map(\.text)
         hostWhitelist = Blanks.items(text("host-whitelist"))

@@ -75,7 +75,8 @@ struct AuthTests {
         #expect(try refusal("maintenance/hash", "{}", as: user) == "auth: permission denied")
         #expect(try refusal("lease/grant", #"{"TTL":60}"#) == "etcdserver: user name is empty")
         #expect(try refusal("kv/compaction", #"{"revision":1}"#) == "etcdserver: user name is empty")
-        #expect(try refusal("cluster/member/list", "{}") == "", "clients look for the members before they log in")
+        #expect(try refusal("cluster/member/list", "{}") == "etcdserver: user name is empty")
+        #expect(try refusal("cluster/member/list", "{}", as: user) == "")
         #expect(try refusal("auth/user/get", #"{"name":"u"}"#, as: user) == "" && refusal("auth/user/get", #"{"name":"root"}"#, as: user) == denied)
         let clients = try server.onLoop { $0.clients.map { String(decoding: $0, as: UTF8.self) } }
         #expect(clients.contains { $0.hasPrefix("u@127.0.0.1:") }, "the log tells who it was")
@@ -119,7 +120,7 @@ struct AuthTests {
             #expect(try server.ask("DELETE", "/v2/members/7", fields: field).status == status, "\(credentials)")
         }
         #expect(try server.ask("DELETE", "/v2/members/7", fields: "Authorization: \(try token("root", "secret"))\r\n").status == 404)
-        #expect(try server.ask("GET", "/v2/members").status == 200)
+        #expect(try server.ask("GET", "/v2/members").status == 401)
     }
 
     @Test("A watch ends when the right to it goes, and others go on")

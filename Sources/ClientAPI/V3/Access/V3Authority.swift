@@ -1,7 +1,6 @@
 import Access
 import Crypto
 import FoundationEssentials
-import HTTPTransport
 import ReplicaHost
 import Revisions
 
@@ -10,7 +9,8 @@ import Revisions
 /// A caller names himself by a token that `Authenticate` has given him, or by his certificate. What he may do is looked at here, so that he hears of
 /// it at once and costs nobody anything; once more when what he has read is there; and, for a change, when its turn in the log comes.
 final class V3Authority {
-    let access: any RangeAccessDoor
+    let access: any RangeAccessDoor & ReplicaDoor
+    let policy: AccessPolicy
     private let revisions: any RevisionDoor
     let passwords: PasswordBook
     /// Nil: tokens are random, and the log tells all members whose they are.
@@ -21,7 +21,11 @@ final class V3Authority {
 
     private static let signedMax = 4096
 
-    init(_ access: any RangeAccessDoor, _ revisions: any RevisionDoor, desk: PasswordDesk, key: TokenKey?) {
+    init(
+        _ access: any RangeAccessDoor & ReplicaDoor, _ revisions: any RevisionDoor, desk: PasswordDesk, key: TokenKey?,
+        policy: AccessPolicy = AccessPolicy()
+    ) {
+        self.policy = policy
         self.access = access
         self.revisions = revisions
         self.key = key
@@ -32,57 +36,44 @@ final class V3Authority {
 
     // MARK: Deciding
 
+    /// Authenticates the caller again and checks `act`, for a later message of a stream that `AccessGate` has admitted.
+    ///
     /// - Throws: what etcd says to those who may not.
     func authorize(_ caller: V3Caller, _ act: V3Act) throws(V3Error) {
+        if case .anybody = act { return }
         guard access.isRangeAccessEnabled else {
             caller.identity = nil
+            if areKeysClosed { throw .permissionDenied }
             return
         }
-        if case .anybody = act { return }
-        do throws(V3Error) {
-            let revision = try identify(caller)
-            guard let user = caller.identity?.user else { throw .userEmpty }
-            let rights = access.rangeAccess
-            switch act {
-            case .anybody: break
-            case .known: if rights.user(user) == nil { throw .permissionDenied }
-            case .operation(let operation):
-                if let revision, revision < rights.revision { throw .accessRevisionOld }
-                if !rights.allows(user, operation) { throw .permissionDenied }
-            case .operate, .maintain:
-                if rights.user(user) == nil { throw .userNotFound }
-                if !rights.isRoot(user) { throw .permissionDenied }
-            }
-        } catch {
-            guard case .maintain = act else { throw error }
-            throw error.withoutTranslation
+        try identify(caller)
+        guard let user = caller.identity?.user else { throw .userEmpty }
+        switch act {
+        case .anybody: break
+        case .known: if access.rangeAccess.user(user) == nil { throw .permissionDenied }
+        case .operation(let operation): try checkRights(of: caller, to: operation)
         }
     }
 
-    /// For requests to other parts of the server: a token of this API, or a name and a password as the v2 API takes them.
-    func isRoot(_ request: HTTPRequest, _ then: @escaping (Bool) -> Void) {
-        let field = request.bytes(of: .authorization) ?? []
-        if let credentials = BasicCredentials(field) {
-            return passwords.check(credentials.password, of: credentials.user, from: request.remoteAddress) { [access] verdict in
-                if case .right = verdict { then(access.rangeAccess.isRoot(credentials.user)) } else { then(false) }
-            }
-        }
-        let caller = V3Caller(address: request.remoteAddress, commonName: request.commonName, token: field)
-        do throws(V3Error) {
-            try authorize(caller, .operate)
-            then(true)
-        } catch {
-            then(false)
-        }
+    /// Checks the rights of an authenticated caller on every key of `operation`.
+    func checkRights(of caller: V3Caller, to operation: Operation) throws(V3Error) {
+        guard access.isRangeAccessEnabled else { return }
+        let rights = access.rangeAccess
+        if let revision = caller.identity?.revision, revision < rights.revision { throw .accessRevisionOld }
+        if !rights.allows(caller.identity?.user, operation) { throw .permissionDenied }
     }
+
+    private var areKeysClosed: Bool { access.isAccessEnabled && !policy.allows(.keys(.v3), in: access.access) }
 
     /// What was read may be told: the right to it may have gone meanwhile.
     func mayStillRead(_ caller: V3Caller, _ operation: Operation) -> Bool {
-        !access.isRangeAccessEnabled || isSame(caller.identity) && access.rangeAccess.allows(caller.identity?.user, operation)
+        guard access.isRangeAccessEnabled else { return !areKeysClosed }
+        return isSame(caller.identity) && access.rangeAccess.allows(caller.identity?.user, operation)
     }
 
     func mayStillRead(_ identity: V3Caller.Identity?, _ range: KeyRange) -> Bool {
-        !access.isRangeAccessEnabled || isSame(identity) && access.rangeAccess.allows(identity?.user, .read, range)
+        guard access.isRangeAccessEnabled else { return !areKeysClosed }
+        return isSame(identity) && access.rangeAccess.allows(identity?.user, .read, range)
     }
 
     /// His token has named him before on this call, and that holds beyond the token's time.
@@ -105,20 +96,36 @@ final class V3Authority {
     // MARK: Who it is
 
     /// Sets the caller's identity; nil when he names nobody.
-    ///
-    /// - Returns: the revision of users and roles by which he goes, if that is not the newest.
-    private func identify(_ caller: V3Caller) throws(V3Error) -> UInt64? {
+    func identify(_ caller: V3Caller) throws(V3Error) {
         caller.identity = nil
         let token = Self.bare(caller.token)
         guard !token.isEmpty else {
             if !caller.commonName.isEmpty { caller.identity = identity(of: caller.commonName) }
-            return nil
+            return
         }
         guard let key else {
             guard let parts = SimpleToken(token), let user = access.user(ofToken: parts.mark) else { throw .tokenInvalid }
             caller.identity = identity(of: user)
-            return nil
+            return
         }
+        guard let claims = verifiedClaims(of: token, key) else { throw .tokenInvalid }
+        var found = identity(of: AccessName(claims.username.utf8))
+        found.revision = claims.revision
+        if let credential = claims.credential {
+            guard credential == found.password.map(Self.digest) else { throw .tokenInvalid }
+        } else if claims.revision < access.rangeAccess.revision {
+            // Without the claim, any later change of users or roles may have been a change of this password.
+            throw .accessRevisionOld
+        }
+        caller.identity = found
+    }
+
+    /// Identifies a password hash in a signed token. Every new password has a new salt, and so another digest.
+    private static func digest(_ passwordHash: AccessName) -> String {
+        String(decoding: SimpleToken.mark(passwordHash).prefix(32), as: UTF8.self)
+    }
+
+    private func verifiedClaims(of token: [UInt8], _ key: TokenKey) -> TokenKey.Claims? {
         let now = Int64(Date().timeIntervalSince1970)
         var claims = signed[token]
         if let end = claims?.exp, now >= end { claims = nil }
@@ -127,12 +134,10 @@ final class V3Authority {
             if signed.count >= Self.signedMax { signed = [:] }
             signed[token] = claims
         }
-        guard let claims else { throw .tokenInvalid }
-        caller.identity = identity(of: AccessName(claims.username.utf8))
-        return claims.revision
+        return claims
     }
 
-    private func identity(of user: AccessName) -> V3Caller.Identity {
+    func identity(of user: AccessName) -> V3Caller.Identity {
         V3Caller.Identity(user: user, password: access.rangeAccess.user(user)?.password)
     }
 
@@ -144,7 +149,12 @@ final class V3Authority {
 
     /// His token was given so lately that this member may not have heard of it.
     func mustWait(for caller: V3Caller) -> Bool {
-        guard !caller.token.isEmpty, key == nil, let token = SimpleToken(Self.bare(caller.token)) else { return false }
+        if caller.token.isEmpty { return false }
+        if let key {
+            guard let claims = verifiedClaims(of: Self.bare(caller.token), key), claims.credential != nil else { return false }
+            return claims.revision > access.rangeAccess.revision
+        }
+        guard let token = SimpleToken(Self.bare(caller.token)) else { return false }
         return token.index > access.appliedIndex && access.user(ofToken: token.mark) == nil
     }
 
@@ -156,7 +166,9 @@ final class V3Authority {
     /// - Parameter revision: of users and roles, when the password was looked at.
     func makeToken(for user: AccessName, revision: UInt64, _ caller: V3Caller, _ body: @escaping (Result<String, V3Error>) -> Void) {
         if let key {
-            let token = key.token(String(decoding: user, as: UTF8.self), revision: revision, at: Int64(Date().timeIntervalSince1970))
+            let token = key.token(
+                String(decoding: user, as: UTF8.self), revision: revision,
+                credential: identity(of: user).password.map(Self.digest), at: Int64(Date().timeIntervalSince1970))
             return body(token.map { .success($0) } ?? .failure(V3Error(.unknown, "auth: token signing attempted with verify-only key")))
         }
         let secret = SimpleToken.random()
@@ -178,7 +190,7 @@ final class V3Authority {
 
     func remove(_ call: any GuardedCall) { watching[ObjectIdentifier(call)] = nil }
 
-    private func follow() {
+    func follow() {
         signed = [:]
         for call in watching.values { call.rightsChanged() }
     }

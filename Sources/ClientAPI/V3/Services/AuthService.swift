@@ -10,6 +10,8 @@ final class AuthService {
     private let core: V3Core
     private var authority: V3Authority { core.authority }
 
+    /// The rule of every method that changes or lists users and roles.
+    static let accessRule = AccessRule.rootOf(.v3, .linearizable)
     /// How often a password is looked at when users and roles change all the time.
     private static let attemptsMax = 10
 
@@ -22,8 +24,7 @@ final class AuthService {
     func disable(_ request: Etcdserverpb_AuthDisableRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) { change(.disable, caller, answer) }
 
     func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        look(caller, answer) { (access) throws(V3Error) in
-            try self.core.authorize(caller, .operate)
+        look(answer) { (access) throws(V3Error) in
             var status = Etcdserverpb_AuthStatusResponse()
             status.enabled = access.isEnabled
             status.authRevision = access.revision
@@ -43,7 +44,7 @@ final class AuthService {
 
     private func logIn(_ user: AccessName, _ password: [UInt8], _ caller: V3Caller, attempts: Int, _ answer: @escaping UnaryAnswer) {
         guard !caller.hasLeft else { return }
-        guard authority.access.isRangeAccessEnabled else { return answer(.failure(.authenticationOff)) }
+        guard authority.access.isRangeAccessEnabled else { return logInAsV2Root(user, password, caller, answer) }
         let revision = authority.access.rangeAccess.revision
         authority.passwords.check(password, of: user, from: caller.address) { [self] verdict in
             switch verdict {
@@ -66,6 +67,19 @@ final class AuthService {
         }
     }
 
+    /// Lets the v2 root administer the cluster with a v3 client while v3 authentication is off. Such clients send only tokens,
+    /// so the token is the Basic credentials themselves: every member can verify it, and it ends with the password.
+    private func logInAsV2Root(_ user: AccessName, _ password: [UInt8], _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
+        guard core.replica.isAccessEnabled else { return answer(.failure(.authenticationOff)) }
+        core.gate.authenticator.passwords.check(password, of: user, from: caller.address) { [core] verdict in
+            if verdict == .busy { return answer(.failure(.tooManyRequests)) }
+            guard verdict == .right, core.replica.access.isRoot(user) else { return answer(.failure(.authenticationOff)) }
+            var response = Etcdserverpb_AuthenticateResponse()
+            response.token = "Basic " + Data(user + [UInt8(ascii: ":")] + password).base64EncodedString()
+            answer(.success(response.encoded(core.header)))
+        }
+    }
+
     // MARK: Users
 
     func addUser(_ request: Etcdserverpb_AuthUserAddRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
@@ -83,15 +97,11 @@ final class AuthService {
     private func hash(
         _ password: String, _ caller: V3Caller, _ answer: @escaping UnaryAnswer, _ command: @escaping (AccessName) -> RangeAccessCommand
     ) {
-        do throws(V3Error) {
-            try core.authorize(caller, .operate)
-        } catch {
-            return answer(.failure(error))
-        }
         // No password is right for a user with an empty hash.
         if password.isEmpty { return change(command([]), caller, answer) }
         authority.passwords.hash(Array(password.utf8), from: caller.address) { [self] hash in
             guard let hash else { return answer(.failure(.tooManyRequests)) }
+            guard core.gate.stillAllows(caller, Self.accessRule) else { return answer(.failure(.permissionDenied)) }
             change(command(hash), caller, answer)
         }
     }
@@ -103,8 +113,7 @@ final class AuthService {
     /// Everybody may look at himself.
     func getUser(_ request: Etcdserverpb_AuthUserGetRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         let name = AccessName(request.name.utf8)
-        look(caller, answer) { (access) throws(V3Error) in
-            try self.core.authorize(caller, .known)
+        look(answer) { (access) throws(V3Error) in
             if !access.isRoot(caller.identity?.user), caller.identity?.user != name { throw .permissionDenied }
             guard let user = access.user(name) else { throw .userNotFound }
             var response = Etcdserverpb_AuthUserGetResponse()
@@ -114,8 +123,7 @@ final class AuthService {
     }
 
     func listUsers(_ request: Etcdserverpb_AuthUserListRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        look(caller, answer) { (access) throws(V3Error) in
-            try self.core.authorize(caller, .operate)
+        look(answer) { (access) throws(V3Error) in
             var response = Etcdserverpb_AuthUserListResponse()
             response.users = access.users.map(\.name.text)
             return response.encoded(self.core.header)
@@ -143,8 +151,7 @@ final class AuthService {
     /// Everybody may look at the roles that he has.
     func getRole(_ request: Etcdserverpb_AuthRoleGetRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         let name = AccessName(request.role.utf8)
-        look(caller, answer) { (access) throws(V3Error) in
-            try self.core.authorize(caller, .known)
+        look(answer) { (access) throws(V3Error) in
             if !access.isRoot(caller.identity?.user), caller.identity.flatMap({ access.user($0.user) })?.roles.contains(name) != true {
                 throw .permissionDenied
             }
@@ -162,8 +169,7 @@ final class AuthService {
     }
 
     func listRoles(_ request: Etcdserverpb_AuthRoleListRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        look(caller, answer) { (access) throws(V3Error) in
-            try self.core.authorize(caller, .operate)
+        look(answer) { (access) throws(V3Error) in
             var response = Etcdserverpb_AuthRoleListResponse()
             response.roles = access.roles.map(\.name.text)
             return response.encoded(self.core.header)
@@ -186,11 +192,6 @@ final class AuthService {
     // MARK: Answers
 
     private func change(_ command: RangeAccessCommand, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .operate)
-        } catch {
-            return answer(.failure(error))
-        }
         authority.access.changeRangeAccess(command, client: caller.client) { [core] result in
             switch result {
             case .done: answer(.success(ByteBuffer(header: core.header)))
@@ -202,18 +203,12 @@ final class AuthService {
         }
     }
 
-    /// Reads users and roles as they are when everything that was committed is applied here.
-    private func look(
-        _ caller: V3Caller, _ answer: @escaping UnaryAnswer, _ body: @escaping (RangeAccess) throws(V3Error) -> ByteBuffer
-    ) {
-        if caller.requiresLeader, core.replica.status.leader == 0 { return answer(.failure(.noLeader)) }
-        core.revisions.catchUp { [authority] reason in
-            if let reason { return answer(.failure(V3Error(reason))) }
-            do throws(V3Error) {
-                answer(.success(try body(authority.access.rangeAccess)))
-            } catch {
-                answer(.failure(error))
-            }
+    /// Reads users and roles. The rule of the method has made this member catch up.
+    private func look(_ answer: UnaryAnswer, _ body: (RangeAccess) throws(V3Error) -> ByteBuffer) {
+        do throws(V3Error) {
+            answer(.success(try body(authority.access.rangeAccess)))
+        } catch {
+            answer(.failure(error))
         }
     }
 }

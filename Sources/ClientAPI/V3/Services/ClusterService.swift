@@ -9,11 +9,6 @@ final class ClusterService {
     init(_ core: V3Core) { self.core = core }
 
     func list(_ request: Etcdserverpb_MemberListRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .anybody)
-        } catch {
-            return answer(.failure(error))
-        }
         guard request.linearizable else { return answer(.success(members())) }
         let token = core.revisions.catchUp { [self] reason in answer(reason.map { .failure(V3Error($0)) } ?? .success(members())) }
         core.withdraw(token, whenLeft: caller)
@@ -21,7 +16,6 @@ final class ClusterService {
 
     func add(_ request: Etcdserverpb_MemberAddRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         do throws(V3Error) {
-            try core.authorize(caller, .operate)
             let urls = try Self.checked(request.peerUrls)
             let told = { [self] (result: MemberChangeResult) in
                 guard case .done(let member?) = result else { return answer(changed(result)) }
@@ -43,7 +37,6 @@ final class ClusterService {
 
     func update(_ request: Etcdserverpb_MemberUpdateRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         do throws(V3Error) {
-            try core.authorize(caller, .operate)
             let urls: [String]
             do throws(V3Error) { urls = try Self.checked(request.peerUrls) } catch {
                 throw core.replica.members.contains { $0.id == request.id } ? error : .memberNotFound
@@ -55,32 +48,22 @@ final class ClusterService {
     }
 
     func promote(_ request: Etcdserverpb_MemberPromoteRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .operate)
-            core.cluster.promote(member: request.id) { [self] result in
-                switch result {
-                case .done: answer(.success(members()))
-                case .unknown: answer(.failure(.memberNotFound))
-                case .notALearner: answer(.failure(.notALearner))
-                case .notInSync: answer(.failure(.learnerNotReady))
-                case .refused(let text): answer(.failure(V3Error(refusal: text)))
-                case .unavailable(let reason): answer(.failure(V3Error(reason)))
-                }
+        core.cluster.promote(member: request.id) { [self] result in
+            switch result {
+            case .done: answer(.success(members()))
+            case .unknown: answer(.failure(.memberNotFound))
+            case .notALearner: answer(.failure(.notALearner))
+            case .notInSync: answer(.failure(.learnerNotReady))
+            case .refused(let text): answer(.failure(V3Error(refusal: text)))
+            case .unavailable(let reason): answer(.failure(V3Error(reason)))
             }
-        } catch {
-            answer(.failure(error))
         }
     }
 
     private func change(_ change: MemberChange, _ id: UInt64, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .operate)
-            // 0 is no identity; nobody has it.
-            if id == 0 { throw .memberNotFound }
-            core.replica.change(change) { [self] in answer(changed($0)) }
-        } catch {
-            answer(.failure(error))
-        }
+        // 0 is no identity; nobody has it.
+        if id == 0 { return answer(.failure(.memberNotFound)) }
+        core.replica.change(change) { [self] in answer(changed($0)) }
     }
 
     private func changed(_ result: MemberChangeResult) -> Result<ByteBuffer, V3Error> {

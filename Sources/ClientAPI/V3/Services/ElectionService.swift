@@ -18,7 +18,6 @@ final class ElectionService {
     }
 
     func campaign(_ request: V3electionpb_CampaignRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        if let error = refusal(of: caller) { return answer(.failure(error)) }
         let (name, value) = (Array(request.name), Array(request.value))
         core.lease(request.lease, caller) { [self] result in
             switch result {
@@ -56,7 +55,6 @@ final class ElectionService {
     }
 
     func proclaim(_ request: V3electionpb_ProclaimRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        if let error = refusal(of: caller) { return answer(.failure(error)) }
         guard request.hasLeader else { return answer(.failure(Self.leaderMissing)) }
         let leader = request.leader
         if leader.key.isEmpty { return answer(.failure(V3Error.keyEmpty.withoutCode)) }
@@ -84,7 +82,6 @@ final class ElectionService {
     }
 
     func resign(_ request: V3electionpb_ResignRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        if let error = refusal(of: caller) { return answer(.failure(error)) }
         guard request.hasLeader else { return answer(.failure(Self.leaderMissing)) }
         recipes.delete(Array(request.leader.key), createdAt: request.leader.rev, caller) { [core] result in
             answer(result.map { ByteBuffer(header: core.header($0)) })
@@ -92,22 +89,12 @@ final class ElectionService {
     }
 
     func leader(_ request: V3electionpb_LeaderRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        if let error = refusal(of: caller) { return answer(.failure(error)) }
         recipes.read(StoreRecipes.range(below: StoreRecipes.prefix(Array(request.name)), order: .ascending), caller) { [core] result in
             switch result {
             case .failure(let error): answer(.failure(error))
             case .success((nil, _)): answer(.failure(Self.noLeader))
             case .success((let state?, let revision)): answer(.success(.leader(state, core.header(revision))))
             }
-        }
-    }
-
-    private func refusal(of caller: V3Caller) -> V3Error? {
-        do throws(V3Error) {
-            try core.authorize(caller, .known)
-            return nil
-        } catch {
-            return error
         }
     }
 }
@@ -132,7 +119,6 @@ final class ObserveCall: Inlet {
     func receive(_ message: ByteBuffer) {
         guard prefix == nil else { return }
         do throws(V3Error) {
-            try core.authorize(caller, .known)
             prefix = StoreRecipes.prefix(Array(try V3electionpb_LeaderRequest(decoding: message).name))
             outlet.chargeState(3 * message.readableBytes)
             look()

@@ -11,7 +11,7 @@ final class KVService {
     func range(_ message: ByteBuffer, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         do throws(V3Error) {
             let (request, isSerializable) = try KVRequests.range(message)
-            try core.authorize(caller, .operation(.range(request)))
+            try core.authority.checkRights(of: caller, to: .range(request))
             if let long = LongRange(request, core, caller, answer) { return long.read(isSerializable: isSerializable) }
             read(.range(request), isSerializable: isSerializable, caller, answer)
         } catch {
@@ -22,7 +22,7 @@ final class KVService {
     func put(_ message: ByteBuffer, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         do throws(V3Error) {
             let request = try KVRequests.put(message)
-            try core.authorize(caller, .operation(.put(request)))
+            try core.authority.checkRights(of: caller, to: .put(request))
             try checkSize(message)
             try core.checkAlarms(adds: message.readableBytes)
             change(.put(request), caller, answer)
@@ -34,7 +34,7 @@ final class KVService {
     func deleteRange(_ message: ByteBuffer, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         do throws(V3Error) {
             let request = try KVRequests.delete(message)
-            try core.authorize(caller, .operation(.delete(request)))
+            try core.authority.checkRights(of: caller, to: .delete(request))
             try checkSize(message)
             try core.checkAlarms(adds: nil)
             change(.delete(request), caller, answer)
@@ -46,7 +46,7 @@ final class KVService {
     func txn(_ message: ByteBuffer, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         do throws(V3Error) {
             let request = try TxnRequest(message, operationsMax: core.limits.operationsMax)
-            try core.authorize(caller, .operation(.txn(request.txn)))
+            try core.authority.checkRights(of: caller, to: .txn(request.txn))
             guard request.writes else { return read(.txn(request.txn), isSerializable: request.isSerializable, caller, answer) }
             try checkSize(message)
             try core.checkAlarms(adds: request.puts ? message.readableBytes : nil)
@@ -65,7 +65,6 @@ final class KVService {
                 if field == 1 { revision = value.signed }
                 if field == 2 { isPhysical = value.isTrue }
             }
-            try core.authorize(caller, .known)
             // What is not there at all has been compacted, so to speak.
             if revision <= 0 { throw .compacted }
             try core.checkAlarms(adds: nil)

@@ -20,7 +20,6 @@ final class LeaseService {
                 if field == 1 { seconds = value.signed }
                 if field == 2 { id = value.signed }
             }
-            try core.authorize(caller, .known)
             try core.checkAlarms(adds: 0)
             if seconds > Self.secondsMax { throw .leaseTooLong }
             grant(id, seconds: max(seconds, core.leaseSecondsMin), caller, answer)
@@ -43,7 +42,6 @@ final class LeaseService {
 
     func revoke(_ request: Etcdserverpb_LeaseRevokeRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         do throws(V3Error) {
-            try core.authorize(caller, .known)
             if request.id == 0 { throw .leaseNotFound }
             try core.checkAlarms(adds: nil)
             let token = core.revisions.propose(.revoke(leases: [request.id], isExpiry: false), client: caller.client) { [core] result in
@@ -56,38 +54,32 @@ final class LeaseService {
     }
 
     func timeToLive(_ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .known)
-            core.revisions.timeToLive(lease: request.id, withKeys: request.keys) { [core] result in
-                switch result {
-                case .failure(let reason): answer(.failure(V3Error(reason)))
-                case .success(let time?) where !time.keys.allSatisfy({ core.authority.mayStillRead(caller.identity, KeyRange($0)) }):
-                    answer(.failure(.permissionDenied))
-                case .success(let time):
-                    var buffer = ByteBuffer(header: core.header)
-                    buffer.writeField(2, request.id)
-                    buffer.writeField(3, time?.leftSeconds ?? -1)
-                    buffer.writeField(4, time?.grantedSeconds ?? 0)
-                    for key in time?.keys ?? [] { buffer.writeField(5, key) }
-                    answer(.success(buffer))
-                }
+        core.revisions.timeToLive(lease: request.id, withKeys: request.keys) { [core] result in
+            switch result {
+            case .failure(let reason): answer(.failure(V3Error(reason)))
+            case .success(let time?) where !time.keys.allSatisfy({ core.authority.mayStillRead(caller.identity, KeyRange($0)) }):
+                answer(.failure(.permissionDenied))
+            case .success(let time):
+                var buffer = ByteBuffer(header: core.header)
+                buffer.writeField(2, request.id)
+                buffer.writeField(3, time?.leftSeconds ?? -1)
+                buffer.writeField(4, time?.grantedSeconds ?? 0)
+                for key in time?.keys ?? [] { buffer.writeField(5, key) }
+                answer(.success(buffer))
             }
-        } catch {
-            answer(.failure(error))
         }
     }
 
     func leases(_ request: Etcdserverpb_LeaseLeasesRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .known)
+        let leases = core.revisions.leases
+        core.leaseRights.check(caller, may: .read, leases: leases[...]) { [core] error in
+            if let error { return answer(.failure(error)) }
             var buffer = ByteBuffer(header: core.header)
-            for lease in core.revisions.leases {
+            for lease in leases {
                 buffer.writeMessageHead(2, bytes: ProtobufSize.field(lease))
                 buffer.writeField(1, lease)
             }
             answer(.success(buffer))
-        } catch {
-            answer(.failure(error))
         }
     }
 }
@@ -154,7 +146,11 @@ final class KeepAliveCall: Inlet {
             let number = first + asked.count
             asked.append(Asked(lease: lease))
             outlet.chargeState(Self.bytesPerRequest)
-            core.revisions.keepAlive(lease: lease) { [weak self] in self?.take($0, number) }
+            core.leaseRights.check(caller, may: .write, leases: [lease]) { [weak self, lease] error in
+                guard let self, !hasEnded else { return }
+                if let error { return finish(error) }
+                core.revisions.keepAlive(lease: lease) { [weak self] in self?.take($0, number) }
+            }
         } catch {
             finish(error)
         }

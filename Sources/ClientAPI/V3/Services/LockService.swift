@@ -17,11 +17,6 @@ final class LockService {
     }
 
     func lock(_ request: V3lockpb_LockRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .known)
-        } catch {
-            return answer(.failure(error))
-        }
         let name = Array(request.name)
         core.lease(request.lease, caller) { [self] result in
             switch result {
@@ -70,12 +65,7 @@ final class LockService {
     private func release(_ key: [UInt8], _ caller: V3Caller) { recipes.delete(key, caller) { _ in } }
 
     func unlock(_ request: V3lockpb_UnlockRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        do throws(V3Error) {
-            try core.authorize(caller, .known)
-            if request.key.isEmpty { throw V3Error.keyEmpty.withoutCode }
-        } catch {
-            return answer(.failure(error))
-        }
+        if request.key.isEmpty { return answer(.failure(V3Error.keyEmpty.withoutCode)) }
         recipes.delete(Array(request.key), caller) { [core] result in
             answer(result.map { ByteBuffer(header: core.header($0)) })
         }

@@ -10,23 +10,23 @@ final class MaintenanceService {
     init(_ core: V3Core) { self.core = core }
 
     func status(_ request: Etcdserverpb_StatusRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        perform(.anybody, caller, answer) { [core] in
-            let status = core.replica.status
-            let bytes = core.cluster.storeBytes
-            var message = Etcdserverpb_StatusResponse()
-            message.version = core.limits.serverVersion
-            (message.dbSize, message.dbSizeInUse) = (Int64(clamping: bytes.total), Int64(clamping: bytes.inUse))
-            (message.leader, message.raftTerm) = (status.leader, status.term)
-            (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
-            message.isLearner = core.replica.members.first { $0.id == status.memberID }?.isLearner ?? false
-            if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
-            message.errors += core.cluster.alarms.map { "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") " }
-            answer(.success(message.encoded(core.header)))
-        }
+        let status = core.replica.status
+        let bytes = core.cluster.storeBytes
+        var message = Etcdserverpb_StatusResponse()
+        message.version = core.limits.serverVersion
+        (message.dbSize, message.dbSizeInUse) = (Int64(clamping: bytes.total), Int64(clamping: bytes.inUse))
+        (message.leader, message.raftTerm) = (status.leader, status.term)
+        (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
+        message.isLearner = core.replica.members.first { $0.id == status.memberID }?.isLearner ?? false
+        if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
+        message.errors += core.cluster.alarms.map { "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") " }
+        answer(.success(message.encoded(core.header)))
     }
 
     func alarm(_ request: Etcdserverpb_AlarmRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        perform(request.action == .get ? .anybody : .operate, caller, answer) { [core] in
+        // The method's rule covers the list of alarms. A change needs root.
+        MethodGuard(core: core, rule: request.action == .get ? .anyone : .root(.linearizable)).admit(caller) { [core] error in
+            if let error { return answer(.failure(error)) }
             let kind: MemberAlarm.Kind? =
                 switch request.alarm {
                 case .nospace: .noSpace
@@ -62,10 +62,8 @@ final class MaintenanceService {
 
     /// The space of what is gone comes back by itself; whoever asks wants to see it.
     func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        perform(.maintain, caller, answer) { [core] in
-            // The answer of etcd has not even a header.
-            core.cluster.giveBackSpace { reason in answer(reason.map { .failure(V3Error($0)) } ?? .success(ByteBuffer())) }
-        }
+        // The answer of etcd has not even a header.
+        core.cluster.giveBackSpace { reason in answer(reason.map { .failure(V3Error($0)) } ?? .success(ByteBuffer())) }
     }
 
     func hash(_ request: Etcdserverpb_HashRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
@@ -83,46 +81,33 @@ final class MaintenanceService {
     private func hash(
         revision: Int64, _ caller: V3Caller, _ answer: @escaping UnaryAnswer, _ write: @escaping (RevisionHash, inout ByteBuffer) -> Void
     ) {
-        perform(.maintain, caller, answer) { [core] in
-            core.cluster.hash(revision: revision) { result in
-                answer(
-                    core.answer(result) { found, header in
-                        var buffer = ByteBuffer(header: header)
-                        write(found, &buffer)
-                        return buffer
-                    })
-            }
+        core.cluster.hash(revision: revision) { [core] result in
+            answer(
+                core.answer(result) { found, header in
+                    var buffer = ByteBuffer(header: header)
+                    write(found, &buffer)
+                    return buffer
+                })
         }
     }
 
     func moveLeader(_ request: Etcdserverpb_MoveLeaderRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        perform(.operate, caller, answer) { [core] in
-            guard core.replica.status.isLeader else { return answer(.failure(.notLeader)) }
-            guard core.replica.members.contains(where: { $0.id == request.targetID && !$0.isLearner }) else {
-                return answer(.failure(.badTransferee))
-            }
-            core.cluster.moveLeadership(to: request.targetID) { result in
-                switch result {
-                case .done: answer(.success(ByteBuffer(header: core.header)))
-                case .notLeader: answer(.failure(.notLeader))
-                case .badTarget: answer(.failure(.badTransferee))
-                case .unavailable(let reason): answer(.failure(V3Error(reason)))
-                }
+        guard core.replica.status.isLeader else { return answer(.failure(.notLeader)) }
+        guard core.replica.members.contains(where: { $0.id == request.targetID && !$0.isLearner }) else {
+            return answer(.failure(.badTransferee))
+        }
+        core.cluster.moveLeadership(to: request.targetID) { [core] result in
+            switch result {
+            case .done: answer(.success(ByteBuffer(header: core.header)))
+            case .notLeader: answer(.failure(.notLeader))
+            case .badTarget: answer(.failure(.badTransferee))
+            case .unavailable(let reason): answer(.failure(V3Error(reason)))
             }
         }
     }
 
     /// The files of this store are not etcd's: there is no release to go back to.
     func downgrade(_ request: Etcdserverpb_DowngradeRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
-        perform(.operate, caller, answer) { answer(.failure(request.action == .cancel ? .noDowngrade : .downgradeTargetInvalid)) }
-    }
-
-    private func perform(_ act: V3Act, _ caller: V3Caller, _ answer: UnaryAnswer, _ body: () -> Void) {
-        do throws(V3Error) {
-            try core.authorize(caller, act)
-        } catch {
-            return answer(.failure(error))
-        }
-        body()
+        answer(.failure(request.action == .cancel ? .noDowngrade : .downgradeTargetInvalid))
     }
 }

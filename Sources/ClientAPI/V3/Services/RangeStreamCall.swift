@@ -30,7 +30,7 @@ final class RangeStreamCall: Inlet {
         guard request == nil else { return }
         do throws(V3Error) {
             let (request, isSerializable) = try KVRequests.range(message)
-            try core.authorize(caller, .operation(.range(request)))
+            try core.authority.checkRights(of: caller, to: .range(request))
             self.request = request
             // In another order than that of the keys there is no going on behind the last one.
             let isWhole =

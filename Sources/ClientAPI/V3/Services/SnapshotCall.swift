@@ -25,6 +25,7 @@ final class SnapshotCall: Inlet {
     private var pace = TransferPace()
     private var task: RepeatedTask?
 
+    static let accessRule = AccessRule.root(.local)
     private static let pieceBytes = 64 << 10
 
     init(_ core: V3Core, _ caller: V3Caller, _ outlet: any Outlet) {
@@ -36,11 +37,6 @@ final class SnapshotCall: Inlet {
     func receive(_ message: ByteBuffer) {
         if hasBegun { return }
         hasBegun = true
-        do throws(V3Error) {
-            try core.authorize(caller, .maintain)
-        } catch {
-            return outlet.finish(error)
-        }
         // Before asking: the answer may come at once, and what is set after the end nobody takes back.
         caller.whenLeft { [self] in
             if let token { core.replica.withdraw(token) }
@@ -59,6 +55,11 @@ final class SnapshotCall: Inlet {
 
     private func begin(_ copy: BackupCopy) {
         if caller.hasLeft { return copy.done() }
+        // The copy may contain entries applied since the call was admitted.
+        guard core.gate.stillAllows(caller, Self.accessRule) else {
+            copy.done()
+            return outlet.finish(V3Error.permissionDenied.withoutTranslation)
+        }
         self.copy = copy
         descriptor = open(copy.path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return fail("cannot open the snapshot: errno \(errno)") }

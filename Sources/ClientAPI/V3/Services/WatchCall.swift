@@ -65,7 +65,6 @@ final class WatchCall: Inlet {
         if hasEnded { return }
         do throws(V3Error) {
             if stream == nil {
-                try core.authorize(caller, .anybody)
                 stream = core.revisions.openWatches(self)
                 core.authority.add(self)
             }
@@ -226,7 +225,7 @@ extension WatchCall: RevisionWatchSink {
     }
 
     func events(_ events: [SharedRevisionEvent], watch: Int64, revision: Int64) {
-        guard let watch = watches[watch] else { return }
+        guard let watch = watches[watch], watch.reason.isEmpty else { return }
         let encoded = events.map { watch.wantsPrevious ? $0.withPrevious : $0.plain }
         let bytes = encoded.reduce(0) { $0 + $1.readableBytes }
         guard watch.isFragmented, bytes >= core.limits.messageBytesMax, events.count > 1 else {

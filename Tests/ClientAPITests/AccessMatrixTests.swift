@@ -1,0 +1,220 @@
+import Access
+import EtcdMessages
+import Foundation
+import HTTPTransport
+import NIOCore
+import NIOPosix
+import ReplicaHost
+import Revisions
+import Testing
+
+@testable import ClientAPI
+
+/// The state of both authentication switches and of the `--open-*-keys` flags. The users of both APIs exist in every setting.
+private struct Setting: Sendable {
+    let isV2On: Bool
+    let isV3On: Bool
+    let isOpened: Bool
+
+    static let all = [false, true].flatMap { v2 in
+        [false, true].flatMap { v3 in [false, true].map { Setting(isV2On: v2, isV3On: v3, isOpened: $0) } }
+    }
+
+    /// Both APIs have a user named root, with different passwords. A failure to hash leaves a password that never matches.
+    private static let hashes = ["two", "three"].map { (try? PasswordHash.make(Array($0.utf8))) ?? [] }
+    static let secrets = ["root": "RRRRRRRRRRRRRRRR", "bob": "BBBBBBBBBBBBBBBB"]
+
+    var policy: AccessPolicy {
+        var policy = AccessPolicy()
+        if isOpened { policy.openKeys = [.v2, .v3] }
+        return policy
+    }
+
+    func install(in replica: FakeReplica) {
+        let (root, all, ann, bob) = (BuiltIn.root, Array("all".utf8), Array("ann".utf8), Array("bob".utf8))
+        let (two, three) = (Self.hashes[0], Self.hashes[1])
+        let ranges = RangeAccess(
+            isEnabled: isV3On, revision: 9,
+            users: [
+                RangeUser(name: root, password: three, roles: [root]), RangeUser(name: bob, password: three, roles: [all]),
+            ],
+            roles: [RangeRole(name: all, grants: [.everything])])
+        let users = [
+            User(name: root, password: two), User(name: ann, password: two, roles: [all]),
+            User(name: Array("admin".utf8), password: two, roles: [root]),
+        ]
+        replica.access = AccessState(
+            isEnabled: isV2On, users: users, roles: [Role(name: all, permissions: .everything)], ranges: ranges)
+        for (user, secret) in Self.secrets { replica.tokens[SimpleToken.mark(Array(secret.utf8))] = Array(user.utf8) }
+    }
+}
+
+private enum Caller: CaseIterable {
+    case anonymous, impostor, v2User, v2Root, v3User, v3Root
+
+    var token: String? {
+        switch self {
+        case .impostor: "XXXXXXXXXXXXXXXX.1"
+        case .v3User: Setting.secrets["bob"].map { $0 + ".1" }
+        case .v3Root: Setting.secrets["root"].map { $0 + ".1" }
+        case .anonymous, .v2User, .v2Root: nil
+        }
+    }
+
+    var password: String? {
+        switch self {
+        case .anonymous: nil
+        case .impostor: "root:wrong"
+        case .v2User: "ann:two"
+        case .v2Root: "root:two"
+        case .v3User: "bob:three"
+        case .v3Root: "root:three"
+        }
+    }
+
+    var commonName: String { self == .v2User ? "ann" : self == .v2Root ? "admin" : "" }
+}
+
+/// The expected callers, written out for each setting. This uses neither `AccessRule` nor `AccessPolicy`.
+private enum Audience {
+    case everyone, v2Keys, v3Keys, v2Info, v3Info, administration, v2Users, v3Users, ownV3Account
+
+    func callers(in setting: Setting) -> [Caller] {
+        let all = Caller.allCases
+        let (v2, v3): ([Caller], [Caller]) = ([.v2User, .v2Root], [.v3User, .v3Root])
+        switch (setting.isV2On, setting.isV3On, self) {
+        case (false, false, _), (_, _, .everyone), (true, false, .v2Info): return all
+        case (true, _, .v2Keys): return v2
+        case (_, true, .v3Keys), (_, true, .ownV3Account), (false, true, .v3Info): return v3
+        case (false, true, .v2Keys), (true, false, .v3Keys): return setting.isOpened ? all : []
+        case (false, true, .v2Info): return setting.isOpened ? all : v3
+        case (true, false, .v3Info): return setting.isOpened ? all : v2
+        case (true, true, .v2Info): return setting.isOpened ? all : v2 + v3
+        case (true, true, .v3Info): return v2 + v3
+        case (true, true, .administration): return [.v2Root, .v3Root]
+        case (true, false, _), (true, true, .v2Users): return [.v2Root]
+        case (false, true, _), (true, true, .v3Users): return [.v3Root]
+        }
+    }
+}
+
+private final class RecordingOutlet: Outlet {
+    let takesMore = true
+    var text = ""
+
+    func send(_ message: ByteBuffer) { text += String(buffer: message) }
+    func flush() {}
+    func finish(_ error: V3Error?) { text += error?.message ?? "" }
+}
+
+@Suite("Every route and method, for every caller, with authentication on and off in each API")
+struct AccessMatrixTests {
+    private static let paths = [
+        "/v2/keys/a", "/v2/machines", "/v2/peers", "/v2/members", "/v2/members/7", "/v2/stats/self", "/v2/stats/leader",
+        "/v2/stats/store", "/v2/leader", "/v2/auth/enable", "/v2/auth/users", "/v2/auth/roles", "/v2/auth/users/x",
+        "/v2/auth/roles/x", "/v2/auth/users/x/y", "/version", "/health", "/metrics", "/debug/vars", "/config/local/log",
+        "/etclite/backup", "/livez", "/readyz", "/v3/unknown",
+    ]
+
+    /// Has no `default`: a new route needs a case here, and a path above.
+    private static func audience(of route: Route, _ verb: HTTPVerb) -> Audience {
+        switch route {
+        case .keys: .v2Keys
+        case .machines, .leader, .statsSelf, .statsLeader, .statsStore: .v2Info
+        case .members: verb == .get ? .v2Info : .administration
+        case .authEnable: verb == .get ? .everyone : .v2Users
+        case .authUsers, .authRoles, .authUser, .authRole: .v2Users
+        case .debugVariables, .localLog, .backup: .administration
+        case .version, .health, .metrics, .checks, .authInvalid, .v3: .everyone
+        }
+    }
+
+    private static let refusals = [
+        "permission denied", "user name is empty", "invalid auth token", "user name not found", "user not found",
+    ]
+
+    private static let methods: [(Audience, String)] = [
+        (.everyone, "Authenticate Check Health/Watch"),
+        (.v3Keys, "Range RangeStream Put DeleteRange Txn Watch/Watch Lock Unlock Campaign Proclaim Leader Resign Observe"),
+        (.v3Keys, "LeaseGrant LeaseRevoke LeaseTimeToLive LeaseLeases LeaseKeepAlive"),
+        (.v3Info, "MemberList Status Alarm"),
+        (.administration, "MemberAdd MemberRemove MemberUpdate MemberPromote"),
+        (.administration, "Defragment Hash HashKV MoveLeader Downgrade Snapshot"),
+        (.v3Users, "Compact AuthEnable AuthDisable AuthStatus UserAdd UserList UserDelete UserChangePassword UserGrantRole"),
+        (.v3Users, "UserRevokeRole RoleAdd RoleList RoleDelete RoleGrantPermission RoleRevokePermission"),
+        (.ownV3Account, "UserGet RoleGet"),
+    ]
+
+    @Test func httpRoutesAdmitExactlyTheExpectedCallers() throws {
+        let verbs: [(String, HTTPVerb)] = [("GET", .get), ("HEAD", .head), ("PUT", .put), ("POST", .post), ("DELETE", .delete)]
+        for isOpened in [false, true] {
+            let settings = Setting.all.filter { $0.isOpened == isOpened }
+            var configuration = ClientAPIConfiguration()
+            configuration.accessPolicy = settings[0].policy
+            let server = try APIServer(configuration)
+            for path in Self.paths {
+                let route = try #require(Route(Array(path.utf8), isV2Enabled: true, isJSONEnabled: true))
+                for (name, verb) in verbs where route.takes(verb) {
+                    for setting in settings {
+                        let admitted = try Caller.allCases.filter { caller in
+                            try server.onLoop { setting.install(in: $0) }
+                            let field = caller.password.map { "Authorization: Basic \(Data($0.utf8).base64EncodedString())\r\n" }
+                            return try server.ask(name, path, fields: field ?? "").status != 401
+                        }
+                        #expect(admitted == Self.audience(of: route, verb).callers(in: setting), "\(name) \(path), \(setting)")
+                    }
+                }
+            }
+        }
+    }
+
+    @Test func v3MethodsAdmitExactlyTheExpectedCallers() throws {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let desk = PasswordDesk(loop: loop)
+        var raise = Etcdserverpb_AlarmRequest()
+        raise.action = .activate
+        for setting in Setting.all {
+            let replica = FakeReplica()
+            let services = V3Services(V3Core(replica, limits: V3Limits(), policy: setting.policy, desk: desk, loop: loop))
+            func admitted(to method: V3Method, _ message: ByteBuffer) -> [Caller] {
+                Caller.allCases.filter { caller in
+                    setting.install(in: replica)
+                    let text = Self.call(method, message, as: caller)
+                    return !Self.refusals.contains { text.contains($0) }
+                }
+            }
+            for (path, method) in services.methods {
+                let row = Self.methods.first { _, names in
+                    names.split(separator: " ").contains { path.hasSuffix($0.contains("/") ? ".\($0)" : "/\($0)") }
+                }
+                let audience = try #require(row?.0, "\(path) has no expectation")
+                #expect(admitted(to: method, Self.request(for: path)) == audience.callers(in: setting), "\(path), \(setting)")
+            }
+            let alarm = try #require(services.methods["/etcdserverpb.Maintenance/Alarm"])
+            #expect(admitted(to: alarm, raise.encoded) == Audience.administration.callers(in: setting), "\(setting)")
+        }
+    }
+
+    /// An empty request, except where the handler would refuse that with an authorisation error.
+    private static func request(for path: String) -> ByteBuffer {
+        // Field 1 is the name in each of these, and the create request of a watch.
+        if path.contains("Auth/User") { return ByteBuffer(string: "\n\u{3}bob") }
+        if path.hasSuffix("/RoleGet") { return ByteBuffer(string: "\n\u{3}all") }
+        return path.hasSuffix("Watch/Watch") ? ByteBuffer(bytes: [0x0a, 0]) : ByteBuffer()
+    }
+
+    /// The error and the stream messages of a call, as text. Nothing here is asynchronous: no caller sends a password.
+    private static func call(_ method: V3Method, _ message: ByteBuffer, as caller: Caller) -> String {
+        let client = V3Caller(address: [], commonName: Array(caller.commonName.utf8), token: Array((caller.token ?? "").utf8))
+        defer { client.leave() }
+        let outlet = RecordingOutlet()
+        // Logging in verifies a password on another thread; `CrossAPIAccessTests` covers it.
+        if method.name.hasSuffix("/Authenticate") { return "" }
+        switch method.shape {
+        case .unary(let serve):
+            serve(message, client) { if case .failure(let error) = $0 { outlet.finish(error) } }
+        case .stream(let open): open(client, outlet).receive(message)
+        }
+        return outlet.text
+    }
+}

@@ -1,0 +1,142 @@
+import Access
+import Foundation
+import ReplicaHost
+import Revisions
+import TestSupport
+import Testing
+
+@testable import ClientAPI
+
+@Suite("Authorisation across the two APIs, of leases, and with signed tokens")
+struct CrossAPIAccessTests {
+    private let server: APIServer
+    private let key: TokenKey
+
+    init() throws {
+        key = try TokenKey(method: "HS256", publicKey: nil, privateKey: Array("key".utf8), secondsToLive: 3600)
+        var configuration = ClientAPIConfiguration()
+        configuration.v3.tokenKey = key
+        server = try APIServer(configuration)
+    }
+
+    private func post(_ path: String, _ body: String = "{}", as token: String = "") throws -> String {
+        try server.ask("POST", "/v3/\(path)", form: body, fields: token.isEmpty ? "" : "Authorization: \(token)\r\n")
+    }
+
+    private func must(_ path: String, _ body: String = "{}", as token: String = "") throws {
+        let answer = try post(path, body, as: token)
+        try #require(answer.status == 200, "\(path): \(answer)")
+    }
+
+    private func logIn(_ user: String, _ password: String = "pw") throws -> String {
+        let answer = try post("auth/authenticate", #"{"name":"\#(user)","password":"\#(password)"}"#)
+        return String(try #require(answer.firstMatch(of: /"token":"([^"]+)"/), "\(answer)").output.1)
+    }
+
+    private func enableV3(as token: String = "") throws {
+        try must("auth/user/add", #"{"name":"root","password":"pw"}"#, as: token)
+        try must("auth/user/grant", #"{"user":"root","role":"root"}"#, as: token)
+        try must("auth/enable", as: token)
+    }
+
+    private func enableV2() throws {
+        try #require(try server.ask("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"two"}"#).status == 201)
+        try #require(try server.ask("PUT", "/v2/auth/enable").status == 200)
+    }
+
+    @Test func v2WatchEndsWhenV3AuthenticationIsEnabled() throws {
+        let watch = try server.client()
+        watch.send(APIServer.request("GET", "/v2/keys/a?wait=true&stream=true"))
+        #expect(try watch.take(through: "\r\n\r\n").hasPrefix("HTTP/1.1 200"))
+        try enableV3()
+        #expect(try watch.take(through: "0\r\n\r\n") == "0\r\n\r\n")
+    }
+
+    @Test func v3WatchEndsWhenV2AuthenticationIsEnabled() throws {
+        let watch = try server.client()
+        watch.send(APIServer.request("POST", "/v3/watch", form: #"{"create_request":{"key":"YQ=="}}"#))
+        _ = try watch.take(through: #""created":true"#)
+        try enableV2()
+        #expect(try watch.take(through: "denied").contains(#""canceled":true"#))
+    }
+
+    @Test func v2RootLogsInAndEnablesV3Authentication() throws {
+        try enableV2()
+        #expect(try post("auth/authenticate", #"{"name":"root","password":"bad"}"#).contains("authentication is not enabled"))
+        let token = try logIn("root", "two")
+        #expect(try post("kv/range", #"{"key":"YQ=="}"#, as: token).status == 403)
+        try enableV3(as: token)
+        #expect(try post("auth/disable", as: token).status == 403)
+        try must("kv/range", #"{"key":"YQ=="}"#, as: logIn("root"))
+    }
+
+    @Test func userChangeIsAuthorisedAfterCatchingUp() throws {
+        try server.onLoop { $0.store.heldCatchUps = [] }
+        let client = try server.client()
+        client.send(APIServer.request("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"mine"}"#))
+        try #require(try server.eventually { $0.store.heldCatchUps?.count == 1 })
+        try server.onLoop { replica in
+            replica.access.ranges = RangeAccess(isEnabled: true, revision: 2, users: [], roles: [])
+            replica.store.heldCatchUps?.removeFirst()(nil)
+        }
+        #expect(try client.answer().status == 401)
+    }
+
+    @Test(arguments: [false, true])
+    func signedTokenEndsWithItsPassword(isRecreated: Bool) throws {
+        try enableV3()
+        let root = try logIn("root")
+        func create() throws {
+            try must("auth/user/add", #"{"name":"u","password":"pw"}"#, as: root)
+            try must("auth/user/grant", #"{"user":"u","role":"root"}"#, as: root)
+        }
+        try create()
+        let old = try logIn("u")
+        let revision = try server.onLoop { $0.rangeAccess.revision }
+        let foreign = try #require(key.token("u", revision: revision, at: Int64(Date().timeIntervalSince1970)))
+        for token in [old, foreign] { try must("maintenance/status", as: token) }
+        let watch = try server.client()
+        let request = #"{"create_request":{"key":"YQ=="}}"#
+        watch.send(APIServer.request("POST", "/v3/watch", form: request, fields: "Authorization: \(old)\r\n"))
+        _ = try watch.take(through: #""created":true"#)
+        if isRecreated {
+            try must("auth/user/delete", #"{"name":"u"}"#, as: root)
+            try create()
+        } else {
+            try must("auth/user/changepw", #"{"name":"u","password":"pw"}"#, as: root)
+        }
+        #expect(try watch.take(through: "denied").contains(#""canceled":true"#))
+        for (token, status, error) in [(old, 401, "invalid auth token"), (foreign, 400, "revision of auth store is old")] {
+            for path in ["kv/range", "lock/unlock", "election/resign", "maintenance/status", "auth/disable"] {
+                #expect(try post(path, as: token).contains(error), "\(path)")
+            }
+            #expect(try post("lease/keepalive", as: token).status == status)
+            #expect(try server.ask("GET", "/etclite/backup", fields: "Authorization: \(token)\r\n").status == 401)
+        }
+        try must("maintenance/status", as: logIn("u"))
+    }
+
+    @Test func leaseCallsNeedRightsOnTheAttachedKeys() throws {
+        try must("auth/role/add", #"{"name":"r"}"#)
+        try must("auth/role/grant", #"{"name":"r","perm":{"permType":"READWRITE","key":"YQ=="}}"#)
+        try must("auth/role/grant", #"{"name":"r","perm":{"permType":"READ","key":"Yg=="}}"#)
+        try must("auth/user/add", #"{"name":"u","password":"pw"}"#)
+        try must("auth/user/grant", #"{"user":"u","role":"r"}"#)
+        try enableV3()
+        let (root, user) = (try logIn("root"), try logIn("u"))
+        // More leases than one batch of lookups.
+        try server.onLoop { for id in 1...100 { _ = $0.store.apply(.grant(lease: Int64(id), seconds: 600)) } }
+        func isDenied(_ call: String, _ token: String) throws -> Bool {
+            let body = call == "leases" ? "{}" : call == "timetolive" ? #"{"ID":100,"keys":true}"# : #"{"ID":100}"#
+            let answer = try post("lease/\(call)", body, as: token)
+            #expect(answer.status == 200 || answer.status == 403, "\(answer)")
+            return answer.status == 403
+        }
+        let calls = ["keepalive", "timetolive", "leases"]
+        for (key, denied): (String, [String]) in [("YQ==", []), ("Yg==", ["keepalive"]), ("Yw==", calls)] {
+            try must("kv/put", #"{"key":"\#(key)","lease":100}"#, as: root)
+            #expect(try calls.filter { try isDenied($0, user) } == denied, "\(key)")
+            #expect(try calls.filter { try isDenied($0, root) } == [])
+        }
+    }
+}
