@@ -90,7 +90,7 @@ let targets: [Target] = [
             + [.product(name: "NIOWebSocket", package: "swift-nio")]),
     room(
         "Server",
-        ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaHost", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "Keyspace", "Wire", "Manual", logging]
+        ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replica", "ReplicaHost", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "Keyspace", "Wire", "Manual", logging]
             + nio + [.product(name: "Yams", package: "Yams")]),
     // Workshop and front doors.
     room("ProcessStart"),
@@ -113,7 +113,7 @@ let targets: [Target] = [
     tests("EtcdMessagesTests", ["EtcdMessages", protobuf]),
     tests("RevisionsTests", ["TestSupport", "Revisions"]),
     tests("WireTests", ["TestSupport", "Wire", "Raft", "Keyspace", "Revisions", "Access"]),
-    tests("ReplicaTests", ["TestSupport", "Replica", "Raft", "Keyspace", "Wire"]),
+    tests("ReplicaTests", ["TestSupport", "Replica", "Raft", "Keyspace", "Revisions", "Wire"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests("StorageTests", ["TestSupport", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Access", "Wire"]),
     tests("ReplicaHostTests", ["TestSupport", "ReplicaHost", "Storage", "SQLite", "Raft", "Keyspace", "Revisions", "Access", "Wire"] + nio),

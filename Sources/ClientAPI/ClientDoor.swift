@@ -117,6 +117,9 @@ package final class ClientDoor: HTTPResponder {
         _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
         on exchange: HTTPExchange
     ) {
+        if replica?.isQuarantined == true, !Quarantine.allows(route) {
+            return PlainAnswers.message(exchange, .serviceUnavailable, V2Error(.corrupt).cause)
+        }
         switch route {
         case .version: VersionPage.respond(configuration, clusterVersion: replica?.status.clusterVersion ?? "", on: exchange)
         case .health: health.respond(to: request, query: query, on: exchange)

@@ -53,7 +53,9 @@ package struct Hello: Equatable, Sendable {
         package static let outcomes = Features(rawValue: 4)
         /// Entries of the store with revisions, and messages about its leases.
         package static let revisions = Features(rawValue: 8)
-        static let own: Features = [.parts, .access, .outcomes, .revisions]
+        /// Messages with digests of the sender's state.
+        package static let stateReports = Features(rawValue: 16)
+        static let own: Features = [.parts, .access, .outcomes, .revisions, .stateReports]
     }
 
     package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {

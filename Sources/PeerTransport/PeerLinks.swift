@@ -268,7 +268,7 @@ package final class PeerLinks {
 
     func event(_ event: PeerEvent) { if !isClosed { handlers.event(event) } }
 
-    func notice(_ notice: PeerNotice) {
+    package func notice(_ notice: PeerNotice) {
         guard !isClosed else { return }
         if notices.lets(notice, at: second, seconds: limits.noticeSecondsMin) { handlers.notice(notice) }
     }

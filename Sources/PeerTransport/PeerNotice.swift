@@ -15,6 +15,8 @@ package enum PeerNotice: Equatable, Sendable {
     case broken(MemberID, because: String)
     /// Messages for somebody else, or in the name of somebody else.
     case misdirected(MemberID)
+    /// An append with an entry that this version cannot apply.
+    case rejectedEntry(MemberID, Index)
     /// A message that no peer would take.
     case unsendable(MemberID)
     /// The peer takes less than we have for it: messages are dropped.
@@ -31,7 +33,7 @@ package enum PeerNotice: Equatable, Sendable {
         switch self {
         case .active, .snapshotSending, .snapshotSent(_, _, .delivered), .snapshotReceiving, .snapshotReceived: .info
         case .inactive, .unreachable, .broken, .queueFull, .snapshotSent, .snapshotBroken: .warning
-        case .unusableURL, .refused, .refusedBy, .misdirected, .unsendable: .error
+        case .unusableURL, .refused, .refusedBy, .misdirected, .unsendable, .rejectedEntry: .error
         }
     }
 
@@ -42,6 +44,7 @@ package enum PeerNotice: Equatable, Sendable {
             .queueFull(let member), .snapshotSending(let member, _, _), .snapshotSent(let member, _, _),
             .snapshotReceiving(let member, _, _), .snapshotReceived(let member, _, _), .snapshotBroken(let member, _):
             member
+        case .rejectedEntry(let member, _): member
         case .refused(let hello, _, _): hello.from
         }
     }
@@ -72,6 +75,8 @@ package enum PeerNotice: Equatable, Sendable {
         case .broken(.none, let reason): "closed a connection on the peer port: \(reason)"
         case .broken(let member, let reason): "closed a connection with peer \(member): \(reason)"
         case .misdirected(let member): "dropped messages of peer \(member) that are not from it or not for this member"
+        case .rejectedEntry(let member, let index):
+            "rejected entry \(index) from peer \(member): this version cannot apply it; if the peer is newer, upgrade this member"
         case .unsendable(let member): "dropped a message for peer \(member): too large"
         case .queueFull(let member): "dropped messages for peer \(member) since its sending buffer is full"
         case .snapshotSending(let member, let position, let bytes):
@@ -104,6 +109,7 @@ package enum PeerNotice: Equatable, Sendable {
         case .misdirected: 6
         case .unsendable: 7
         case .queueFull: 8
+        case .rejectedEntry: 9
         }
     }
 }

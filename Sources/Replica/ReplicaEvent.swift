@@ -34,6 +34,8 @@ package enum ReplicaEvent: Sendable {
     /// The process of this member does not answer at all any more.
     case memberDown(MemberID)
     case transferLeadership(MemberID?)
+    /// The state machine's recent digests, in ascending order; given periodically. Each starts a round of the state comparison.
+    case digests([StateDigest])
     /// How much room there is on this member's disk, when that has changed. At the start there is enough.
     case disk(DiskSpace)
     /// The tree holds everything up to here even if the machine dies. At rest: nothing has changed for a while.
@@ -102,6 +104,9 @@ package struct ReplicaEffects: Sendable {
     /// Checkpoint the tree, so that the log can be cut.
     package var makeTreeDurable = false
     package var notices: [CoreNotice] = []
+    package var findings: [StateFinding] = []
+    /// An append was dropped because this version cannot apply the entry at `index`.
+    package var rejectedAppend: (from: MemberID, index: Index)?
 
     package init() {}
 }

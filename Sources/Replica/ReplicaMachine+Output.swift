@@ -52,12 +52,16 @@ extension ReplicaMachine {
         if let index = order.truncateFrom {
             cache.truncate(from: index)
             changes.noteTruncated(from: index)
+            alarms.noteTruncated(from: index)
         }
         var entries: [LogEntry] = []
         entries.reserveCapacity(order.entries.count)
         for (offset, header) in order.entries.enumerated() {
             let payload = source.payload(of: header.position.index, offset)
-            if payload.kind == EntryKind.membership.rawValue { changes.noteInLog(header.position.index) }
+            if payload.kind == EntryKind.membership.rawValue {
+                changes.noteInLog(header.position.index)
+                alarms.noteInLog(payload, at: header.position.index)
+            }
             entries.append(LogEntry(index: header.position.index, term: header.position.term, payload: payload))
         }
         // A lone voter has nobody to send to. If one comes later, it is given older entries from the log.

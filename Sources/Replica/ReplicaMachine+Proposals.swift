@@ -29,7 +29,8 @@ extension ReplicaMachine {
     private mutating func append(_ payloads: [EntryPayload], isOwn: Bool, into effects: inout ReplicaEffects) -> Bool {
         guard cache.bytes < settings.cacheBytesMax + settings.uncommittedBytesMax else { return false }
         let changes = [ConfigurationChange?](repeating: nil, count: payloads.count)
-        guard let first = step(.proposed(changes), .proposals(payloads), into: &effects) else { return false }
+        let allowed = alarms.enforce(on: payloads)
+        guard let first = step(.proposed(changes), .proposals(allowed), into: &effects) else { return false }
         if isOwn { forwards.place(payloads, at: first, term: core.term) }
         return true
     }
@@ -104,6 +105,10 @@ extension ReplicaMachine {
         case .forwarded(let from, let to, let term, let number):
             guard to == core.id, from == core.leader, term == core.term else { return }
             forwards.acknowledge(term: term, number: number, at: now)
+        case .stateReport(let from, let to, let report):
+            guard to == core.id else { return }
+            let finding = comparison.receive(report, from: from, in: core.configuration, at: now)
+            if let finding { effects.findings.append(finding) }
         // Between hosts.
         case .tell, .outcome, .leaseQuestion, .leaseAnswer: break
         }
@@ -121,6 +126,10 @@ extension ReplicaMachine {
             return
         }
         guard payloads.count == entries.count, previous.index.value < UInt64.max - UInt64(entries.count) else { return }
+        if let offset = payloads.firstIndex(where: { !canApply($0) }) {
+            effects.rejectedAppend = (message.from, entries[offset].position.index)
+            return
+        }
         var own = message
         // What an entry is to Raft is told by its payload, which is what will be applied.
         if payloads.contains(where: \.isMembership) || entries.contains(where: { $0.change != nil }) {
@@ -128,6 +137,13 @@ extension ReplicaMachine {
             own.body = .append(previous: previous, entries: headers, commit: commit)
         }
         step(.received(own), .message(first: previous.index.next, payloads), into: &effects)
+    }
+
+    /// An entry from a peer that fails this test would stop the member when it is applied, and again at every start.
+    private func canApply(_ payload: EntryPayload) -> Bool {
+        guard payload.isApplicable else { return false }
+        guard payload.isMembership, case .clusterVersion(let version) = MembershipCodec.decode(payload) else { return true }
+        return settings.supportsClusterVersion(version)
     }
 
     /// Proposals of another member's clients, for this one as the leader.
@@ -140,7 +156,10 @@ extension ReplicaMachine {
         case .gap: return
         case .repetition(let last): taken = last
         case .next:
-            let readable = payloads.filter(\.isReadable)
+            // New keys must also keep the limits that apply to this member's own clients.
+            let readable = payloads.filter {
+                canApply($0) && ($0.kind != EntryKind.keys.rawValue || CommandCodec.isProposable($0))
+            }
             let plain = readable.filter { !$0.isMembership }
             // Not acknowledged, it comes again, here or to the next leader.
             if !plain.isEmpty, !append(plain, isOwn: false, into: &effects) { return }
@@ -153,18 +172,4 @@ extension ReplicaMachine {
 
 extension EntryPayload {
     fileprivate var isMembership: Bool { kind == EntryKind.membership.rawValue }
-
-    /// What this version cannot apply must not get into the log by way of another member: it would stop every member that comes to it,
-    /// now and at each start. Nor must a key that this version's own clients could not make.
-    fileprivate var isReadable: Bool {
-        switch EntryKind(rawValue: kind) {
-        case .empty: true
-        case .keys: CommandCodec.isProposable(self)
-        case .membership: MembershipCodec.decode(self) != nil
-        case .access: AccessCodec.decode(self) != nil
-        case .revisions: RevisionCodec.decode(self) != nil
-        case .rangeAccess: RangeAccessCodec.decode(self) != nil
-        case nil: false
-        }
-    }
 }

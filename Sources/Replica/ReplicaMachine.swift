@@ -14,6 +14,7 @@ package struct ReplicaMachine: Sendable {
     /// The empty entry of this member's present term as leader; nil while it does not lead. Once it is applied, so is all that was ever
     /// acknowledged.
     package internal(set) var openingEntry: Index?
+    package internal(set) var comparison: StateComparison
 
     // Asked for with every request, and so kept: to compute them for somebody outside would copy the whole machine first.
 
@@ -36,6 +37,8 @@ package struct ReplicaMachine: Sendable {
     var inbox = ForwardInbox()
     var changes: ChangeQueue
     var reads: ReadBook
+    var alarms: LogAlarms
+    private var diskSpace = DiskSpace.free
     /// Kept to be used again.
     private var output = CoreOutput()
 
@@ -43,9 +46,11 @@ package struct ReplicaMachine: Sendable {
     ///   - members: as applied.
     ///   - applied: what the state machine holds.
     ///   - life: above those of all earlier lives of this member, such as its start in milliseconds; 40 bits of it are used.
+    ///   - unapplied: the membership entries that follow `applied` in the log.
+    ///   - isDiverged: an earlier run found that the state differs from the majority's.
     package init(
         core: RaftCore, policy: LogPolicy, members: [Member], applied: LogPosition, life: UInt64,
-        settings: ReplicaSettings = ReplicaSettings()
+        unapplied: [LogEntry] = [], isDiverged: Bool = false, settings: ReplicaSettings = ReplicaSettings()
     ) {
         self.core = core
         self.policy = policy
@@ -58,13 +63,17 @@ package struct ReplicaMachine: Sendable {
         // What the log holds behind the tree was not looked at: any of it may be a change.
         changes = ChangeQueue(lastInLog: core.last.index, waitingMax: settings.changesWaitingMax)
         reads = ReadBook(readsMax: settings.readsMax)
+        alarms = LogAlarms(members: members, unapplied: unapplied)
+        comparison = StateComparison(id: core.id, isDiverged: isDiverged)
         noteStanding()
     }
 
     package mutating func handle(_ event: ReplicaEvent, at time: UInt64, into effects: inout ReplicaEffects) {
         now = max(now, time)
         switch event {
-        case .started: if core.isLoneVoter { step(.campaign, into: &effects) } else { step(.tick, into: &effects) }
+        case .started:
+            if comparison.status == .diverged { updateEligibility(into: &effects) }
+            if core.isLoneVoter { step(.campaign, into: &effects) } else { step(.tick, into: &effects) }
         case .time: step(.tick, into: &effects)
         case .proposed(let payloads): propose(payloads, into: &effects)
         case .decided(let payloads): decide(payloads, into: &effects)
@@ -78,7 +87,10 @@ package struct ReplicaMachine: Sendable {
         case .fetched(let message, let payloads): take(message, payloads, into: &effects)
         case .linkLost(let member): lose(member, .linkLost(member), into: &effects)
         case .memberDown(let member): lose(member, .memberDown(member), into: &effects)
-        case .disk(let space): step(.disk(space), into: &effects)
+        case .disk(let space):
+            diskSpace = space
+            updateEligibility(into: &effects)
+        case .digests(let digests): compare(digests, into: &effects)
         case .transferLeadership(let member): step(.transferLeadership(to: member), into: &effects)
         case .treeDurable(let index, let isAtRest): policy.treeIsDurable(upTo: index, isAtRest: isAtRest)
         case .logGrew(let bytes): policy.grew(bytes: bytes, upTo: core.durable)
@@ -115,6 +127,24 @@ package struct ReplicaMachine: Sendable {
         if policy.wantsDurableTree(committed: core.committed) { effects.makeTreeDurable = true }
     }
 
+    /// A diverged member takes the part of one that cannot store what it applies: it votes and acknowledges entries, so the
+    /// quorum is kept, but it hands over leadership and does not campaign.
+    private mutating func updateEligibility(into effects: inout ReplicaEffects) {
+        step(.disk(comparison.status == .diverged && diskSpace == .free ? .logOnly : diskSpace), into: &effects)
+    }
+
+    private mutating func compare(_ digests: [StateDigest], into effects: inout ReplicaEffects) {
+        let configuration = core.configuration
+        if let finding = comparison.compare(digests, in: configuration, at: now) {
+            effects.findings.append(finding)
+            updateEligibility(into: &effects)
+        }
+        let report = StateReport(status: comparison.status, digests: digests)
+        for peer in configuration.voters + configuration.learners where peer != core.id {
+            effects.send.append(.stateReport(from: core.id, to: peer, report))
+        }
+    }
+
     private mutating func lose(_ member: MemberID, _ input: CoreInput, into effects: inout ReplicaEffects) {
         if member == core.leader { forwards.loseLink(at: now) }
         underWay.lost(member)
@@ -125,6 +155,7 @@ package struct ReplicaMachine: Sendable {
         _ position: LogPosition, _ requests: [UInt64], _ members: [Member]?, into effects: inout ReplicaEffects
     ) {
         if let members { self.members = members }
+        alarms.noteApplied(upTo: position.index, members: members)
         forwards.see(requests)
         guard position.index > applied.index else { return }
         applied = position
@@ -140,6 +171,8 @@ package struct ReplicaMachine: Sendable {
         step(.snapshotInstalled(position), into: &effects)
         cache.reset(next: core.last.index.next)
         changes.noteInstalled(position.index)
+        alarms = LogAlarms(members: self.members, unapplied: [])
+        comparison.forgetOwnDigests()
         forwards.forgetWhatIsUnderWay()
         policy.installed(position.index)
     }

@@ -25,6 +25,8 @@ package struct ReplicaSettings: Sendable {
     package var readsMax = 65_536
     /// Membership changes that wait for the one before; more are answered with "not now".
     package var changesWaitingMax = 64
+    /// Whether this server can run in a cluster of that version. An entry that sets any other version would stop it for good.
+    package var supportsClusterVersion: @Sendable (String) -> Bool = { _ in true }
 
     package init() {}
 }

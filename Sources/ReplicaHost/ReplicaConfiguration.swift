@@ -1,5 +1,6 @@
 import PeerTransport
 import Raft
+import Replica
 import Storage
 import TLS
 import Wire
@@ -46,6 +47,8 @@ package struct ReplicaConfiguration: Sendable {
     package var storeBytesMax: UInt64 = 0
     /// The alarm about it is left to the operator.
     package var keepsAlarms = false
+    /// `--experimental-initial-corrupt-check`: verify the state hash and compare it with the peers' before serving.
+    package var checksStateAtStart = false
     /// How long a token counts that nobody uses.
     package var tokenSeconds: UInt32 = 300
     package var accessPolicy = AccessPolicy()
@@ -79,6 +82,10 @@ package enum ReplicaNotice: Sendable {
     case becameLeader(MemberID, term: Term)
     case core(MemberID, CoreNotice)
     case peer(PeerNotice)
+    /// `marker`: the path of the `DivergenceMarker`.
+    case comparison(StateFinding, marker: String)
+    case divergedEarlier(marker: String)
+    case divergenceNotRecorded(String)
     case changeRefused(String)
     /// Users and roles count from now on.
     case accessEnabled(guestsMayDoEverything: Bool)

@@ -67,7 +67,7 @@ extension ReplicaService {
         }
         // An entry that nobody can read would stop every member that applies it, now and at each start.
         let payload = MembershipCodec.encode(wanted, time: clock.now, request: proposals.newRequest())
-        guard MembershipCodec.decode(payload) == wanted else {
+        guard MembershipCodec.decode(payload) == wanted, payload.isApplicable else {
             if case .add = wanted { return refuse("etcdserver: the URLs cannot be recorded", answer) }
             return deliver(.other { answer(.unknown) })
         }
@@ -119,6 +119,7 @@ extension ReplicaService {
     /// before the start, if it could apply all that it knows to be committed.
     func publishIfReady() {
         guard reads.hasCaughtUp || standsStill && tree.applied.index >= machine.core.committed, let onPublished, membership.isPublished, !membership.clusterVersion.isEmpty || isTiredOfWaiting else { return }
+        guard !awaitsInitialComparison else { return }
         self.onPublished = nil
         notice(.published(name: configuration.name, clientURLs: configuration.clientURLs, cluster: identity.cluster))
         deliver(.other(onPublished))

@@ -19,7 +19,7 @@ extension ReplicaService {
             return .answered
         }
         if command.addsData, alarms.contains(where: { $0.kind == .noSpace }) || !mayGrow(by: size) {
-            answer(.unavailable(.failed("database space exceeded; delete keys or raise --quota-backend-bytes")))
+            answer(.unavailable(.quotaExceeded))
             return .answered
         }
         let request = proposals.newRequest()
@@ -82,7 +82,7 @@ extension ReplicaService {
     // MARK: Reads
 
     package func cached(_ path: TreePath, recursive: Bool) -> CachedReading? {
-        guard let reading = reads.cached(path, recursive: recursive) else { return nil }
+        guard !room.isQuarantined, let reading = reads.cached(path, recursive: recursive) else { return nil }
         figures.found()
         return reading
     }
@@ -92,7 +92,7 @@ extension ReplicaService {
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?, answer: @escaping (ReadResult) -> Void
     ) -> RequestToken {
         loop.assertInEventLoop()
-        if room.isStopping { return refuse(answer, .stopped) }
+        if let reason = room.refusalOfReads { return refuse(answer, reason) }
         if quorum {
             // A lone voter that has just come to lead may hold entries that are committed, were even answered by the leader before, and are
             // not known to be: until its opening entry is applied it asks the machine, which waits for that.
@@ -149,6 +149,8 @@ extension ReplicaService {
         figures.counters.watchRequests += 1
         if room.isStopping {
             sink.ended()
+        } else if room.isQuarantined {
+            sink.unavailable(.corrupt)
         } else if watches.isFull {
             sink.unavailable(.overloaded)
         } else {
@@ -172,7 +174,7 @@ extension ReplicaService {
     @discardableResult
     package func backup(answer: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
         // The tree's file would never catch up.
-        if let reason: Unavailable = room.isStopping ? .stopped : room.isTreeFull ? room.whyHindered : nil {
+        if let reason: Unavailable = room.refusalOfReads ?? (room.isTreeFull ? room.whyHindered : nil) {
             answer(.failure(reason))
             return .answered
         }
@@ -261,15 +263,5 @@ extension ReplicaService {
     package var appendCounts: (received: UInt64, sent: UInt64) {
         let peers = links?.statistics ?? []
         return (peers.reduce(0) { $0 + $1.appendsReceived }, peers.reduce(0) { $0 + $1.appendsSent })
-    }
-}
-
-extension Command {
-    /// Whether the quota applies. Deletes free space, and a refresh only moves an expiration, so that locks survive a full store.
-    fileprivate var addsData: Bool {
-        switch operation {
-        case .set, .create, .createInOrder, .update, .compareAndSwap: !isRefresh
-        case .delete, .compareAndDelete, .expire: false
-        }
     }
 }

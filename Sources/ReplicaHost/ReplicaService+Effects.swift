@@ -26,6 +26,8 @@ extension ReplicaService {
         if let position = effects.installSnapshot { install(position) }
         if let position = effects.dropSnapshot, let tree = snapshots.drop(position) { removeTransfer(tree.path) }
         for one in effects.notices { take(one) }
+        for finding in effects.findings { handle(finding) }
+        if let rejected = effects.rejectedAppend { links?.notice(.rejectedEntry(rejected.from, rejected.index)) }
         followLeader()
     }
 

@@ -18,6 +18,7 @@ extension ReplicaService {
 
     private func ask(_ lease: Int64, renews: Bool, withKeys: Bool, _ answer: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         loop.assertInEventLoop()
+        if room.isQuarantined { return answer(.failure(.corrupt)) }
         let deadline = WallClock.steady + configuration.requestTimeoutNanoseconds
         guard !room.isStopping,
             let number = leaseQuestions.ask(lease, renews: renews, withKeys: withKeys, deadline: deadline, answer)

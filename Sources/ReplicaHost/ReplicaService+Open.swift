@@ -20,6 +20,10 @@ struct OpenedStores {
     let tail: MembersInLog
     /// What the log's entries take in its file.
     let logBytes: Int
+    /// The membership entries that are not applied.
+    let unapplied: [LogEntry]
+    /// See `DivergenceMarker`.
+    let isDiverged: Bool
 
     /// The brain of the member whose files these are.
     func machine(_ configuration: ReplicaConfiguration, life: UInt64, seed: UInt64) -> ReplicaMachine {
@@ -32,7 +36,11 @@ struct OpenedStores {
         let policy = LogPolicy(
             entriesBetweenCuts: configuration.snapshotCount, cutAt: log.cut.position.index, durable: tree.durable.index,
             last: log.tail.position.index, bytes: logBytes)
-        return ReplicaMachine(core: core, policy: policy, members: applier.members, applied: applier.applied, life: life)
+        var settings = ReplicaSettings()
+        settings.supportsClusterVersion = { configuration.refusal(ofClusterVersion: $0) == nil }
+        return ReplicaMachine(
+            core: core, policy: policy, members: applier.members, applied: applier.applied, life: life, unapplied: unapplied,
+            isDiverged: isDiverged, settings: settings)
     }
 }
 
@@ -137,13 +145,18 @@ extension ReplicaService {
             file: file, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.bytesMax(quota: configuration.storeBytesMax), countedMax: Applier.countedMax)
         if let reason = configuration.refusal(ofClusterVersion: applier.clusterVersion) { throw .refused(reason) }
+        if configuration.checksStateAtStart { try Verification.requireStateHash(of: file, at: directory.tree) }
         if configuration.forcesNewCluster, !isNew {
             let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)
             let isForced = try log.leaveOthers(
                 members: applier.members, applied: applier.applied.index, peerURLs: configuration.peerURLs)
             notice(.forcedAlone(log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit, isNews: isForced))
             if isForced, let uncommitted { notice(.assumedCommitted(uncommitted)) }
+            // The operator has chosen this member's state as the cluster's.
+            try DivergenceMarker.remove(in: directory)
         }
+        let isDiverged = DivergenceMarker.exists(in: directory)
+        if isDiverged { notice(.divergedEarlier(marker: DivergenceMarker.path(in: directory))) }
         let tail = try tail(of: log, applier, tree, notice)
         // A restored or compacted directory has a log without entries; the tree knows the time of the last one.
         let newest =
@@ -152,7 +165,8 @@ extension ReplicaService {
         let opened = OpenedStores(
             log: log, tree: tree, file: file, applier: applier, newestTime: max(newest, tree.state.time),
             shape: try log.shape(), changes: try log.configurationChanges(applied: applier.applied.index),
-            tail: tail, logBytes: try log.bytesUsed())
+            tail: tail, logBytes: try log.bytesUsed(), unapplied: try log.membershipEntries(after: applier.applied.index),
+            isDiverged: isDiverged)
         if !isNew, applier.applied.index > 0 || log.tail.position.index > 0 {
             notice(
                 .restarting(

@@ -40,7 +40,7 @@ extension ReplicaService {
             step(.abandoned([request]))
         case .leaseQuestion(let member, _, _, let number, let lease, let renews): answerLease(number, lease, renews: renews, to: member)
         case .leaseAnswer(_, _, _, let number, let answer): leaseAnswered(number, answer)
-        case .raft, .forward, .forwarded: return false
+        case .raft, .forward, .forwarded, .stateReport: return false
         }
         return true
     }

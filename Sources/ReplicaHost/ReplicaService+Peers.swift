@@ -60,6 +60,7 @@ extension ReplicaService {
     func send(_ messages: [PeerMessage]) {
         guard !messages.isEmpty, let links else { return }
         for message in messages {
+            if case .stateReport = message, !rights.understands(.stateReports, message.to) { continue }
             tellOutcomes(of: message)
             links.send(message)
         }

@@ -47,7 +47,7 @@ extension ReplicaService: RevisionDoor {
             answer(.unavailable(reason))
             return .answered
         }
-        if room.isStopping { return refuse(.stopped) }
+        if let reason = room.refusalOfReads { return refuse(reason) }
         figures.counters.revisions.count(asked: operation)
         let number = reads.newNumber()
         // A lone voter is its own majority, and the apply thread's queue has everything committed ahead of this read.
@@ -63,7 +63,7 @@ extension ReplicaService: RevisionDoor {
     @discardableResult
     package func catchUp(answer: @escaping (Unavailable?) -> Void) -> RequestToken {
         loop.assertInEventLoop()
-        let reason: Unavailable? = room.isStopping ? .stopped : nil
+        let reason = room.refusalOfReads
         if reason == nil, !(isLoneVoter && isLeadingInFull) {
             let number = reads.newNumber()
             if confirm(number, .catchUp(answer)) { return .read(number) }
@@ -75,7 +75,7 @@ extension ReplicaService: RevisionDoor {
     }
 
     package func keptAnswer(to request: RangeRequest) -> ByteBuffer? {
-        let answer = answers.find(request)
+        let answer = room.isQuarantined ? nil : answers.find(request)
         if answer != nil { figures.counters.revisions.ranges += 1 }
         return answer
     }
@@ -112,7 +112,10 @@ extension ReplicaService: RevisionDoor {
     }
 
     package func add(_ watch: RevisionWatch, to stream: WatchStreamToken) {
-        turnLater { [self] in revisionWatches.add(watch, to: stream, at: WallClock.steady, into: &turns.deliveries) }
+        turnLater { [self] in
+            if room.isQuarantined { return endWatches(.corrupt) }
+            revisionWatches.add(watch, to: stream, at: WallClock.steady, into: &turns.deliveries)
+        }
     }
 
     package func cancel(watch: Int64, of stream: WatchStreamToken) {
@@ -128,7 +131,9 @@ extension ReplicaService: RevisionDoor {
     package func close(_ stream: WatchStreamToken) { turnLater { [self] in endingWatches { revisionWatches.close(stream) } } }
 
     /// Nothing happens here; their clients go on with another member where they were.
-    func endWatches() { endingWatches { revisionWatches.endAll(.servedByOthers, into: &turns.deliveries) } }
+    func endWatches(_ reason: Unavailable = .servedByOthers) {
+        endingWatches { revisionWatches.endAll(reason, into: &turns.deliveries) }
+    }
 
     /// The apply thread looks for what was there before a change only as long as somebody wants to know.
     private func endingWatches(_ body: () -> Void) {

@@ -16,6 +16,7 @@ extension ReplicaService {
 
     func send(_ manifest: SnapshotManifest, _ path: String, to member: MemberID) {
         guard !room.isStopping, let links else { return removeTransfer(path) }
+        guard !room.isQuarantined else { return sent(manifest.position, path, to: member, .refused("CORRUPT alarm")) }
         let header = SnapshotHeader(
             position: manifest.position, term: machine.core.term, configuration: manifest.configuration, stateHash: manifest.stateHash)
         let start = WallClock.steady
@@ -67,9 +68,11 @@ extension ReplicaService {
 
     func take(_ header: SnapshotHeader, _ from: MemberID, _ path: String, _ reply: @escaping (String?) -> Void) {
         let box = NIOLoopBound((service: self, reply: reply), eventLoop: loop)
-        let (cluster, loop) = (identity.cluster, loop)
+        let (cluster, loop, configuration) = (identity.cluster, loop, configuration)
         WorkerThread(name: "verify") {
-            let verified = Result { () throws(StorageError) in try SnapshotFile.verify(path, cluster: cluster) }
+            let verified = Result { () throws(StorageError) in
+                try SnapshotFile.verify(path, cluster: cluster) { configuration.refusal(ofClusterVersion: $0) }
+            }
             loop.execute {
                 let (service, reply) = box.value
                 service.turn { service.finishTaking(header, from, path, verified, reply) }

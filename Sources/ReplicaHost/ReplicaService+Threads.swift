@@ -45,6 +45,7 @@ extension ReplicaService {
         case .commitTook(let nanoseconds, isLog: false): figures.counters.treeCommits.record(nanoseconds: nanoseconds)
         case .installed(let tree): follow(tree)
         case .flushed: treeFileCaughtUp()
+        case .digests(let digests): if !room.isStopping { step(.digests(digests)) }
         }
     }
 

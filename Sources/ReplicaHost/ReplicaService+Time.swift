@@ -38,6 +38,7 @@ extension ReplicaService {
             giveUpLate(at: now)
             for (member, position) in snapshots.due(at: now) { step(.snapshotSent(member, position, succeeded: false)) }
             if reads.hasCaughtUp, membership.mustSayAgain(at: now) { speakOfItself() } else { decideClusterVersion() }
+            requestDigests()
             publishIfReady()
             expire()
             mindLeases(at: now)

@@ -100,6 +100,7 @@ package final class ReplicaService: ReplicaDoor, @unchecked Sendable {
         rights = AccessDesk(opened.applier.access)
         quota = QuotaDesk(bytesMax: configuration.storeBytesMax, isStrict: configuration.keepsAlarms)
         tokens = TokenDesk(timeToLive: Int64(configuration.tokenSeconds) * 1_000_000_000)
+        room.isQuarantined = opened.isDiverged
     }
 
     func start(_ opened: OpenedStores, published: @escaping () -> Void) {

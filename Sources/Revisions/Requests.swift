@@ -134,4 +134,8 @@ package enum RevisionRefusal: Error, Equatable, Sendable {
     case keyNotFound
     case leaseNotFound
     case leaseExists
+    /// The leader refused it because of a NOSPACE alarm.
+    case noSpace
+    /// The leader refused it because of a CORRUPT alarm.
+    case corrupt
 }

@@ -235,6 +235,7 @@ final class Assembly: @unchecked Sendable {
         settings.accessPolicy = configuration.accessPolicy
         settings.isStrict = configuration.strictReconfigCheck
         settings.storeBytesMax = configuration.quotaBytes
+        settings.checksStateAtStart = configuration.initialCorruptCheck
         settings.keepsAlarms = configuration.strictAlarms
         settings.watchProgressNanoseconds = configuration.watchProgressNanoseconds
         settings.forcesNewCluster = configuration.forceNewCluster

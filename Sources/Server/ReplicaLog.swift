@@ -51,6 +51,11 @@ final class ReplicaLog: Sendable {
             server.notice("auth: enabled auth of the v3 API")
             server.notice("auth: while v2 authentication is off, the v2 keys are closed unless --open-v2-keys is set")
         case .rangeAccessDisabled: server.notice("auth: disabled auth of the v3 API")
+        case .comparison(let finding, let marker): ComparisonLog.write(finding, marker: marker, to: server)
+        case .divergedEarlier(let marker):
+            server.error("this member has diverged from the majority; \(ComparisonLog.consequence(marker: marker))")
+        case .divergenceNotRecorded(let reason):
+            server.error("\(reason); after a restart this member would serve until it is compared again, so do not restart it")
         case .changeRefused(let reason): server.warning("rejecting the member change: \(reason)")
         case .joining(let member, let cluster): server.info("starting member \(member) in cluster \(cluster)")
         case .forcedAlone(let member, let cluster, let commit, let isNews):

@@ -113,6 +113,8 @@ final class SimulatedMember {
         }
         for (number, index) in wanted.readsReleased { world.release(read: number, at: index, on: self) }
         for number in wanted.readsFailed { world.fail(read: number, on: self) }
+        for finding in wanted.findings { check(finding) }
+        if let rejected = wanted.rejectedAppend { world.checks.report("appends", "\(id) rejects entry \(rejected.index)") }
         for request in wanted.refused { world.refuse(request, on: self) }
         for peer in wanted.sendSnapshot { world.schedule(after: chance.within(1_000...50_000), .makeSnapshot(process, to: peer)) }
         if let position = wanted.dropSnapshot { drop(offer: position) }
@@ -301,7 +303,7 @@ final class SimulatedMember {
         var requests: [UInt64] = []
         var members: [Member]?
         for entry in try entriesToApply() {
-            let outcome = try applier.apply(entry)
+            let outcome = try applyOrDiverge(entry)
             if entry.payload.request != 0 { requests.append(entry.payload.request) }
             if case .membership = outcome { members = applier.members }
             world.checks.applied(entry, hash: applier.state.hash, by: id)

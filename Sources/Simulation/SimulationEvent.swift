@@ -26,6 +26,7 @@ package enum SimulationEvent: Sendable {
     case logTurn(Process)
     case applyTurn(Process)
     case treeTurn(Process)
+    case compareState(Process)
     case makeSnapshot(Process, to: MemberID)
     case snapshotArrives(SnapshotTransfer)
     case tell(Process, ReplicaEvent)

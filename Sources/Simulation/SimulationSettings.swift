@@ -33,6 +33,8 @@ package struct SimulationSettings: Sendable {
     /// Between two faults.
     package var faultPause: ClosedRange<UInt64> = 500_000...20_000_000
     package var faults: [FaultKind] = []
+    /// The number of a founder whose state is made to differ from the others'; never drawn.
+    package var divergingMachine: Int?
     /// How long nothing breaks and little is asked, and how long it is otherwise in between; nil: never.
     package var quiet: ClosedRange<UInt64>?
     package var busy: ClosedRange<UInt64> = 30_000_000...240_000_000

@@ -74,6 +74,7 @@ extension World {
             // What was committed in an earlier life, and is not in the tree yet.
             member.apply(upTo: machine.core.committed)
             try member.handle(.started)
+            try member.compareState()
         } catch {
             fail(process, error)
         }
@@ -102,7 +103,9 @@ extension World {
             policy: LogPolicy(
                 entriesBetweenCuts: settings.entriesBetweenCuts, entriesKept: settings.entriesKept,
                 cutAt: log.cut.position.index, durable: stores.tree.durable.index),
-            members: stores.applier.members, applied: stores.applier.applied, life: UInt64(life))
+            members: stores.applier.members, applied: stores.applier.applied, life: UInt64(life),
+            unapplied: try log.membershipEntries(after: stores.applier.applied.index),
+            isDiverged: machines[place(of: log.identity.member)].isDiverged)
     }
 
     /// Runs a step of a process; when its storage fails, the process ends, as the product's does.

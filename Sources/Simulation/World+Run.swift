@@ -86,6 +86,8 @@ extension World {
         case .logTurn(let process): inProcess(process, event) { (member) throws(StorageError) in try member.logTurn() }
         case .applyTurn(let process): inProcess(process, event) { (member) throws(StorageError) in try member.applyTurn() }
         case .treeTurn(let process): inProcess(process, event) { (member) throws(StorageError) in try member.treeTurn() }
+        case .compareState(let process):
+            inProcess(process, event) { (member) throws(StorageError) in try member.compareState() }
         case .makeSnapshot(let process, let peer):
             inProcess(process, event) { (member) throws(StorageError) in try member.makeSnapshot(to: peer) }
         case .tell(let process, let what): inProcess(process, event) { (member) throws(StorageError) in try member.handle(what) }
@@ -126,6 +128,7 @@ extension World {
                 return "term \(message.term) append behind \(previous.index)/\(previous.term), \(entries.count) entries, commit \(commit)"
             }
             return "term \(message.term) \(message.body)"
+        case .stateReport(_, _, let report): return "state report, \(report.status), \(report.digests.count) digests"
         case .forward(_, _, let term, let number, let payloads): return "term \(term) forward \(number), \(payloads.count) payloads"
         case .forwarded(_, _, let term, let number): return "term \(term) forwarded \(number)"
         case .tell, .outcome, .leaseQuestion, .leaseAnswer: return "between hosts"

@@ -170,6 +170,7 @@ package final class World {
         switch message {
         case .raft(let raft, _):
             guard case .append = raft.body else { return 0 }
+        case .stateReport: return 0
         case .forward: break
         case .forwarded, .tell, .outcome, .leaseQuestion, .leaseAnswer: return 0
         }
@@ -194,6 +195,8 @@ final class Machine {
     var isStarting = false
     /// Its disk may hold what nobody wrote; a start may fail because of it.
     var isSuspect = false
+    /// Stands for the divergence marker.
+    var isDiverged = false
 
     let volume: String
     var directory: DataDirectory { DataDirectory(path: volume) }

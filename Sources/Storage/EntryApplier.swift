@@ -31,7 +31,7 @@ package final class EntryApplier {
     package private(set) var tree: KeyTree<LayeredTable>
     package private(set) var applied: LogPosition
     /// Ordered by id; removed ones too.
-    package private(set) var members: [Member]
+    package private(set) var members: [Member] { didSet { sampler.noteMembersChanged() } }
     package private(set) var clusterVersion: String
     package private(set) var access: AccessState
     package var watched = WatchedPaths()
@@ -41,6 +41,7 @@ package final class EntryApplier {
     package var requestsBegin: UInt64?
     private var revisionStore: RevisionStore<LayeredRevisions>
     private var time: Int64
+    private var sampler = DigestSampler()
     private let file: TreeReader
     /// The events that are kept, in the file or in layers.
     package private(set) var history: HistoryWindow
@@ -88,7 +89,9 @@ package final class EntryApplier {
         precondition(entry.index == applied.index.next, "apply: entries follow each other")
         let outcome: AppliedOutcome
         switch EntryKind(rawValue: entry.payload.kind) {
-        case .empty: outcome = .nothing
+        case .empty:
+            let refusal = AlarmRefusal.refusal(of: entry.payload)
+            outcome = refusal.map { .revisions(.failure($0), events: [], revision: revisionStore.current) } ?? .nothing
         case .keys: outcome = try applyKeys(entry)
         case .membership: outcome = try applyMembership(entry)
         case .access: outcome = try applyAccess(entry)
@@ -99,7 +102,26 @@ package final class EntryApplier {
         }
         applied = entry.position
         if entry.payload.time != 0 { time = entry.payload.time }
+        if DigestSampler.isSampled(entry.index), let digest = currentDigest() { sampler.keep(digest) }
         return outcome
+    }
+
+    /// Recent digests of the state in ascending order, for comparison with other members. The cost does not depend on the data.
+    package func digests() -> [StateDigest] {
+        let current = currentDigest()
+        return sampler.digests(with: current)
+    }
+
+    /// Nil while the hash still counts removed nodes: for how long depends on this member's disk.
+    private func currentDigest() -> StateDigest? {
+        guard !isHashLate else { return nil }
+        var digest = StateDigest(position: applied)
+        (digest.revision, digest.compacted, digest.keysIndex) = (revisionStore.current, revisionStore.compacted, tree.index)
+        digest.keys = tree.table.hash
+        digest.keys.add(revisionStore.table.hash)
+        digest.leases = revisionStore.table.leasesSum
+        sampler.complete(&digest, access: access, members: members)
+        return digest
     }
 
     private func applyKeys(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
@@ -180,10 +202,15 @@ package final class EntryApplier {
         let before = access
         switch access.apply(command) {
         case .success(let outcome):
-            if access != before { tree.table.setAccess(access) }
+            if access != before { storeAccess() }
             return .access(outcome)
         case .failure(let refusal): return .accessRefused(refusal)
         }
+    }
+
+    private func storeAccess() {
+        tree.table.setAccess(access)
+        sampler.noteAccessChanged()
     }
 
     private func applyRangeAccess(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
@@ -195,7 +222,7 @@ package final class EntryApplier {
         guard access.ranges.isRoot(Requester(entry.payload.client).user) else { return .denied }
         let before = access.ranges
         let result = access.ranges.apply(command)
-        if access.ranges != before { tree.table.setAccess(access) }
+        if access.ranges != before { storeAccess() }
         return .rangeAccess(result)
     }
 

@@ -2,7 +2,7 @@ import Raft
 
 /// What an entry of the log is about. The raw values are stored (`log.kind`); never renumber.
 package enum EntryKind: UInt8, Sendable {
-    /// Opens a leader's term (thesis §6.4).
+    /// Opens a leader's term (thesis §6.4), or stands for a refused request (`AlarmRefusal`).
     case empty = 0
     /// A change of the v2 key tree: `CommandCodec`.
     case keys = 1
@@ -18,7 +18,7 @@ package enum EntryKind: UInt8, Sendable {
 
 /// What an entry carries: a tag, a version, and fields that a shell can read without this program.
 ///
-/// An unknown `kind` or `version` is kept and passed on as it is, and stops a member that would have to apply it.
+/// An unknown `kind` or `version` is not accepted from a peer (`isApplicable`), and stops a member that finds it in its log.
 package struct EntryPayload: Equatable, Sendable {
     package var kind: UInt8
     package var version: UInt8

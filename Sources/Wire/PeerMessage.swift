@@ -18,10 +18,13 @@ package enum PeerMessage: Equatable, Sendable {
     /// that they know leases, as the next.
     case leaseQuestion(from: MemberID, to: MemberID, term: Term, number: UInt64, lease: Int64, renews: Bool)
     case leaseAnswer(from: MemberID, to: MemberID, term: Term, number: UInt64, LeaseAnswer)
+    /// Recent digests of the sender's state. Only for peers whose hello announces `stateReports`.
+    case stateReport(from: MemberID, to: MemberID, StateReport)
 
     package var to: MemberID {
         switch self {
         case .raft(let message, _): message.to
+        case .stateReport(_, let to, _): to
         case .forward(_, let to, _, _, _), .forwarded(_, let to, _, _), .tell(_, let to, _, _), .outcome(_, let to, _, _, _),
             .leaseQuestion(_, let to, _, _, _, _), .leaseAnswer(_, let to, _, _, _): to
         }
@@ -30,6 +33,7 @@ package enum PeerMessage: Equatable, Sendable {
     package var from: MemberID {
         switch self {
         case .raft(let message, _): message.from
+        case .stateReport(let from, _, _): from
         case .forward(let from, _, _, _, _), .forwarded(let from, _, _, _), .tell(let from, _, _, _), .outcome(let from, _, _, _, _),
             .leaseQuestion(let from, _, _, _, _, _), .leaseAnswer(let from, _, _, _, _): from
         }

@@ -19,6 +19,7 @@ extension PeerMessageCodec {
             let term = reader.readVarint().map({ Term($0) })
         else { return nil }
         switch kind {
+        case .stateReport: return StateReportCodec.decode(from: &reader).map { .stateReport(from: from, to: to, $0) }
         case .forward:
             guard let number = reader.readVarint(), let payloads = readPayloads(from: &reader) else { return nil }
             return .forward(from: from, to: to, term: term, number: number, payloads: payloads)
@@ -82,6 +83,7 @@ extension PeerMessageCodec {
             guard hasIndex else { return .readIndexReply(context: context, index: nil) }
             return reader.readVarint().map { .readIndexReply(context: context, index: Index($0)) }
         case .timeoutNow: return .timeoutNow
+        case .stateReport: return nil
         case .snapshotInstalled: return readPosition(from: &reader).map { .snapshotInstalled($0) }
         case .append, .forward, .forwarded, .tell, .outcome, .leaseQuestion, .leaseAnswer: return nil
         }

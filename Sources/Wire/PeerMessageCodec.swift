@@ -32,6 +32,7 @@ package enum PeerMessageCodec {
         case outcome = 35
         case leaseQuestion = 36
         case leaseAnswer = 37
+        case stateReport = 38
     }
 
     /// The raw values are sent; never renumber.
@@ -52,6 +53,7 @@ package enum PeerMessageCodec {
         case .raft(_, let payloads): payloads.reduce(messageBytesMax) { $0 + $1.size + entryBytesMax }
         case .forward(_, _, _, _, let payloads): payloads.reduce(messageBytesMax) { $0 + $1.size + entryBytesMax }
         case .forwarded, .leaseQuestion, .leaseAnswer: messageBytesMax
+        case .stateReport(_, _, let report): messageBytesMax + StateReportCodec.size(of: report)
         case .tell(_, _, _, let requests): messageBytesMax + 8 * requests.count
         case .outcome(_, _, _, _, let outcome): messageBytesMax + RequestOutcomeCodec.sizeMax(of: outcome)
         }
@@ -65,6 +67,7 @@ package enum PeerMessageCodec {
                 return entries.count == payloads.count && entries.count <= entriesMax
             }
             return payloads.isEmpty
+        case .stateReport(_, _, let report): return report.digests.count <= StateReport.digestsMax
         case .forward(_, _, _, _, let payloads): return payloads.count <= entriesMax
         case .tell(_, _, _, let requests): return requests.count <= entriesMax
         case .forwarded, .outcome, .leaseQuestion, .leaseAnswer: return true
@@ -76,6 +79,11 @@ package enum PeerMessageCodec {
         precondition(canEncode(message), "a message that no member would take")
         switch message {
         case .raft(let message, let payloads): encode(message, payloads, into: &writer)
+        case .stateReport(let from, let to, let report):
+            begin(.stateReport, from: from, to: to, into: &writer)
+            // Every message has a term; a report does not depend on one.
+            writer.writeVarint(0)
+            StateReportCodec.encode(report, into: &writer)
         case .forward(let from, let to, let term, let number, let payloads):
             begin(.forward, from: from, to: to, into: &writer)
             writer.writeVarint(term.value)

@@ -123,6 +123,7 @@ struct DoorTests {
         let server = try APIServer()
         let reasons: [Unavailable] = [
             .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskFull, .filesLocked, .filesRemoved, .servedByOthers, .overloaded, .failed("it is so"),
+            .corrupt,
         ]
         var texts: Set<String> = []
         for reason in reasons {

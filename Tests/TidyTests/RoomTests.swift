@@ -18,7 +18,7 @@ private enum Borders {
             "EtcdMessages": [], "EtcdFiles": ["EtcdMessages", "Keyspace", "Revisions", "Wire"], "TLS": [], "HTTPTransport": ["TLS"], "GRPCTransport": ["HTTPTransport"], "Discovery": ["HTTPTransport", "Wire"], "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Wire"],
             "ClientAPI": ["ReplicaHost", "HTTPTransport", "GRPCTransport", "EtcdMessages", "Keyspace", "Revisions", "Access"],
-            "Server": ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaHost", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "Keyspace", "Wire", "Manual"],
+            "Server": ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replica", "ReplicaHost", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "Keyspace", "Wire", "Manual"],
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": ["CSimulatedDisk", "Replica", "Storage", "Raft", "Keyspace", "Revisions", "Wire"],
             "Recovery": ["Storage", "SQLite", "EtcdFiles", "Raft", "Keyspace", "Revisions", "Access", "Wire"], "ControlClient": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFiles", "Keyspace", "Manual"], "Manual": [],

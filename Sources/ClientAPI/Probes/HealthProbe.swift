@@ -29,6 +29,7 @@ final class HealthProbe {
 
     func respond(to request: HTTPRequest, query: Range<Int>?, on exchange: HTTPExchange) {
         guard let replica else { return finish(false, Self.starting, on: exchange) }
+        if replica.isQuarantined { return finish(false, Self.corrupt, on: exchange) }
         let status = replica.status
         if !isReady { return finish(false, status.leader == 0 ? Self.leaderless : Self.starting, on: exchange) }
         let query = ProbeQuery(request, query)
@@ -68,7 +69,7 @@ final class HealthProbe {
         switch check {
         case .dataCorruption:
             let alarms = (replica as? any OperatorDoor)?.alarms ?? []
-            return alarms.contains { $0.kind == .corrupt } ? "alarm activated: CORRUPT" : nil
+            return replica?.isQuarantined == true || alarms.contains { $0.kind == .corrupt } ? "alarm activated: CORRUPT" : nil
         case .serializableRead, .linearizableRead: return isReady ? nil : "not ready"
         }
     }

@@ -61,6 +61,7 @@ struct V2Error: Error, Equatable {
             case .filesLocked: "etcdserver: another program has locked the files of this member; it refuses writes until they are free"
             case .filesRemoved: "etcdserver: the files of this member were removed; it refuses writes, as they would be lost"
             case .servedByOthers: "etcdserver: this member cannot write to its disk; others can"
+            case .corrupt: "etcdserver: corrupt cluster: the state of this member differs from the others'; use another member"
             case .overloaded: "etcdserver: too many requests"
             case .failed(let reason): "etcdserver: \(reason)"
             }

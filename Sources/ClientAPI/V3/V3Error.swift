@@ -109,6 +109,8 @@ extension V3Error {
         case .keyNotFound: self = .keyNotFound
         case .leaseNotFound: self = .leaseNotFound
         case .leaseExists: self = .leaseExists
+        case .noSpace: self = .noSpace
+        case .corrupt: self = .corrupt
         }
     }
 }
@@ -151,6 +153,7 @@ extension V3Error {
         case .filesRemoved: self.init(.unavailable, "etcdserver: the files of this member were removed")
         // The words by which clients of etcd (clientv3) know that nothing was done, and try the next member by themselves, with changes too.
         case .servedByOthers: self.init(.unavailable, "there is no connection available")
+        case .corrupt: self = .corrupt
         case .overloaded: self = .tooManyRequests
         case .failed(let reason): self.init(.internal, "etcdserver: \(reason)")
         }
@@ -170,7 +173,7 @@ extension V3Error {
     static let authenticationFailed = V3Error(.invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
     static let permissionNotGiven = V3Error(.invalidArgument, "etcdserver: permission not given")
     /// What a member says by what it has applied, though another one may already have answered whoever changed that.
-    var mayBeOld: Bool { self == .permissionDenied || self == .noSpace || self == .userEmpty }
+    var mayBeOld: Bool { self == .permissionDenied || self == .noSpace || self == .corrupt || self == .userEmpty }
 
     static let permissionDenied = V3Error(.permissionDenied, "etcdserver: permission denied")
     static let roleNotGranted = V3Error(.failedPrecondition, "etcdserver: role is not granted to the user")

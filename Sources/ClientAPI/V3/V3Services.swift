@@ -194,6 +194,7 @@ final class V3Services {
                     if case .failure(let error) = result { caller.ends(error.code) } else { caller.ends(.ok) }
                     answer(result)
                 }
+                if core.replica.isQuarantined, !Quarantine.allows(path) { return counted(.failure(.corrupt)) }
                 if core.cluster.isLearner, !Self.isForLearners(path, message) { return counted(.failure(.notForLearners)) }
                 guard authority.mustWait(for: caller) else {
                     return core.mayRefuse ? Self.serve(message, caller, authority, serve, counted) : serve(message, caller, counted)
@@ -204,6 +205,11 @@ final class V3Services {
             figures = CallFigures(method: path, isStream: true, isTimed: false)
             shape = .stream { [core] caller, outlet in
                 caller.begins(figures)
+                if core.replica.isQuarantined {
+                    let refused = NIOLoopBound(outlet, eventLoop: core.loop)
+                    core.loop.execute { refused.value.finish(.corrupt) }
+                    return DeafInlet()
+                }
                 // A backup is welcome from where it disturbs nobody.
                 guard core.cluster.isLearner, path != "/etcdserverpb.Maintenance/Snapshot", !path.hasPrefix("/grpc.health") else { return open(caller, outlet) }
                 // Whoever opens the call is not ready to hear of its end yet.

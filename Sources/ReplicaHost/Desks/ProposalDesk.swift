@@ -150,6 +150,7 @@ struct ProposalDesk {
             case .event(let event): return .proposal(Reply(answer, .applied(event)))
             case .refused(let refusal, let index): return .proposal(Reply(answer, .refused(refusal, index: index)))
             case .denied: return .proposal(Reply(answer, .denied))
+            case .revisions(.failure(.noSpace), _, _): return .proposal(Reply(answer, .unavailable(.quotaExceeded)))
             case .nothing, .expired, .membership, .membershipRefused, .access, .accessRefused, .rangeAccess, .revisions:
                 return .proposal(Reply(answer, .unavailable(.stopped)))
             }

@@ -13,6 +13,8 @@ struct RoomDesk {
     }
 
     private(set) var stage = Stage.running
+    /// The state differs from that of other members (`StateComparison`), so none of it is served.
+    var isQuarantined = false
     private var hindrances: [WrittenFile: Hindrance] = [:]
     /// What the member's log said last.
     private var said: Hindrance?
@@ -82,7 +84,9 @@ struct RoomDesk {
     /// Why nothing new is taken on.
     ///
     /// - Parameter isServedByOthers: another member leads, takes what it is sent, and tells what came of it.
-    func refusal(isServedByOthers: Bool = false) -> Unavailable? { isStopping ? .stopped : isServedByOthers ? nil : whyHindered }
+    func refusal(isServedByOthers: Bool = false) -> Unavailable? { refusalOfReads ?? (isServedByOthers ? nil : whyHindered) }
+
+    var refusalOfReads: Unavailable? { isStopping ? .stopped : isQuarantined ? .corrupt : nil }
 
     var whyHindered: Unavailable? {
         switch hindrance {

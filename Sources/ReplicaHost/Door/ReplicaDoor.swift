@@ -9,6 +9,10 @@ import NIOCore
 package protocol ReplicaDoor: AnyObject {
     var status: ReplicaStatus { get }
     var origin: AnswerOrigin { get }
+    /// This member refuses clients because its state differs from that of other members.
+    var isQuarantined: Bool { get }
+    /// All members of which that is known, this one included. Each is shown with a CORRUPT alarm that restricts no other member.
+    var quarantinedMembers: [UInt64] { get }
 
     /// Puts a change into the log and answers when it is applied here.
     ///
@@ -87,6 +91,9 @@ package protocol ReplicaDoor: AnyObject {
 }
 
 extension ReplicaDoor {
+    package var isQuarantined: Bool { false }
+    package var quarantinedMembers: [UInt64] { [] }
+
     @discardableResult
     package func read(_ path: TreePath, recursive: Bool, quorum: Bool, answer: @escaping (ReadResult) -> Void) -> RequestToken {
         read(path, recursive: recursive, quorum: quorum, encoder: nil, answer: answer)
@@ -110,10 +117,15 @@ package enum Unavailable: Error, Equatable, Sendable {
     case filesRemoved
     /// This member cannot write, and another one leads: nothing was done, and whoever asks there is served.
     case servedByOthers
+    /// The state of this member differs from that of other members.
+    case corrupt
     /// More waits than the replica is willing to hold.
     case overloaded
     /// It cannot be done, and to ask again is of no use; why, for an operator.
     case failed(String)
+
+    /// The answer to a v2 write under a NOSPACE alarm.
+    static let quotaExceeded = Unavailable.failed("database space exceeded; delete keys or raise --quota-backend-bytes")
 }
 
 package enum ProposalResult: Sendable {

@@ -35,6 +35,8 @@ final class Applier: @unchecked Sendable {
         /// Nobody wants to know any more what was there before a change.
         case previousUnwanted
         case leaseKeys(Int64)
+        /// Asks for the digests that members compare.
+        case digests
         /// Write everything that is applied, and say so.
         case flush
         /// Write everything that is applied, then give back space, then say so.
@@ -207,6 +209,7 @@ final class Applier: @unchecked Sendable {
         case .leaseKeys(let lease):
             try file.hold()
             messages.append(.leaseKeys(lease: lease, try applier.keys(ofLease: lease)))
+        case .digests: messages.append(.digests(applier.digests()))
         case .expiry(let time): expiryAsked = time
         case .flush: waitingForFile.append((applier.applied.index, .flush))
         case .tidy(let done): waitingForFile.append((applier.applied.index, .tidy(done)))

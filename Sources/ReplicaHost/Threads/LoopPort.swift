@@ -30,6 +30,7 @@ enum LoopMessage: Sendable {
     case hindered(WrittenFile, Hindrance?)
     case commitTook(nanoseconds: UInt64, isLog: Bool)
     case flushed
+    case digests([StateDigest])
     /// A snapshot has taken the place of log and tree.
     case installed(InstalledTree)
 }

@@ -12,10 +12,12 @@ package struct WallClock: Sendable {
     private var teller: UInt64 = 0
 
     private static let toldMax = 32
+    /// The year 2116. A later time from a peer or from the log is ignored: the clock would overflow.
+    private static let timeMax = Int64.max / 2
 
     /// `notBefore`: nanoseconds since 1970 UTC.
     package init(notBefore: Int64) {
-        startWall = max(WallClock.read(CLOCK_REALTIME), notBefore)
+        startWall = max(WallClock.read(CLOCK_REALTIME), notBefore < WallClock.timeMax ? notBefore : 0)
         startSteady = WallClock.read(CLOCK_BOOTTIME)
     }
 
@@ -25,7 +27,7 @@ package struct WallClock: Sendable {
     /// Another member's clock was ahead: time goes on from there.
     mutating func catchUp(with time: Int64) {
         let now = now
-        if time > now { startWall += time - now }
+        if time > now, time < WallClock.timeMax { startWall += time - now }
     }
 
     /// Goes by another clock, which has just been heard of, or a while ago: the word may have waited. So it is the latest of several that
@@ -33,7 +35,7 @@ package struct WallClock: Sendable {
     package mutating func follow(_ time: Int64, of teller: UInt64) {
         let difference = time.subtractingReportingOverflow(WallClock.read(CLOCK_BOOTTIME) - startSteady)
         // Another member may say anything.
-        guard time > 0, time < .max / 2, !difference.overflow else { return }
+        guard time > 0, time < WallClock.timeMax, !difference.overflow else { return }
         if teller != self.teller { told.removeAll() }
         self.teller = teller
         if told.count == WallClock.toldMax { told.removeFirst() }

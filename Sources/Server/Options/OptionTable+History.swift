@@ -7,8 +7,12 @@ extension OptionTable {
             "Make this member the only one of its cluster, commit its whole log; for one start, when the majority is lost."),
         Option("unsafe-no-fsync", .boolean, "false", .refused, in: .experimental, "Do not wait for the disk."),
         Option("experimental-enable-v2v3", .text, "", .refused, in: .experimental, "Keep v2 keys in the v3 store."),
-        inert("experimental-initial-corrupt-check", .boolean, "false"),
-        inert("experimental-corrupt-check-time", .duration, "0s"),
+        Option(
+            "experimental-initial-corrupt-check", .boolean, "false", in: .experimental,
+            "Before serving, verify all keys against the state hash and compare it with the other members."),
+        Option(
+            "experimental-corrupt-check-time", .duration, "0s", in: .experimental,
+            "Longest time between two comparisons of the members' state; they always run four times a second."),
         inert("experimental-backend-bbolt-freelist-type", .text, "array"),
         inert("experimental-enable-lease-checkpoint", .boolean, "false"),
         inert("experimental-enable-lease-checkpoint-persist", .boolean, "false"),
@@ -31,8 +35,12 @@ extension OptionTable {
         inert("experimental-distributed-tracing-service-name", .text, "etcd"),
         inert("experimental-distributed-tracing-instance-id", .text, ""),
         inert("experimental-distributed-tracing-sampling-rate", .signed, "0"),
-        inert("experimental-compact-hash-check-enabled", .boolean, "false"),
-        inert("experimental-compact-hash-check-time", .duration, "1m"),
+        Option(
+            "experimental-compact-hash-check-enabled", .boolean, "false", in: .experimental,
+            "Compare the members' state after compactions; the continuous comparison always does."),
+        Option(
+            "experimental-compact-hash-check-time", .duration, "1m", in: .experimental,
+            "Longest time between two such comparisons; they always run four times a second."),
         inert("experimental-compaction-sleep-interval", .duration, "10ms"),
         inert("experimental-stop-grpc-service-on-defrag", .boolean, "false"),
         inert("experimental-warning-unary-request-duration", .duration, "300ms"),
@@ -61,6 +69,9 @@ extension OptionTable {
     /// Other names of flags: 3.3's, and the short ones that 0.4.6 already called deprecated.
     static let aliases: [String: String] = [
         "log-output": "log-outputs", "watch-progress-notify-interval": "experimental-watch-progress-notify-interval",
+        "initial-corrupt-check": "experimental-initial-corrupt-check", "corrupt-check-time": "experimental-corrupt-check-time",
+        "compact-hash-check-enabled": "experimental-compact-hash-check-enabled",
+        "compact-hash-check-time": "experimental-compact-hash-check-time",
         "C": "peers", "CF": "peers-file", "n": "name", "c": "addr", "cl": "bind-addr", "s": "peer-addr",
         "sl": "peer-bind-addr", "d": "data-dir", "m": "max-result-buffer", "r": "max-retry-attempts",
         "maxsize": "cluster-active-size", "snapshotCount": "snapshot-count", "clientCAFile": "ca-file",

@@ -47,6 +47,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// Concurrent gRPC calls on one connection; 0 leaves the server's own limit, as in gRPC.
     package var maxConcurrentStreams = Int(UInt32.max)
     package var strictAlarms = false
+    package var initialCorruptCheck = false
     /// Between two words to a quiet watch that wants to know how far it has heard.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
     /// Removes all other members at the start.
@@ -188,6 +189,9 @@ extension ServerConfiguration {
         maxConcurrentStreams = Int(clamping: settings.unsigned("max-concurrent-streams"))
         quotaBytes = UInt64(settings.text("quota-backend-bytes")) ?? 0
         strictAlarms = settings.boolean("strict-alarms")
+        initialCorruptCheck =
+            settings.boolean("experimental-initial-corrupt-check")
+            || Blanks.items(text("feature-gates")).contains("InitialCorruptCheck=true")
         // To etcd 0 means the default, and nothing is less than a tenth of a second.
         let progress = OptionValue.nanoseconds(text("experimental-watch-progress-notify-interval")) ?? 0
         if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }

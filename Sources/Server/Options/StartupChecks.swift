@@ -151,6 +151,8 @@ enum StartupChecks {
             switch option.support {
             case .honoured, .retired:
                 break
+            case .inert where option.name == "feature-gates" && hasOnlyHonouredGates(settings):
+                break
             case .inert:
                 notices.append(
                     Notice(.warning, "etcdmain", "--\(option.name) has no effect in this version of etclite"))
@@ -176,6 +178,12 @@ enum StartupChecks {
                     + "and should be set higher than 150 to ensure internal usage")
         }
         return notices
+    }
+
+    private static func hasOnlyHonouredGates(_ settings: Settings) -> Bool {
+        Blanks.items(settings.text("feature-gates")).allSatisfy { gate in
+            ["InitialCorruptCheck=", "CompactHashCheck="].contains { gate.hasPrefix($0) }
+        }
     }
 
     private static func ignored(_ option: Option, _ memberDirectory: String) -> Notice {

@@ -93,7 +93,11 @@ package enum SnapshotFile {
 
     /// Proves that a received file holds what it says, and that it is of this cluster: SQLite's structure, schema, every node, state
     /// hash, members. Nothing of it has run or been believed before.
-    package static func verify(_ path: String, cluster: MemberID) throws(StorageError) -> SnapshotManifest {
+    ///
+    /// - Parameter refusalOfVersion: the reason why the receiver cannot run in a cluster of that version, if there is one.
+    package static func verify(
+        _ path: String, cluster: MemberID, refusalOfVersion: (String) -> String? = { _ in nil }
+    ) throws(StorageError) -> SnapshotManifest {
         try FileOperations.requireFile(path, followLinks: false)
         guard let connection = try ManifestedTree.open(path, manifest: "snapshot", madeBy: manifestSQL) else {
             throw .damaged(file: path, place: "the schema", reason: "it has no table snapshot, or another one")
@@ -103,7 +107,7 @@ package enum SnapshotFile {
         guard manifest.cluster == cluster else {
             throw .refused("\(path) is a snapshot of cluster \(manifest.cluster), not of \(cluster)")
         }
-        try ManifestedTree.prove(connection) { found in
+        let contents = try ManifestedTree.prove(connection) { found in
             [
                 ("snapshot.index", "\(manifest.position.index)", "\(found.state.applied.index)"),
                 ("snapshot.term", "\(manifest.position.term)", "\(found.state.applied.term)"),
@@ -112,8 +116,20 @@ package enum SnapshotFile {
                 ("snapshot.state_hash", manifest.stateHash, found.nodes.hash.hex),
             ]
         }
+        // Once installed, either of these would stop the member at every start.
+        let state = contents.state
+        if let reason = refusalOfVersion(state.clusterVersion) { throw .refused("\(path): \(reason)") }
+        let counters = [
+            Int64(clamping: state.keysIndex), state.revisions.current, state.revisions.compacted, state.revisions.change,
+        ]
+        guard counters.allSatisfy({ (0...counterMax).contains($0) }) else {
+            throw .damaged(file: path, place: "table state", reason: "the v2 index or a revision is out of range")
+        }
         return manifest
     }
+
+    /// Above what a restore may set, and far enough from an overflow.
+    private static let counterMax = Int64.max / 4 * 3
 
     private static func readManifest(_ connection: Connection) throws(StorageError) -> SnapshotManifest {
         let row = try storing { () throws(SQLiteError) in

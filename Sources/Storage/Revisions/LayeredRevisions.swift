@@ -35,6 +35,8 @@ package final class LayeredRevisions: RevisionTable {
     /// What was read last, whether there was room to keep it or not: mostly it is changed next.
     private var lastRead: LastRead?
     private var secondsOfLeases: [Int64: Int64]
+    /// `StateChecksum.sum(of:)` over all leases, kept incrementally.
+    private(set) var leasesSum: UInt64
     /// The last answer of `last(upTo:)`: lists of the past come in pages.
     var lastBound: (revision: Int64, change: Int64)?
     var pages = CountedPages()
@@ -62,6 +64,7 @@ package final class LayeredRevisions: RevisionTable {
         rows = file.revisions
         current = RevisionLayer(first: counters.change + 1)
         secondsOfLeases = try storing { () throws(SQLiteError) in try file.revisions?.leases() ?? [:] }
+        leasesSum = StateChecksum.sum(of: secondsOfLeases)
     }
 
     /// Number of the last change.
@@ -195,12 +198,13 @@ package final class LayeredRevisions: RevisionTable {
     }
 
     package func grant(lease id: Int64, seconds: Int64) {
-        secondsOfLeases[id] = seconds
+        if let old = secondsOfLeases.updateValue(seconds, forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
+        leasesSum &+= StateChecksum.sum(of: [id: seconds])
         current.set(lease: id, seconds: seconds)
     }
 
     package func end(lease id: Int64) {
-        secondsOfLeases[id] = nil
+        if let old = secondsOfLeases.removeValue(forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
         current.set(lease: id, seconds: nil)
     }
 

@@ -13,7 +13,7 @@ struct StateChecksum {
     typealias EventRange = (first: Int64, last: Int64)
 
     /// Members, users and roles change seldom, so their part comes first and is kept.
-    private var seldom: UInt32
+    private(set) var seldom: UInt32
 
     init(_ members: [Member], _ access: AccessState) {
         var sum = CRC32C()

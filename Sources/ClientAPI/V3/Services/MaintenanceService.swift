@@ -19,7 +19,7 @@ final class MaintenanceService {
         (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
         message.isLearner = core.replica.members.first { $0.id == status.memberID }?.isLearner ?? false
         if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
-        message.errors += core.cluster.alarms.map { "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") " }
+        message.errors += core.shownAlarms.map { "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") " }
         answer(.success(message.encoded(core.header)))
     }
 
@@ -34,7 +34,9 @@ final class MaintenanceService {
                 case .none, .UNRECOGNIZED: nil
                 }
             let found = core.cluster.alarms.filter { kind == nil || $0.kind == kind }
-            if request.action == .get { return answer(.success(Self.alarms(found, core.header))) }
+            if request.action == .get {
+                return answer(.success(Self.alarms(core.shownAlarms.filter { kind == nil || $0.kind == kind }, core.header)))
+            }
             guard let kind else { return answer(.success(Self.alarms([], core.header))) }
             // Clients that name no member raise and end it for the cluster; it is kept with the first one.
             let member = request.memberID == 0 ? core.replica.members.first?.id ?? 0 : request.memberID

@@ -1,0 +1,47 @@
+import Keyspace
+
+extension EntryPayload {
+    /// Whether this version can apply the entry and read back what that stores.
+    ///
+    /// An entry that fails this test must not reach the log: it would stop the member when it is applied, and again at every
+    /// start. A follower drops appends that contain one, so the test must accept everything that any release has proposed.
+    package var isApplicable: Bool {
+        switch EntryKind(rawValue: kind) {
+        case .empty: true
+        case .keys: CommandCodec.decode(self)?.path.isStorable ?? false
+        case .membership: MembershipCodec.decode(self)?.isStorable ?? false
+        case .access: AccessCodec.decode(self) != nil
+        case .revisions: RevisionCodec.decode(self) != nil
+        case .rangeAccess: RangeAccessCodec.decode(self) != nil
+        case nil: false
+        }
+    }
+}
+
+extension TreePath {
+    /// Bound on length times depth, which is the memory that the ancestors of a path take. It is 256 times what a client may
+    /// propose, because old logs can hold paths from before `isWithinLimits`.
+    private static let ancestorBytesMax = 256 << 20
+
+    fileprivate var isStorable: Bool {
+        let slash = UInt8(ascii: "/")
+        guard isRoot || bytes.first == slash else { return false }
+        return bytes.count <= Self.bytesMax || bytes.count(where: { $0 == slash }) <= Self.ancestorBytesMax / bytes.count
+    }
+}
+
+extension MembershipChange {
+    /// URLs are stored joined by commas. An empty one is lost when they are read, and the state checksum then fails.
+    fileprivate var isStorable: Bool {
+        let lists: [[String]] =
+            switch self {
+            case .add(let member): [member.peerURLs, member.clientURLs]
+            case .update(_, let urls), .publish(_, _, let urls): [urls]
+            case .remove, .clusterVersion, .alarm: []
+            }
+        return lists.allSatisfy { urls in
+            let stored = urls.joined(separator: ",")
+            return stored.split(separator: ",").joined(separator: ",").utf8.count == stored.utf8.count
+        }
+    }
+}
