@@ -61,6 +61,8 @@ package struct RevisionDatabase {
             while let (place, change) = try changes.next() {
                 let key = Array(change.key)
                 guard newest[key] == place || place.revision == revision else { continue }
+                // The mark of a bumped revision is no event.
+                if place.isDeletion, key.isEmpty { continue }
                 if place.isDeletion { return KeyValue(key: key, modified: revision) }
                 return KeyValue(
                     key: key, value: Array(change.value), created: change.createRevision, modified: change.modRevision, version: change.version,

@@ -141,11 +141,12 @@ enum EtcdDirectory {
             let encoded: [UInt8] = try entry.serializedBytes()
             return [2] + encoded
         }
-        let log: [[UInt8]] = [[4], [1, 8, 1, 16, 9]] + entries
+        // The initial checksum, the ids, and a hard state that commits all entries.
+        let log: [[UInt8]] = [[4], [1, 8, 1, 16, 9], [3, 8, 1, 24, 8]] + entries
         return [
             Records.join([try seedDatabase(changes: 3), []] + log),
             Records.join([try seedDatabase(changes: 3), bytes(store)] + log + [[0, 9, 0, 0, 0, 0, 0, 0, 0, 8]]),
-            Records.join([try seedDatabase(changes: 12), []] + log.prefix(3)),
+            Records.join([try seedDatabase(changes: 12), []] + log.prefix(4)),
         ]
     }
 

@@ -61,6 +61,7 @@ extension BackupFile {
                     """)
             }
         }
+        try requireConsistentValues(in: directory.tree, from: file)
         let store = try TreeStore(directory.tree, historyEvents: TreeReader.historyEventsDefault)
         var layer = TreeLayer()
         layer.members = restoration.members.sorted { $0.id < $1.id }
@@ -73,6 +74,15 @@ extension BackupFile {
             hardState: HardState(term: manifest.applied.term, commit: manifest.applied.index),
             start: manifest.applied == .origin ? .origin : start)
         return manifest
+    }
+
+    /// The state hash covers the value that a read returns, but not a second value stored beside it, which `check` reports.
+    private static func requireConsistentValues(in tree: String, from file: String) throws(StorageError) {
+        let reader = try TreeReader(path: tree, as: .immutable)
+        defer { reader.close() }
+        if let problem = try ChangeValues.problem(reader) {
+            throw .damaged(file: file, place: "table change_values", reason: "\(problem); restore another backup")
+        }
     }
 
     private static func naming<Value>(

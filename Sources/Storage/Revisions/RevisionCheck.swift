@@ -19,9 +19,12 @@ extension TreeReader {
                     WHERE revision < (SELECT revision FROM revisions WHERE change < row.change ORDER BY change DESC LIMIT 1)),
                 (SELECT count(*) FROM newest WHERE lease <> 0 AND lease NOT IN (SELECT id FROM leases)),
                 (SELECT ifnull(max(revision), 0) FROM revisions), (SELECT ifnull(max(change), 0) FROM revisions),
-                (SELECT count(*) FROM newest WHERE version NOT BETWEEN 1 AND \(Self.maxCounter) OR created < 0 OR revision < 0)
-            """, columns: 9)
-        guard row.count == 9 else { return "they cannot be counted" }
+                (SELECT count(*) FROM newest WHERE version NOT BETWEEN 1 AND \(Self.maxCounter) OR created < 0 OR revision < 0),
+                (SELECT count(*) FROM revisions
+                    WHERE previous NOT BETWEEN 0 AND change - 1 OR jump NOT BETWEEN 0 AND change - 1
+                        OR depth NOT BETWEEN 1 AND \(Self.maxCounter))
+            """, columns: 10)
+        guard row.count == 10 else { return "they cannot be counted" }
         if row[0] > 0 { return "\(row[0]) keys in newest are not what their change in revisions says" }
         if row[1] > 0 { return "\(row[1]) keys in deleted have no deletion in revisions" }
         if row[2] > 0 { return "\(row[2]) keys are both there and deleted" }
@@ -29,6 +32,8 @@ extension TreeReader {
         if row[4] > 0 { return "\(row[4]) changes are not in the order of their revisions" }
         if row[5] > 0 { return "\(row[5]) keys have a lease that is not there" }
         if row[8] > 0 { return "\(row[8]) keys have a version or a revision out of range" }
+        // A read at an old revision follows these links, and ends only if each leads backwards.
+        if row[9] > 0 { return "\(row[9]) changes have an invalid link to an earlier change" }
         let counters = [state.revisions.current, state.revisions.compacted, state.revisions.change]
         if let wrong = counters.first(where: { $0 < 0 || $0 > Self.maxCounter }) { return "the counter \(wrong) is out of range" }
         if row[6] > state.revisions.current || row[7] > state.revisions.change {
