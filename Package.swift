@@ -16,7 +16,7 @@ let settings: [SwiftSetting] = [
 let migrations = [
     "0001_log_initial", "0002_tree_initial", "0003_log_install", "0004_tree_checksum", "0005_log_row_checksums", "0006_log_access",
     "0007_tree_access", "0008_tree_values", "0009_tree_revisions", "0010_log_revisions", "0011_tree_range_access",
-    "0012_tree_alarms", "0013_tree_compaction",
+    "0012_tree_alarms", "0013_tree_compaction", "0014_tree_lease_checkpoints",
 ]
 
 func room(_ name: String, _ dependencies: [Target.Dependency] = [], path: String? = nil) -> Target {

@@ -23,6 +23,7 @@ package enum Migrations {
         File(number: 11, title: "tree range access", sql: text(PackageResources._011_tree_range_access_sql)),
         File(number: 12, title: "tree alarms", sql: text(PackageResources._012_tree_alarms_sql)),
         File(number: 13, title: "tree compaction", sql: text(PackageResources._013_tree_compaction_sql)),
+        File(number: 14, title: "tree lease checkpoints", sql: text(PackageResources._014_tree_lease_checkpoints_sql)),
     ]
 
     private static func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }

@@ -30,6 +30,8 @@ extension RangeAccess {
             guard allows(user, operation) else { return false }
             operation.addLeases(to: &leases)
         case .revoke(let ended, isExpiry: _): leases.formUnion(ended)
+        // No client may write one.
+        case .checkpoint: return false
         // etcd asks for no right to these.
         case .compact, .grant: return true
         }

@@ -55,7 +55,9 @@ package struct Hello: Equatable, Sendable {
         package static let revisions = Features(rawValue: 8)
         /// Messages with digests of the sender's state.
         package static let stateReports = Features(rawValue: 16)
-        static let own: Features = [.parts, .access, .outcomes, .revisions, .stateReports]
+        /// Entries with a lease checkpoint.
+        package static let leaseCheckpoints = Features(rawValue: 64)
+        static let own: Features = [.parts, .access, .outcomes, .revisions, .stateReports, .leaseCheckpoints]
     }
 
     package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {

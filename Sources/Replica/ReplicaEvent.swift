@@ -25,6 +25,9 @@ package enum ReplicaEvent: Sendable {
     case abandoned([UInt64])
     /// A linearizable read; comes back in `readsReleased` or `readsFailed` with its number.
     case readRequested(UInt64)
+    /// Asks a quorum whether this member still leads, and waits until the index is committed, but not for apply. Comes back
+    /// like a read, whose numbers it shares; in `readsFailed` if this member does not lead or no quorum answers in time.
+    case leadershipCheckRequested(UInt64, committed: Index)
     /// Nobody waits for these reads any more.
     case readsAbandoned([UInt64])
     /// What the log holds of the entries that `fetch` asked for: the payloads of the first so many; nil when it does not hold them.
@@ -90,7 +93,7 @@ package struct ReplicaEffects: Sendable {
     package var committed: Index?
     /// Answer these from the tree as it is now, or later; `index` is what they had to wait for.
     package var readsReleased: [(number: UInt64, index: Index)] = []
-    /// There is no room for these.
+    /// Reads for which there is no room, and leadership checks that have failed.
     package var readsFailed: [UInt64] = []
     /// Requests that were not proposed and will not be: there is no room for them.
     package var refused: [UInt64] = []

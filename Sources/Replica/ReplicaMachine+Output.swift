@@ -21,8 +21,13 @@ extension ReplicaMachine {
             effects.committed = index
             cache.trim(upTo: min(core.committed, core.durable))
         }
-        for read in output.readsReleased { reads.confirm(read.context, index: read.index) }
-        for number in output.readsFailed { reads.fail(number) }
+        for read in output.readsReleased {
+            reads.confirm(read.context, index: read.index)
+            leadershipChecks.confirm(read.context)
+        }
+        for number in output.readsFailed {
+            if leadershipChecks.fail(number) { effects.readsFailed.append(number) } else { reads.fail(number) }
+        }
         for member in output.needSnapshot {
             policy.snapshotStarts(to: member)
             effects.sendSnapshot.append(member)

@@ -37,6 +37,7 @@ package struct ReplicaMachine: Sendable {
     var inbox = ForwardInbox()
     var changes: ChangeQueue
     var reads: ReadBook
+    var leadershipChecks = LeadershipChecks()
     var alarms: LogAlarms
     private var diskSpace = DiskSpace.free
     /// Kept to be used again.
@@ -83,7 +84,13 @@ package struct ReplicaMachine: Sendable {
         case .abandoned(let requests): forwards.abandon(requests)
         case .readRequested(let number):
             if reads.add(number) { step(.readRequested(context: number), into: &effects) } else { effects.readsFailed.append(number) }
-        case .readsAbandoned(let numbers): reads.abandon(numbers)
+        case .leadershipCheckRequested(let number, let index) where core.role == .leader:
+            leadershipChecks.add(number, committed: index)
+            step(.readRequested(context: number), into: &effects)
+        case .leadershipCheckRequested(let number, _): effects.readsFailed.append(number)
+        case .readsAbandoned(let numbers):
+            reads.abandon(numbers)
+            leadershipChecks.abandon(numbers)
         case .fetched(let message, let payloads): take(message, payloads, into: &effects)
         case .linkLost(let member): lose(member, .linkLost(member), into: &effects)
         case .memberDown(let member): lose(member, .memberDown(member), into: &effects)
@@ -120,6 +127,7 @@ package struct ReplicaMachine: Sendable {
         for number in reads.takeFailed() { step(.readRequested(context: number), into: &effects) }
         proposeWhatWaits(into: &effects)
         reads.release(applied: applied.index, into: &effects.readsReleased)
+        leadershipChecks.settle(committed: core.committed, isLeading: core.role == .leader, into: &effects)
         let held = policy.heldFor
         let matched = held.isEmpty ? [:] : core.matched(of: held)
         let isAlone = core.isLoneVoter && core.configuration.learners.isEmpty

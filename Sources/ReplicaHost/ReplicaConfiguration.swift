@@ -43,6 +43,8 @@ package struct ReplicaConfiguration: Sendable {
     package var electionMilliseconds: UInt64 = 1000
     /// How often a watch that hears of nothing is told how far it has heard, if it wants to know.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
+    /// As the leader, this member writes the remaining time of leases to the log.
+    package var checkpointsLeases = false
     /// Bytes in use from which on the store with revisions may not grow; 0: any.
     package var storeBytesMax: UInt64 = 0
     /// The alarm about it is left to the operator.

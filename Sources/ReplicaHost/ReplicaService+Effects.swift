@@ -34,6 +34,7 @@ extension ReplicaService {
     private func persist(_ request: PersistRequest) {
         let news = membership.note(request.entries, isLeading: isLeading)
         if news.isChanged { updatePeers() }
+        if isLeading { noteLeaseChanges(in: request.entries) }
         let handedOn = line.order(request, then: Line.AfterOrder(messages: request.sendAfter, answers: news.answers))
         threads?.log.submit(.persist(request, handedOn: handedOn))
     }

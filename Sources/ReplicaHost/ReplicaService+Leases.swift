@@ -1,4 +1,5 @@
 import NIOCore
+import PeerTransport
 import Raft
 import Replica
 import Revisions
@@ -54,21 +55,39 @@ extension ReplicaService {
         }
     }
 
-    /// By the leader. A lease that it knows is renewed at once. Whatever else it says must be no older than what another member has already told a
-    /// client, and that one may have applied more: a lease that was just granted is not there yet, one that was just revoked still is.
+    /// The leader's answer. With `.unknown` the member that was asked tries again until its deadline.
     private func answerLease(_ lease: Int64, renews: Bool, _ answer: @escaping (LeaseAnswer) -> Void) {
-        guard leaseBook.isLeading else { return answer(.unknown) }
-        let renewed = renews ? leaseAnswer(lease, renews: true) : .none
-        guard case .none = renewed else { return answer(renewed) }
-        _ = catchUp { [self] failure in turn { answer(failure == nil ? leaseAnswer(lease, renews: renews) : .unknown) } }
+        guard leaseBook.isLeading, !room.isQuarantined else { return answer(.unknown) }
+        if renews, leaseBook.beginRenewal(lease, at: WallClock.steady) { return confirmRenewal(of: lease, answer) }
+        // An overdue lease is neither renewed nor gone until its expiry is applied: a leader change can still bring it back.
+        if renews, leaseBook.contains(lease) { return answer(.unknown) }
+        // Another member may have applied more, and acknowledged a grant or a revoke.
+        _ = catchUp { [self] failure in
+            turn {
+                guard failure == nil, leaseBook.isLeading else { return answer(.unknown) }
+                guard leaseBook.contains(lease) else { return answer(.none) }
+                if renews { return answerLease(lease, renews: true, answer) }
+                answer(Self.leaseAnswer(leaseBook.time(lease, at: WallClock.steady)))
+            }
+        }
     }
 
-    private func leaseAnswer(_ lease: Int64, renews: Bool) -> LeaseAnswer {
-        guard isLeading, leaseBook.isLeading else { return .unknown }
-        let now = WallClock.steady
-        let time = renews ? leaseBook.renew(lease, at: now) : leaseBook.time(lease, at: now)
-        if renews, time != nil { figures.counters.revisions.leasesRenewed += 1 }
-        return time.map { .lives(granted: $0.grantedSeconds, left: $0.leftSeconds) } ?? .none
+    /// Acknowledges a renewal once a quorum has confirmed the leadership and the reset of the lease's checkpoint, if it has one,
+    /// is committed. It does not wait for apply.
+    private func confirmRenewal(of lease: Int64, _ answer: @escaping (LeaseAnswer) -> Void) {
+        if let reset = leaseBook.checkpointReset(of: lease, at: WallClock.steady) { append(reset) }
+        confirmLeadership(committed: leaseBook.resetIndex(of: lease)) { [self] failure in
+            turn {
+                let committed = failure == nil ? machine.core.committed : nil
+                let time = leaseBook.finishRenewal(lease, at: WallClock.steady, committed: committed)
+                if time != nil { figures.counters.revisions.leasesRenewed += 1 }
+                answer(Self.leaseAnswer(time))
+            }
+        }
+    }
+
+    private static func leaseAnswer(_ time: LeaseTime?) -> LeaseAnswer {
+        time.map { .lives(granted: $0.grantedSeconds, left: $0.leftSeconds) } ?? .unknown
     }
 
     /// Another member's client wants to know.
@@ -93,7 +112,7 @@ extension ReplicaService {
     }
 
     func leaseKeysFound(_ lease: Int64, _ keys: [[UInt8]]) {
-        let (deliveries, isWantedAgain) = leaseQuestions.keys(lease, keys)
+        let (deliveries, isWantedAgain) = leaseQuestions.keys(lease, leaseBook.contains(lease) ? keys : nil)
         for delivery in deliveries { deliver(delivery) }
         if isWantedAgain { lookForKeys(of: lease) }
     }
@@ -114,8 +133,9 @@ extension ReplicaService {
     }
 
     func mindLeases(at now: Int64) {
-        guard isLeadingInFull else { return leaseBook.stopLeading() }
+        guard isLeadingInFull else { return }
         beginLeases(at: now)
+        if writesLeaseCheckpoints, let checkpoint = leaseBook.takeCheckpoint(at: now) { append(checkpoint) }
         guard leaseBook.hasDue(at: now), !room.isFull else { return }
         if isLoneVoter { endLeases() } else { _ = confirmLeases() }
     }
@@ -129,6 +149,26 @@ extension ReplicaService {
         let ends = due.map { RevisionCodec.encode(.revoke(leases: [$0], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest()) }
         // The majority's word may have lain here during a pause, in which the leases were kept alive with another leader.
         step(.decided(ends))
+    }
+
+    /// The leader has appended these entries to its log.
+    func noteLeaseChanges(in entries: [LogEntry]) {
+        for entry in entries {
+            if let command = RevisionCodec.decodeLeaseChange(entry.payload) { leaseBook.noteAppended(command, at: entry.index) }
+        }
+    }
+
+    /// An older member would stop at a checkpoint entry, so the first one waits until every member has said that it can apply it.
+    private var writesLeaseCheckpoints: Bool {
+        guard configuration.checkpointsLeases, !room.isFull, !room.isStopping, !room.isQuarantined else { return false }
+        return leaseBook.checkpoint.clock > 0
+            || membership.peers.list.allSatisfy { $0.0 == identity.member || rights.understands(.leaseCheckpoints, $0.0) }
+    }
+
+    /// Appends it to this leader's log or drops it; another leader has another lease clock.
+    private func append(_ checkpoint: LeaseCheckpoint) {
+        let payload = RevisionCodec.encode(.checkpoint(checkpoint), time: clock.now, client: [], request: proposals.newRequest())
+        step(.decided([payload]))
     }
 
     /// In a quarter of a second.

@@ -91,6 +91,16 @@ extension ReplicaService: RevisionDoor {
         return true
     }
 
+    /// Answers when a quorum has confirmed that this member still leads and `index` is committed. It does not wait for apply.
+    func confirmLeadership(committed index: Index, answer: @escaping (Unavailable?) -> Void) {
+        if isLoneVoter, isLeading, index <= machine.core.committed { return answer(nil) }
+        let (number, patience) = (reads.newNumber(), configuration.requestTimeoutNanoseconds)
+        guard revisionReads.confirm(number, .catchUp(answer), start: WallClock.steady, patience: patience) else {
+            return answer(.overloaded)
+        }
+        turn { step(.leadershipCheckRequested(number, committed: index)) }
+    }
+
     /// A majority has confirmed that this read may be made.
     func releaseRevisionRead(_ number: UInt64) {
         switch revisionReads.released(number) {
@@ -182,9 +192,10 @@ extension ReplicaService: RevisionDoor {
     func followRevisions(_ batch: AppliedBatch) {
         revisionWatches.follow(current: batch.revisions.current, compacted: batch.revisions.compacted)
         let now = WallClock.steady
-        // Before the first lease of this leader's own time, which needs no grace.
-        beginLeases(at: now)
         for place in batch.results.indices {
+            // Timers start after the entries of earlier terms, which may reset checkpoints, and before this leader's own grants.
+            let index = Index(batch.upTo.index.value - UInt64(batch.results.count - 1 - place))
+            if index == machine.openingEntry { beginLeases(at: now) }
             guard case .revisions(let outcome, let events, _) = batch.results[place].outcome else { continue }
             if !events.isEmpty {
                 answers.hear(events)
@@ -198,9 +209,11 @@ extension ReplicaService: RevisionDoor {
             case .success(.revoked(let leases)):
                 figures.counters.revisions.leasesRevoked += UInt64(leases.count)
                 leaseBook.revoked(leases)
+            case .success(.checkpointed(let change)): leaseBook.checkpointed(change)
             case .success(.compacted), .success(.responseTooLarge), .failure: break
             }
         }
+        leaseBook.noteApplied(upTo: batch.upTo.index)
         revisionWatches.flush(at: now, into: &turns.deliveries)
     }
 }

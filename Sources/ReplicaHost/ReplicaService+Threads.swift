@@ -29,7 +29,7 @@ extension ReplicaService {
         case .applied(let batch): take(batch)
         case .read(let number, let result):
             figures.count(result)
-            deliver(reads.finished(number, result))
+            deliver(reads.finished(number, result, keysIndex: tree.keysIndex))
         case .revisionRead(let number, let result): deliver(revisionReads.finished(number, result))
         case .changes(let question, let events, let next):
             revisionWatches.answered(question, events, next: next, at: WallClock.steady, into: &turns.deliveries)
@@ -126,7 +126,7 @@ extension ReplicaService {
             submit(watcher)
         }
         answers.clear()
-        leaseBook.replace(installed.leases)
+        leaseBook.replace(installed.leases, checkpoint: installed.leaseCheckpoint)
         for stream in revisionWatches.startAgain(current: installed.revisions.current, compacted: installed.revisions.compacted) { feed(stream) }
         publishIfReady()
     }

@@ -38,7 +38,7 @@ package final class ReplicaService: ReplicaDoor, @unchecked Sendable {
     var answers = AnswerDesk()
     var leaseBook: LeaseDesk
     /// Questions about leases that the leader was asked.
-    var leaseQuestions = LeaseQuestionDesk()
+    var leaseQuestions: LeaseQuestionDesk
     var line: Line
     var tree: TreeDesk
     var membership: MemberDesk
@@ -91,7 +91,8 @@ package final class ReplicaService: ReplicaDoor, @unchecked Sendable {
         watches = WatchDesk(askedMax: configuration.waitingReadsMax)
         revisionReads = RevisionReadDesk(waitingMax: configuration.waitingReadsMax)
         revisionWatches = RevisionWatchDesk(opened.applier.revisions, progressInterval: configuration.watchProgressNanoseconds)
-        leaseBook = LeaseDesk(opened.applier.leases)
+        leaseBook = LeaseDesk(opened.applier.leases, checkpoint: opened.applier.leaseCheckpoint)
+        leaseQuestions = LeaseQuestionDesk(lastNumber: (milliseconds & 0xff_ffff_ffff) << 20)
         line = Line(applied: opened.applier.applied.index)
         tree = TreeDesk(opened.applier)
         membership = MemberDesk(

@@ -25,6 +25,7 @@ package struct MemoryRevisionTable: RevisionTable, Equatable, Sendable {
     private var changesMade = 0
     private var compacted: Int64 = 0
     private var secondsOfLeases: [Int64: Int64] = [:]
+    package private(set) var leaseCheckpoint = LeaseCheckpoint()
 
     package init() {}
 
@@ -90,7 +91,12 @@ package struct MemoryRevisionTable: RevisionTable, Equatable, Sendable {
 
     package mutating func grant(lease id: Int64, seconds: Int64) { secondsOfLeases[id] = seconds }
 
-    package mutating func end(lease id: Int64) { secondsOfLeases[id] = nil }
+    package mutating func end(lease id: Int64) {
+        secondsOfLeases[id] = nil
+        leaseCheckpoint.deadlines[id] = nil
+    }
+
+    package mutating func record(_ change: LeaseCheckpoint) { leaseCheckpoint.apply(change) }
 
     // MARK: History
 

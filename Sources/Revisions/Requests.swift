@@ -114,6 +114,8 @@ package enum RevisionCommand: Equatable, Sendable {
     case grant(lease: Int64, seconds: Int64)
     /// Ends leases, by wish or because their time is over: all their keys go at one revision for each lease.
     case revoke(leases: [Int64], isExpiry: Bool)
+    /// Advances the lease clock, and sets or resets deadlines. Only the leader writes it.
+    case checkpoint(LeaseCheckpoint)
 }
 
 package enum RevisionOutcome: Equatable, Sendable {
@@ -124,6 +126,8 @@ package enum RevisionOutcome: Equatable, Sendable {
     case granted(lease: Int64, seconds: Int64)
     /// Those that there were.
     case revoked(leases: [Int64])
+    /// The change without the leases that do not exist.
+    case checkpointed(LeaseCheckpoint)
 }
 
 /// Why the store did not do it. The texts that clients compare are the client API's.

@@ -65,5 +65,6 @@ package final class RevisionPieces<Interruption: Error>: RevisionTable {
     package func seconds(ofLease _: Int64) -> Int64? { nil }
     package func keys(ofLease _: Int64) -> [[UInt8]] { [] }
     package func grant(lease _: Int64, seconds _: Int64) { preconditionFailure("a read may not write") }
+    package func record(_: LeaseCheckpoint) { preconditionFailure("a read may not write") }
     package func end(lease _: Int64) { preconditionFailure("a read may not write") }
 }

@@ -57,6 +57,10 @@ package struct RevisionStore<Table: RevisionTable> {
                 ended.append(lease)
             }
             return Applied(outcome: ended.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: ended)), events: changes.events)
+        case .checkpoint(var change):
+            change.deadlines = change.deadlines.filter { table.seconds(ofLease: $0.key) != nil }
+            table.record(change)
+            return Applied(outcome: .success(.checkpointed(change)))
         }
     }
 

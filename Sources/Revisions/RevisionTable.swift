@@ -31,6 +31,8 @@ package protocol RevisionTable {
     mutating func grant(lease id: Int64, seconds: Int64)
     /// No key names it any more.
     mutating func end(lease id: Int64)
+    /// Applies a change that names only existing leases. A deadline goes when its lease ends.
+    mutating func record(_ change: LeaseCheckpoint)
 }
 
 extension RevisionTable {

@@ -238,6 +238,7 @@ final class Assembly: @unchecked Sendable {
         settings.checksStateAtStart = configuration.initialCorruptCheck
         settings.keepsAlarms = configuration.strictAlarms
         settings.watchProgressNanoseconds = configuration.watchProgressNanoseconds
+        settings.checkpointsLeases = configuration.checkpointsLeases
         settings.forcesNewCluster = configuration.forceNewCluster
         settings.peerTLS = certificates?.peers ?? .system
         let log = ReplicaLog()

@@ -334,6 +334,8 @@ package final class EntryApplier {
     /// Ordered by id.
     package var leases: [(id: Int64, seconds: Int64)] { revisionStore.table.leases }
 
+    package var leaseCheckpoint: LeaseCheckpoint { revisionStore.table.leaseCheckpoint }
+
     /// Nil: there is no such lease.
     package func seconds(ofLease id: Int64) -> Int64? { revisionStore.table.seconds(ofLease: id) }
 

@@ -10,6 +10,7 @@ import Revisions
 ///     grant       lease              seconds
 ///     revoke      empty              leases, a line each
 ///     expire      the same, because their time was over
+///     checkpoint  lease clock        "lease deadline", a line each
 ///
 /// Leases are written as etcdctl does, in 16 hexadecimal digits.
 package enum RevisionCodec {
@@ -25,6 +26,7 @@ package enum RevisionCodec {
         case grant = 6
         case revoke = 7
         case expire = 8
+        case checkpoint = 11
     }
 
     /// Transactions that may stand one inside the other; etcd's clients are refused long before.
@@ -60,6 +62,10 @@ package enum RevisionCodec {
         case .revoke(let leases, let isExpiry):
             kind = isExpiry ? .expire : .revoke
             value = Array(leases.map(text(ofLease:)).joined(separator: [UInt8(ascii: "\n")]))
+        case .checkpoint(let change):
+            let lines = change.deadlines.sorted { $0.key < $1.key }.map { text(ofLease: $0.key) + Array(" \($0.value)".utf8) }
+            (kind, path) = (.checkpoint, Array("\(change.clock)".utf8))
+            value = Array(lines.joined(separator: [UInt8(ascii: "\n")]))
         }
         return EntryPayload(
             kind: .revisions, version: version, operation: kind.rawValue, path: path, value: value, options: options, time: time, client: client,
@@ -93,8 +99,27 @@ package enum RevisionCodec {
                 leases.append(lease)
             }
             command = .revoke(leases: leases, isExpiry: kind == .expire)
+        case .checkpoint: command = checkpoint(payload).map { .checkpoint($0) }
         }
         return reader.isAtEnd ? command : nil
+    }
+
+    /// The command if it is a revoke, an expiry or a checkpoint. Other payloads are not decoded.
+    package static func decodeLeaseChange(_ payload: EntryPayload) -> RevisionCommand? {
+        let kind = Kind(rawValue: payload.operation)
+        return kind == .revoke || kind == .expire || kind == .checkpoint ? decode(payload) : nil
+    }
+
+    private static func checkpoint(_ payload: EntryPayload) -> LeaseCheckpoint? {
+        guard let clock = number(payload.path), clock >= 0 else { return nil }
+        var change = LeaseCheckpoint(clock: clock)
+        for line in payload.value.split(separator: UInt8(ascii: "\n")) {
+            let words = line.split(separator: UInt8(ascii: " "))
+            guard words.count == 2, let id = lease(words[0]), let deadline = number(Array(words[1])) else { return nil }
+            guard deadline >= 0 else { return nil }
+            change.deadlines[id] = deadline
+        }
+        return change
     }
 
     private static func number(_ text: [UInt8]) -> Int64? { Int64(String(decoding: text, as: UTF8.self)) }

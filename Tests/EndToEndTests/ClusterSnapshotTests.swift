@@ -48,7 +48,7 @@ struct ClusterSnapshotTests {
         #expect(try states(at: 4) == ["/gone=x 4 4", "/k=2 2 3"])
         let early = try lagging.client().request("POST", "/v3/kv/range", json: #"{"key":"L2s=","revision":"2"}"#)
         #expect(early.text.contains("required revision has been compacted"), "\(early.text)")
-        // This list is the member's own; about the time of a lease it would ask the leader.
+        // The member answers this from its own state; about the time of a lease it would ask the leader.
         let leases = try lagging.client().request("POST", "/v3/lease/leases", json: "{}")
         #expect(leases.text.contains(#""leases":[{"ID":"7"}]"#), "\(leases.text)")
         #expect(try client.call("lease/revoke", ["ID": "7"]) != nil)

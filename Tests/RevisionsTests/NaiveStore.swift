@@ -29,6 +29,9 @@ struct NaiveStore {
                 keep(draft)
             }
             return there.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: there))
+        case .checkpoint(let change):
+            let deadlines = change.deadlines.filter { leases[$0.key] != nil }
+            return .success(.checkpointed(LeaseCheckpoint(clock: change.clock, deadlines: deadlines)))
         case .compact(let revision):
             if revision < 1 || (wasCompacted && revision <= compacted) { return .failure(.compacted) }
             if revision > current { return .failure(.futureRevision) }

@@ -26,6 +26,7 @@ private final class CountingTable: RevisionTable {
     func keys(ofLease id: Int64) -> [[UInt8]] { table.keys(ofLease: id) }
     func grant(lease id: Int64, seconds: Int64) { table.grant(lease: id, seconds: seconds) }
     func end(lease id: Int64) { table.end(lease: id) }
+    func record(_: LeaseCheckpoint) {}
 }
 
 @Suite("Values are read only for those who need them")

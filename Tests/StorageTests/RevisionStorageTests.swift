@@ -7,7 +7,7 @@ import Testing
 import Wire
 
 /// A store with revisions on files, beside one in memory that is told the same.
-private final class RevisionBench {
+final class RevisionBench {
     let bench: TreeBench
     private(set) var model = RevisionStore(table: MemoryRevisionTable())
     private var next: UInt64 = 1

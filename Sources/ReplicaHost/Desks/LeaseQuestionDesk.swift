@@ -13,12 +13,15 @@ struct LeaseQuestionDesk {
     }
 
     private var book = ProposalBook<Waiting>(pendingMax: Self.waitingMax)
-    private var lastNumber: UInt64 = 0
+    private var lastNumber: UInt64
 
     private static let waitingMax = 65_536
     /// Those who get the keys that are being looked for, and those who came too late for that: they share the next look. A lease may have very many keys,
     /// and however many ask, one look at a time is enough.
     private var keysAsked: [Int64: (now: [UInt64], next: [UInt64])] = [:]
+
+    /// - Parameter lastNumber: above the numbers of earlier runs of this member, whose answers may still arrive.
+    init(lastNumber: UInt64) { self.lastNumber = lastNumber }
 
     /// Nil when too many wait.
     mutating func ask(
@@ -60,12 +63,13 @@ struct LeaseQuestionDesk {
         return .delivery(.other { waiting.answer(.success(time)) })
     }
 
-    mutating func keys(_ lease: Int64, _ keys: [[UInt8]]) -> (deliveries: [Delivery], isWantedAgain: Bool) {
+    /// - Parameter keys: nil if the lease has ended since the leader answered.
+    mutating func keys(_ lease: Int64, _ keys: [[UInt8]]?) -> (deliveries: [Delivery], isWantedAgain: Bool) {
         guard let asked = keysAsked.removeValue(forKey: lease) else { return ([], false) }
         let deliveries = asked.now.compactMap { number -> Delivery? in
             guard let waiting = book.take(number) else { return nil }
             var time = waiting.time
-            time?.keys = keys
+            if let keys { time?.keys = keys } else { time = nil }
             return .other { [time] in waiting.answer(.success(time)) }
         }
         let next = asked.next.filter { book[$0] != nil }

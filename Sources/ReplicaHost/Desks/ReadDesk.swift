@@ -107,9 +107,12 @@ struct ReadDesk {
     }
 
     /// The apply thread has read. Nil: nobody waits for it any more.
-    mutating func finished(_ number: UInt64, _ result: ReadResult) -> Delivery? {
+    ///
+    /// - Parameter keysIndex: the index up to which the cache has followed the tree. A result from `LongReader` can be of another
+    ///   index, and would then stay in the cache although the file has changed.
+    mutating func finished(_ number: UInt64, _ result: ReadResult, keysIndex: UInt64) -> Delivery? {
         guard let (path, answer, _) = ordered.removeValue(forKey: number) else { return nil }
-        if case .found(.file(let node)) = result.outcome { cache.keep(node, at: path) }
+        if result.index == keysIndex, case .found(.file(let node)) = result.outcome { cache.keep(node, at: path) }
         return answer.map { .read(Reply($0, result)) }
     }
 

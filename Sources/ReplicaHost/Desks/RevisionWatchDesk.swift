@@ -26,6 +26,8 @@ struct RevisionWatchDesk {
     private var streams: [UInt64: RevisionWatchStream] = [:]
     private var live = WatchRanges<WatchName>()
     private var touched: [WatchedRange] = []
+    /// Streams whose progress request waits until this member reaches the start revision of one of their watches.
+    private var awaitingStart: Set<UInt64> = []
     private var lastNumber: UInt64 = 0
     /// Watches that want to know what was there before; the apply thread looks for it only then.
     private var wantingPrevious = 0
@@ -68,6 +70,7 @@ struct RevisionWatchDesk {
     mutating func close(_ token: WatchStreamToken) {
         guard let stream = streams.removeValue(forKey: token.number) else { return }
         stream.isOver = true
+        awaitingStart.remove(stream.number)
         for watch in stream.watches.values { forget(watch) }
         // They hold the stream.
         (stream.watches, stream.asked) = ([:], [])
@@ -78,6 +81,7 @@ struct RevisionWatchDesk {
         let watched = WatchedRange(watch, of: stream, next: watch.since > 0 ? watch.since : revisions.current + 1, toldAt: now)
         stream.watches[watch.id] = watched
         stream.behind[watch.id] = watched
+        if !watched.acceptsProgress(at: revisions.current) { stream.futureStarts[watch.id] = watch.since }
         if watch.wantsPrevious { wantingPrevious += 1 }
         let current = revisions.current
         deliveries.append(.other { if !stream.isOver { stream.sink.created(watch: watch.id, revision: current) } })
@@ -103,6 +107,7 @@ struct RevisionWatchDesk {
     private mutating func forget(_ watch: WatchedRange) {
         if watch.isLive { live.remove(watch.name, watch.wanted.range) } else { watch.stream.notBehind(watch) }
         watch.isOver = true
+        watch.stream.futureStarts[watch.id] = nil
         if watch.wanted.wantsPrevious { wantingPrevious -= 1 }
     }
 
@@ -127,6 +132,8 @@ struct RevisionWatchDesk {
 
     /// What a burst of changes has brought to each is given to it at once.
     mutating func flush(at now: Int64, into deliveries: inout [Delivery]) {
+        // After the events, which a progress notification must not overtake.
+        defer { retryProgress(into: &deliveries) }
         guard !touched.isEmpty else { return }
         for watch in touched {
             if !watch.isOver { deliveries.append(.revisions(watch, watch.gathered, revision: revisions.current)) }
@@ -164,7 +171,11 @@ struct RevisionWatchDesk {
                 behind.append(watch)
             }
         }
-        guard let first = behind.map(\.next).min() else { return nil }
+        guard let first = behind.map(\.next).min() else {
+            // The last watch that held up a progress request may just have ended.
+            tellProgress(of: stream, into: &deliveries)
+            return nil
+        }
         lastNumber += 1
         (stream.asked, stream.question) = (behind, lastNumber)
         return Question(
@@ -223,10 +234,26 @@ struct RevisionWatchDesk {
     }
 
     /// A word about a revision is true when everything up to it was given to all watches of the stream; until then it waits.
-    func tellProgress(of stream: RevisionWatchStream, into deliveries: inout [Delivery]) {
+    ///
+    /// It also waits while the revision is below a watch's start revision minus one. A client resumes after the last revision it
+    /// was told, so it would go back and receive events twice (etcd#20221).
+    private mutating func tellProgress(of stream: RevisionWatchStream, into deliveries: inout [Delivery]) {
         guard stream.wantsProgress, stream.isUpToDate else { return }
+        guard stream.reachStarts(at: revisions.current) else {
+            awaitingStart.insert(stream.number)
+            return
+        }
         stream.wantsProgress = false
         deliveries.append(.progress(stream, watch: nil, revision: revisions.current))
+    }
+
+    private mutating func retryProgress(into deliveries: inout [Delivery]) {
+        guard !awaitingStart.isEmpty else { return }
+        let numbers = awaitingStart.sorted()
+        awaitingStart = []
+        for number in numbers {
+            if let stream = streams[number] { tellProgress(of: stream, into: &deliveries) }
+        }
     }
 
     /// From time to time, to those that have heard of nothing.
@@ -234,6 +261,7 @@ struct RevisionWatchDesk {
         for stream in streams.values {
             for watch in stream.watches.values
             where watch.wanted.wantsProgress && watch.isLive && now - watch.toldAt >= progressInterval {
+                guard watch.acceptsProgress(at: revisions.current) else { continue }
                 watch.toldAt = now
                 deliveries.append(.progress(stream, watch: watch.id, revision: revisions.current))
             }
@@ -254,6 +282,7 @@ struct RevisionWatchDesk {
         streams = [:]
         live = WatchRanges()
         touched = []
+        awaitingStart = []
         wantingPrevious = 0
     }
 }
@@ -265,6 +294,8 @@ final class RevisionWatchStream {
     fileprivate(set) var watches: [Int64: WatchedRange] = [:]
     /// Those that are not live: each new one is among them, and must not cost a look at all others.
     fileprivate var behind: [Int64: WatchedRange] = [:]
+    /// Start revisions, by watch, that were more than one above the member's revision when last checked.
+    fileprivate var futureStarts: [Int64: Int64] = [:]
     /// The apply thread looks into the past for these.
     fileprivate var asked: [WatchedRange] = []
     /// By this question.
@@ -280,6 +311,15 @@ final class RevisionWatchStream {
     }
 
     var isUpToDate: Bool { behind.isEmpty }
+
+    /// Forgets start revisions up to `revision + 1`, and returns whether those were all.
+    fileprivate func reachStarts(at revision: Int64) -> Bool {
+        while let (watch, start) = futureStarts.first {
+            guard start - 1 <= revision else { return false }
+            futureStarts[watch] = nil
+        }
+        return true
+    }
 
     fileprivate func notBehind(_ watch: WatchedRange) {
         behind[watch.id] = nil
@@ -312,6 +352,9 @@ final class WatchedRange {
 
     /// News that waited to be delivered: not when the client did not take what came before them, but also when the watch has left off behind them.
     func takes(_ events: [SharedRevisionEvent]) -> Bool { isLive || events.first.map { $0.event.state.modified < next } ?? false }
+
+    /// Whether `revision` is at least the start revision minus one, which the client has already seen.
+    fileprivate func acceptsProgress(at revision: Int64) -> Bool { wanted.since <= 0 || wanted.since - 1 <= revision }
 
     fileprivate func wants(_ event: RevisionEvent) -> Bool {
         event.state.modified >= next && !(event.isDeletion ? wanted.withoutDeletions : wanted.withoutPuts)

@@ -329,7 +329,8 @@ final class Applier: @unchecked Sendable {
                 InstalledTree(
                     position: applier.applied, newestTime: applier.state.time, keysIndex: applier.tree.index,
                     earliestExpiration: applier.earliestExpiration, members: applier.members,
-                    clusterVersion: applier.clusterVersion, access: applier.access, revisions: applier.revisions, leases: applier.leases)))
+                    clusterVersion: applier.clusterVersion, access: applier.access, revisions: applier.revisions,
+                    leases: applier.leases, leaseCheckpoint: applier.leaseCheckpoint)))
     }
 
     /// What the copy lacks is applied once more, and nobody is told of it again.

@@ -47,6 +47,7 @@ struct InstalledTree: Sendable {
     var access: AccessState
     var revisions: (current: Int64, compacted: Int64)
     var leases: [(id: Int64, seconds: Int64)]
+    var leaseCheckpoint: LeaseCheckpoint
 }
 
 enum WrittenFile: Sendable { case log, tree }

@@ -14,8 +14,12 @@ extension OptionTable {
             "experimental-corrupt-check-time", .duration, "0s", in: .experimental,
             "Longest time between two comparisons of the members' state; they always run four times a second."),
         inert("experimental-backend-bbolt-freelist-type", .text, "array"),
-        inert("experimental-enable-lease-checkpoint", .boolean, "false"),
-        inert("experimental-enable-lease-checkpoint-persist", .boolean, "false"),
+        Option(
+            "experimental-enable-lease-checkpoint", .boolean, "false", in: .experimental,
+            "Keep the remaining time of leases across leader changes and restarts."),
+        Option(
+            "experimental-enable-lease-checkpoint-persist", .boolean, "false", in: .experimental,
+            "The same: lease checkpoints are always stored."),
         inert("experimental-compaction-batch-limit", .signed, "1000"),
         Option(
             "experimental-peer-skip-client-san-verification", .boolean, "false", in: .experimental,

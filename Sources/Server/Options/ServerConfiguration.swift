@@ -50,6 +50,8 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var initialCorruptCheck = false
     /// Between two words to a quiet watch that wants to know how far it has heard.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
+    /// `--experimental-enable-lease-checkpoint`, or the same with `-persist`.
+    package var checkpointsLeases = false
     /// Removes all other members at the start.
     package var forceNewCluster = false
     package var enableV2 = true
@@ -195,6 +197,9 @@ extension ServerConfiguration {
         // To etcd 0 means the default, and nothing is less than a tenth of a second.
         let progress = OptionValue.nanoseconds(text("experimental-watch-progress-notify-interval")) ?? 0
         if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }
+        checkpointsLeases =
+            settings.boolean("experimental-enable-lease-checkpoint")
+            || settings.boolean("experimental-enable-lease-checkpoint-persist")
         func seconds(_ name: String) -> Int { Int((Double(OptionValue.nanoseconds(text(name)) ?? 0) / 1e9).rounded(.up)) }
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")

@@ -4,6 +4,9 @@ import Revisions
 ///
 /// Clients list with a limit, go on behind the last key at the same revision, and want to know each time how many there are left. Counted anew for each page,
 /// a list of many pages would cost the square of its length.
+///
+/// Only requests that name their revision are cached. A named revision is complete and never changes, so no entry is ever
+/// invalidated. The newest state is not cached: inside a transaction it changes without getting a new revision.
 struct CountedPages {
     private struct Page {
         let range: KeyRange
@@ -17,7 +20,10 @@ struct CountedPages {
     /// A page that was given out and is not counted yet.
     private var listed: (range: KeyRange, revision: Int64, count: Int, last: [UInt8])?
 
-    mutating func noteListed(_ range: KeyRange, at revision: Int64, count: Int, last: [UInt8]) { listed = (range, revision, count, last) }
+    mutating func noteListed(_ range: KeyRange, at revision: Int64, count: Int, last: [UInt8]) {
+        // A single key has no next page.
+        if range.end != .single { listed = (range, revision, count, last) }
+    }
 
     mutating func noteCounted(_ range: KeyRange, at revision: Int64, _ count: Int64) {
         guard let page = listed, page.revision == revision, page.range == range else { return }
@@ -34,11 +40,5 @@ struct CountedPages {
         // It is the next page that is asked for next.
         noteCounted(range, at: revision, count)
         return count
-    }
-
-    /// A revision that is still being made was looked at.
-    mutating func noteChanged(at revision: Int64) {
-        listed = nil
-        if let last = pages.last, last.revision >= revision { pages.removeAll { $0.revision >= revision } }
     }
 }

@@ -70,8 +70,8 @@ extension LayeredRevisions {
                 left.take(state)
                 states.append(state)
             }
-            if left.isUsedUp, let last = states.last {
-                pages.noteListed(range, at: revision ?? newestRevision, count: states.count, last: last.key)
+            if left.isUsedUp, let revision, let last = states.last {
+                pages.noteListed(range, at: revision, count: states.count, last: last.key)
             }
             return states
         }
@@ -80,18 +80,20 @@ extension LayeredRevisions {
     package func count(in range: KeyRange, at revision: Int64?) throws(StorageError) -> Int64 {
         // Its answer is given up already.
         if keysLeft < 0 { return 0 }
-        if let known = pages.count(of: range, at: revision ?? newestRevision) { return known }
+        if let known = knownCount(in: range, at: revision) { return known }
         let count = try file.atOneMoment { () throws(StorageError) -> Int64 in
             guard let bound = try bound(at: revision) else { return try countNewest(range) }
             return try countPast(range, at: revision ?? newestRevision, upTo: bound)
         }
         // Not all of them.
         if keysLeft < 0 || stretchesLeft < 0 { return count }
-        pages.noteCounted(range, at: revision ?? newestRevision, count)
+        if let revision { pages.noteCounted(range, at: revision, count) }
         return count
     }
 
-    package func knownCount(in range: KeyRange, at revision: Int64?) -> Int64? { pages.count(of: range, at: revision ?? newestRevision) }
+    package func knownCount(in range: KeyRange, at revision: Int64?) -> Int64? {
+        revision.flatMap { pages.count(of: range, at: $0) }
+    }
 
     /// As much of it as there is time for, behind what was counted before.
     private func countPast(_ range: KeyRange, at revision: Int64, upTo bound: Int64) throws(StorageError) -> Int64 {

@@ -37,6 +37,7 @@ package final class LayeredRevisions: RevisionTable {
     private var secondsOfLeases: [Int64: Int64]
     /// `StateChecksum.sum(of:)` over all leases, kept incrementally.
     private(set) var leasesSum: UInt64
+    private(set) var leaseCheckpoint: LeaseCheckpoint
     /// The last answer of `last(upTo:)`: lists of the past come in pages.
     var lastBound: (revision: Int64, change: Int64)?
     var pages = CountedPages()
@@ -63,6 +64,7 @@ package final class LayeredRevisions: RevisionTable {
         newestRevision = counters.current
         rows = file.revisions
         current = RevisionLayer(first: counters.change + 1)
+        leaseCheckpoint = try storing { () throws(SQLiteError) in try file.revisions?.leaseCheckpoint() ?? LeaseCheckpoint() }
         secondsOfLeases = try storing { () throws(SQLiteError) in try file.revisions?.leases() ?? [:] }
         leasesSum = StateChecksum.sum(of: secondsOfLeases)
     }
@@ -163,7 +165,6 @@ package final class LayeredRevisions: RevisionTable {
         if read.known.layer != layer { current.touch(change.key, wasThere: wasThere) }
         if wasThere != isThere { stretches.note(change.key, isThere: isThere) }
         newestRevision = change.revision
-        pages.noteChanged(at: change.revision)
         current.append(change)
         young.set(known, at: read.key)
         lastRead = nil
@@ -206,6 +207,12 @@ package final class LayeredRevisions: RevisionTable {
     package func end(lease id: Int64) {
         if let old = secondsOfLeases.removeValue(forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
         current.set(lease: id, seconds: nil)
+        if leaseCheckpoint.deadlines[id] != nil { record(LeaseCheckpoint(deadlines: [id: LeaseCheckpoint.reset])) }
+    }
+
+    package func record(_ change: LeaseCheckpoint) {
+        leaseCheckpoint.apply(change)
+        current.record(change)
     }
 
     // MARK: Layers

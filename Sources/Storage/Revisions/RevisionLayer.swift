@@ -52,6 +52,8 @@ struct RevisionLayer: Sendable {
     private(set) var changes: [RevisionChange] = []
     /// Nil: ended.
     private(set) var leases: [Int64: Int64?] = [:]
+    /// The changes to lease checkpoints, merged into one.
+    private(set) var leaseCheckpoint = LeaseCheckpoint()
     /// Keys that were given a lease; they may have lost it again.
     private(set) var leased: [Int64: [KeyBytes]] = [:]
     /// Roughly what it holds.
@@ -71,7 +73,7 @@ struct RevisionLayer: Sendable {
         changes.reserveCapacity(expected)
     }
 
-    var isEmpty: Bool { changes.isEmpty && leases.isEmpty }
+    var isEmpty: Bool { changes.isEmpty && leases.isEmpty && leaseCheckpoint == LeaseCheckpoint() }
 
     /// Number of the next change.
     var end: Int64 { first + Int64(changes.count) }
@@ -100,6 +102,12 @@ struct RevisionLayer: Sendable {
     mutating func set(lease id: Int64, seconds: Int64?) {
         leases[id] = .some(seconds)
         bytes += 64
+    }
+
+    mutating func record(_ change: LeaseCheckpoint) {
+        leaseCheckpoint.clock = max(leaseCheckpoint.clock, change.clock)
+        leaseCheckpoint.deadlines.merge(change.deadlines) { _, newer in newer }
+        bytes += 64 * change.deadlines.count
     }
 
     /// The changed keys, in order.

@@ -133,6 +133,8 @@ final class RevisionRows {
         return leases
     }
 
+    func leaseCheckpoint() throws(SQLiteError) -> LeaseCheckpoint { try LeaseCheckpointRows.read(connection) }
+
     // MARK: Walks
 
     /// Keys of a range in order, one at a time. Read on until `next` gives nil, or end it with `stop`.

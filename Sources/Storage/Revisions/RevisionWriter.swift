@@ -15,6 +15,7 @@ final class RevisionWriter {
     private let forgetDeleted: Statement
     private let putLease: Statement
     private let endLease: Statement
+    private let checkpoints: LeaseCheckpointRows
     private let rowsFrom: Statement
     private let deleteChange: Statement
     private let forgetDeletion: Statement
@@ -59,7 +60,8 @@ final class RevisionWriter {
         swept = try row.step() ? Swept(revision: row.integer(0), change: row.integer(1)) : Swept(revision: 0, change: 0)
         row.reset()
         leases = try RevisionRows(connection).leases()
-        leasesSum = StateChecksum.sum(of: leases)
+        checkpoints = try LeaseCheckpointRows(connection)
+        leasesSum = StateChecksum.sum(of: leases) &+ checkpoints.sum
     }
 
     // MARK: Layers
@@ -92,11 +94,12 @@ final class RevisionWriter {
             if let seconds { try statement.bind(2, seconds) }
             try statement.run()
         }
+        try checkpoints.write(layer.leaseCheckpoint)
     }
 
     /// `leasesSum` when the layer is written.
     func leasesSum(with layer: RevisionLayer) -> UInt64 {
-        var sum = leasesSum
+        var sum = leasesSum &+ checkpoints.sumDifference(of: layer.leaseCheckpoint)
         for (id, seconds) in layer.leases {
             if let old = leases[id] { sum &-= StateChecksum.sum(of: [id: old]) }
             if let seconds { sum &+= StateChecksum.sum(of: [id: seconds]) }
@@ -107,6 +110,7 @@ final class RevisionWriter {
     /// The layer is committed.
     func noteWritten(_ layer: RevisionLayer) {
         leasesSum = leasesSum(with: layer)
+        checkpoints.noteWritten(layer.leaseCheckpoint)
         for (id, seconds) in layer.leases { leases[id] = seconds }
     }
 

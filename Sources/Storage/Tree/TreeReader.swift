@@ -287,8 +287,11 @@ package final class TreeReader {
         state.revisions = RevisionCounters(current: row.integer(9), compacted: row.integer(10), change: row.integer(11))
         guard let stored = row.optionalInteger(6) else { return state }
         let leases = try storing { () throws(SQLiteError) in try revisions?.leases() ?? [:] }
+        let checkpointSum = try storing { () throws(SQLiteError) in
+            LeaseCheckpointRows.sum(of: try LeaseCheckpointRows.read(connection))
+        }
         let found = StateChecksum(try members(), try access()).value(
-            state, events: (row.integer(7), row.integer(8)), leases: StateChecksum.sum(of: leases))
+            state, events: (row.integer(7), row.integer(8)), leases: StateChecksum.sum(of: leases) &+ checkpointSum)
         guard stored == Int64(found) else {
             throw .damaged(
                 file: connection.path, place: "table state, checksum",

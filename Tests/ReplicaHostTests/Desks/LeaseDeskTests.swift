@@ -1,6 +1,14 @@
+import Raft
 import Testing
 
 @testable import ReplicaHost
+
+extension LeaseDesk {
+    /// A renewal that is confirmed at once.
+    mutating func renew(_ lease: Int64, at now: Int64, committed: Index = 0) -> LeaseTime? {
+        beginRenewal(lease, at: now) ? finishRenewal(lease, at: now, committed: committed) : nil
+    }
+}
 
 @Suite("The desk of leases")
 struct LeaseDeskTests {

@@ -34,12 +34,20 @@ struct ReadDeskTests {
         #expect(desk.hasCaughtUp)
     }
 
+    @Test("A file that was read at another index than the cache's is answered but not cached")
+    mutating func fileOfOtherIndexIsNotCached() throws {
+        let order = try there(desk.order("/k", recursive: false, answer("late")))
+        perform(desk.finished(order.number, ReadResult(.found(.file(node)), index: 4), keysIndex: 5))
+        let isCached = desk.cachedFile("/k", recursive: false) != nil
+        #expect(heard.value == ["late"] && !isCached)
+    }
+
     @Test("A confirmed read is answered by the cache if it knows, else goes to the apply thread with its number")
     mutating func confirmed() throws {
         let first = try there(desk.confirm("/k", recursive: false, start: 0, patience: 10, answer("first")))
         guard case .order(let order) = desk.released(first, keysIndex: 4) else { return #expect(Bool(false)) }
         #expect(order.number == first && order.path == "/k")
-        perform(desk.finished(first, ReadResult(.found(.file(node)), index: 4)))
+        perform(desk.finished(first, ReadResult(.found(.file(node)), index: 4), keysIndex: 4))
         let second = try there(desk.confirm("/k", recursive: false, start: 0, patience: 10, answer("second")))
         guard case .answered(let delivery) = desk.released(second, keysIndex: 4) else { return #expect(Bool(false)) }
         #expect(heard.value == ["first"])
@@ -58,7 +66,7 @@ struct ReadDeskTests {
         #expect(plain[0].abandonment.isAbandoned && !plain[1].abandonment.isAbandoned)
         for late in desk.takeLate(at: 10) { perform(ReadDesk.failure(of: late, .timedOut)) }
         #expect(heard.value == ["asked"])
-        perform(desk.finished(plain[0].number, ReadResult(.refused(.keyNotFound("/k")), index: 4)))
+        perform(desk.finished(plain[0].number, ReadResult(.refused(.keyNotFound("/k")), index: 4), keysIndex: 4))
         #expect(heard.value == ["asked"])
         for delivery in desk.failAll(.stopped) { perform(delivery) }
         #expect(heard.value == ["asked", "plain"])

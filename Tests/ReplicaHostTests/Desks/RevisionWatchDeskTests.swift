@@ -240,6 +240,43 @@ struct RevisionWatchDeskTests {
         #expect(sink.told.dropFirst(2) == ["events 2: 9 10", "progress all@10", "progress 1@10"])
     }
 
+    @Test("Progress, requested or periodic, waits for the revision before the latest start")
+    func progressIsNeverBelowStartRevisionMinusOne() throws {
+        let stream = corridor.desk.open(sink)
+        watch(1, on: stream)
+        corridor.answer(upTo: 10)
+        watch(2, since: 13, key: "/quiet", wantsProgress: true, on: stream)
+        corridor.answer(upTo: 10)
+        corridor.desk.wantProgress(of: stream, into: &corridor.deliveries)
+        corridor.desk.remind(at: 100, into: &corridor.deliveries)
+        corridor.apply(11...11)
+        try #require(sink.told == ["created 1@10", "created 2@10", "events 1: 11"])
+        corridor.apply(12...12)
+        corridor.desk.remind(at: 101, into: &corridor.deliveries)
+        corridor.deliver()
+        #expect(sink.told.dropFirst(3) == ["events 1: 12", "progress all@12", "progress 2@12"])
+    }
+
+    @Test("A progress request that waits is answered when the watch is cancelled, or a snapshot reaches or compacts its start")
+    func waitingProgressIsAnsweredAfterCancelOrSnapshot() {
+        let stream = corridor.desk.open(sink)
+        func request(behind id: Int64, since: Int64) {
+            watch(id, since: since, key: "/quiet", on: stream)
+            corridor.answer(upTo: corridor.desk.revisions.current)
+            corridor.desk.wantProgress(of: stream, into: &corridor.deliveries)
+            corridor.deliver()
+        }
+        request(behind: 1, since: .max)
+        corridor.desk.cancel(1, of: stream, into: &corridor.deliveries)
+        corridor.deliver()
+        request(behind: 2, since: 20)
+        corridor.install(current: 40, compacted: 30)
+        request(behind: 3, since: 50)
+        corridor.install(current: 49, compacted: 30)
+        corridor.answer(upTo: 49)
+        #expect(sink.told.filter { $0.hasPrefix("progress") } == ["progress all@10", "progress all@40", "progress all@49"])
+    }
+
     @Test("A watch that is added while the past is looked at for others asks for its own")
     func addedMeanwhile() {
         let stream = corridor.desk.open(sink)

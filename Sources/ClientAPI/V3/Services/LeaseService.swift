@@ -71,6 +71,14 @@ final class LeaseService {
     }
 
     func leases(_ request: Etcdserverpb_LeaseLeasesRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
+        // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here yet.
+        let token = core.revisions.catchUp { [self] failure in
+            if let failure { answer(.failure(V3Error(failure))) } else { listAppliedLeases(caller, answer) }
+        }
+        core.withdraw(token, whenLeft: caller)
+    }
+
+    private func listAppliedLeases(_ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         let leases = core.revisions.leases
         core.leaseRights.check(caller, may: .read, leases: leases[...]) { [core] error in
             if let error { return answer(.failure(error)) }
