@@ -1,4 +1,5 @@
 /* The whole disk, the knobs, and files as programs without SQLite see them. */
+#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -114,6 +115,16 @@ int etclite_disk_append(const char *path, const void *bytes, int64_t count) {
     if (node == NULL) node = etclite_make_file(volume, path);
     return count == 0 ? SQLITE_OK : etclite_write(volume, node, bytes, count, node->seen.size);
 }
+
+int etclite_disk_overwrite(const char *path, const void *bytes, int64_t count) {
+    volume *volume = etclite_volume_of(path);
+    inode *node = etclite_find(volume, path);
+    if (node == NULL) node = etclite_make_file(volume, path);
+    int result = etclite_write(volume, node, bytes, count, 0);
+    return result == SQLITE_OK ? 0 : result == SQLITE_FULL ? ENOSPC : EIO;
+}
+
+int etclite_disk_is_full(const char *path) { return etclite_disk_owns(path) && etclite_volume_of(path)->is_full; }
 
 int etclite_disk_remove(const char *path) {
     if (file_at(path) == NULL) return -1;

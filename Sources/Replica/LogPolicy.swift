@@ -12,8 +12,11 @@ package struct LogPolicy: Sendable {
     /// What is kept behind the durable tree, for peers that are a little behind, and for reading: so many entries, but of large ones fewer.
     private let entriesKept: UInt64
     private let bytesKept: Int
-    /// What a member by itself cuts at: such a part of `entriesBetweenCuts` and `bytesBetweenCuts`.
-    private let partAlone: Int
+    /// The size that the free space of the disk allows the log. Half of it is kept at a cut; a held log may reach twice this
+    /// size.
+    package var bytesAllowed = Int.max
+    /// On a full disk, too, a cut must be worth its commit.
+    private static let bytesBetweenCutsMin = 256 << 10
     private var cutAt: Index
     private var durable: Index
     private var sizes: LogSizes
@@ -29,14 +32,13 @@ package struct LogPolicy: Sendable {
     ///   - last: where the log ends.
     ///   - bytes: what it holds.
     package init(
-        entriesBetweenCuts: UInt64, bytesBetweenCuts: Int = 64 << 20, entriesKept: UInt64 = 5000, bytesKept: Int = 64 << 20,
-        partAlone: Int = 8, cutAt: Index, durable: Index, last: Index = 0, bytes: Int = 0
+        entriesBetweenCuts: UInt64, bytesBetweenCuts: Int = 64 << 20, entriesKept: UInt64 = 5000, bytesKept: Int = 48 << 20,
+        cutAt: Index, durable: Index, last: Index = 0, bytes: Int = 0
     ) {
         self.entriesBetweenCuts = entriesBetweenCuts
         self.bytesBetweenCuts = bytesBetweenCuts
         self.entriesKept = entriesKept
         self.bytesKept = bytesKept
-        self.partAlone = partAlone
         self.cutAt = cutAt
         self.durable = durable
         sizes = LogSizes(bytes: bytes, last: last, bytesPerMark: bytesKept / 256)
@@ -72,31 +74,30 @@ package struct LogPolicy: Sendable {
     var heldFor: [MemberID] { hold.following }
 
     /// Where a cut goes that leaves what is kept behind `end`; nil when it is not time for one.
-    private func due(_ end: Index, isAlone: Bool = false) -> Index? {
+    private func due(_ end: Index) -> Index? {
         let entries = end.value - min(cutAt.value, end.value)
         var target = entries > entriesKept ? Index(end.value - entriesKept) : cutAt
-        if let large = sizes.newest(with: isAlone ? bytesKept / (16 * partAlone) : bytesKept) { target = max(target, min(large, end)) }
+        if let large = sizes.newest(with: min(bytesKept, bytesAllowed / 2)) { target = max(target, min(large, end)) }
         guard target > cutAt else { return nil }
         let count = target.value - cutAt.value
-        // Without others nobody could need an entry that the tree holds, and one that goes soon is never copied by a checkpoint of the log.
-        let share = isAlone ? partAlone : 1
-        return count >= entriesBetweenCuts / UInt64(share) || sizes.bytes >= bytesBetweenCuts / share
+        let bytesMax = min(bytesBetweenCuts, max(bytesAllowed, LogPolicy.bytesBetweenCutsMin))
+        return count >= entriesBetweenCuts || sizes.bytes >= bytesMax
             || isAtRest && count >= max(1, entriesKept / 4) ? target : nil
     }
 
     /// Where to cut now; nil when it is not time, or a member needs what would go.
     ///
-    /// - Parameters:
-    ///   - isAlone: there is no other member.
-    ///   - matched: of the members in `heldFor`, up to where their logs are known to agree with this one.
-    mutating func cut(committed: Index, at now: UInt64, isAlone: Bool = false, matched: [MemberID: Index] = [:]) -> Index? {
-        guard let target = due(min(durable, committed), isAlone: isAlone) else { return nil }
+    /// - Parameter matched: of the members in `heldFor`, up to where their logs are known to agree with this one.
+    mutating func cut(committed: Index, at now: UInt64, matched: [MemberID: Index] = [:]) -> Index? {
+        guard let target = due(min(durable, committed)) else { return nil }
         hold.update(target, at: now, matched: matched)
         if let since = hold.since {
             let entries = target.value - min(since.index.value, target.value)
             let bytes = sizes.written - since.written
             let factor = hold.factor
-            if entries / factor < entriesBetweenCuts + entriesKept, bytes / Int(factor) < bytesBetweenCuts { return nil }
+            let fitsOnDisk = bytes / 2 < bytesAllowed
+            let isShort = entries / factor < entriesBetweenCuts + entriesKept && bytes / Int(factor) < bytesBetweenCuts
+            if fitsOnDisk, isShort { return nil }
             hold.giveUp()
         }
         cutAt = target

@@ -45,6 +45,8 @@ package enum ReplicaEvent: Sendable {
     case treeDurable(Index, isAtRest: Bool = false)
     /// Entries were written since the last one of these, with their size in bytes.
     case logGrew(bytes: Int)
+    /// The size that the free space of the disk allows the log has changed. At the start it is unlimited.
+    case logBytesAllowed(Int)
     /// Entries up to here are gone from the log, by way of `cutLog`.
     case logWasCut(LogPosition)
     /// The transfer that `sendSnapshot` asked for has ended; `position` is that of the snapshot, or anything if there was none.

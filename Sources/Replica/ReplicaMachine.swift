@@ -101,6 +101,7 @@ package struct ReplicaMachine: Sendable {
         case .transferLeadership(let member): step(.transferLeadership(to: member), into: &effects)
         case .treeDurable(let index, let isAtRest): policy.treeIsDurable(upTo: index, isAtRest: isAtRest)
         case .logGrew(let bytes): policy.grew(bytes: bytes, upTo: core.durable)
+        case .logBytesAllowed(let bytes): policy.bytesAllowed = bytes
         case .logWasCut(let position): step(.logCut(position), into: &effects)
         case .snapshotSent(let member, let position, let succeeded):
             policy.snapshotEnds(to: member, succeeded: succeeded, at: now)
@@ -130,8 +131,7 @@ package struct ReplicaMachine: Sendable {
         leadershipChecks.settle(committed: core.committed, isLeading: core.role == .leader, into: &effects)
         let held = policy.heldFor
         let matched = held.isEmpty ? [:] : core.matched(of: held)
-        let isAlone = core.isLoneVoter && core.configuration.learners.isEmpty
-        if let target = policy.cut(committed: core.committed, at: now, isAlone: isAlone, matched: matched) { effects.cutLog = target }
+        if let target = policy.cut(committed: core.committed, at: now, matched: matched) { effects.cutLog = target }
         if policy.wantsDurableTree(committed: core.committed) { effects.makeTreeDurable = true }
     }
 

@@ -113,15 +113,13 @@ package enum ReplicaNotice: Sendable {
     case snapshotFailed(String)
     case snapshotInstalling(Index)
     case snapshotInstalled(Index)
-    /// Somebody reads a database file in a transaction that does not end, so its WAL grows; it is left the old file at `bytesMax`.
+    /// Somebody reads a database file in a transaction that does not end, so its WAL grows.
     /// `holders`: whom the system names, none if it names nobody.
-    case readerInTheWay(file: String, bytes: Int, holders: [String], bytesMax: Int)
-    case fileReplaced(file: String)
-    case replacementFailed(file: String, String)
+    case readerInTheWay(file: String, bytes: Int, holders: [String])
     case diskFull
     /// Another program has a write transaction open on a database file.
     case fileLocked(file: String, holders: [String])
-    /// The directory with the files is not there any more.
+    /// The directory, or an open file in it, was removed or replaced.
     case filesRemoved(String)
     /// Nothing is in the way of writing any more.
     case diskHasRoom

@@ -226,6 +226,7 @@ extension ReplicaService {
         var shown = figures.counters
         shown.proposalsPending = UInt64(proposals.count)
         shown.treeBytes = storeBytes.total
+        shown.pinnedWALBytes = (threads?.log.readers.pinnedBytes ?? 0, threads?.tree.readers.pinnedBytes ?? 0)
         let watches = revisionWatches.counts
         (shown.revisions.watchStreams, shown.revisions.watches, shown.revisions.watchesBehind) = (watches.streams, watches.watches, watches.behind)
         return shown

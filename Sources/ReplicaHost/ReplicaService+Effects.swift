@@ -20,7 +20,7 @@ extension ReplicaService {
         if effects.makeTreeDurable { threads?.tree.submit(.makeDurable(upTo: machine.core.committed)) }
         if let target = effects.cutLog {
             notice(.logCut(upTo: target))
-            threads?.log.submit(.cut(upTo: target))
+            threads?.log.requestCut(upTo: target)
         }
         for member in effects.sendSnapshot { sendSnapshot(to: member) }
         if let position = effects.installSnapshot { install(position) }

@@ -98,7 +98,7 @@ extension ReplicaService {
         notice: @escaping @Sendable (ReplicaNotice) -> Void, fail: @escaping @Sendable (StorageError) -> Never,
         removed: @escaping @Sendable () -> Void = {}, published: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
-        for file in [directory.log, directory.tree] { try FileReplacement.resume(file) }
+        try FileReplacement.resumeLog(in: directory)
         let isNew = try !LogStore.hasIdentity(directory.log)
         if isNew {
             guard !FileOperations.exists(directory.tree) else {
@@ -123,6 +123,7 @@ extension ReplicaService {
         }
         let log = try LogStore(directory.log)
         if log.framesDropped > 0 { notice(.tornTail(file: directory.log + "-wal", frames: log.framesDropped)) }
+        try FileReplacement.resumeTree(in: directory, log: log)
         _ = try SnapshotInstall.resume(in: directory, log: log)
         let hadTree = FileOperations.exists(directory.tree)
         guard hadTree || log.cut == .origin else {

@@ -56,7 +56,10 @@ extension ReplicaService {
     private func refusal(of header: SnapshotHeader) -> String? {
         if room.isStopping { return "stopped" }
         if room.isFull { return "no space left on the device, or its files cannot be written" }
-        return header.position.index <= machine.core.committed ? "entry \(header.position.index) is in the log here" : nil
+        if header.position.index <= machine.core.committed { return "entry \(header.position.index) is in the log here" }
+        guard let free = FileOperations.freeBytes(directory.member) else { return nil }
+        let fits = header.bytes <= UInt64(max(0, free - SpaceBudget.headroomBytes))
+        return fits ? nil : "no space left on the device for \(header.bytes >> 20) MiB"
     }
 
     /// Why it is not let in; nil: it comes.

@@ -40,6 +40,7 @@ extension ReplicaService {
         case .watchRefused(let token, let path): if !watches.refused(token, into: &turns.deliveries) { unwatch(path) }
         case .treeDurable(let index, let isAtRest): step(.treeDurable(index, isAtRest: isAtRest))
         case .logWasCut(let position): step(.logWasCut(position))
+        case .spaceBudget(let budget): step(.logBytesAllowed(budget.logBytes))
         case .hindered(let file, let hindrance): write(to: file, isHinderedBy: hindrance)
         case .commitTook(let nanoseconds, isLog: true): figures.counters.logCommits.record(nanoseconds: nanoseconds)
         case .commitTook(let nanoseconds, isLog: false): figures.counters.treeCommits.record(nanoseconds: nanoseconds)
@@ -140,6 +141,7 @@ extension ReplicaService {
             // Its file would never catch up.
             deliver(copies.failBackups(.diskFull))
         }
+        if hindrance == .noRoom { copies.abandonSnapshot() }
         if isFull, isNew {
             // Those on their way may still happen when there is room; their clients need not wait to be told.
             let failed = proposals.takeAll()

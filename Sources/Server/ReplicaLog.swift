@@ -86,23 +86,20 @@ final class ReplicaLog: Sendable {
         case .snapshotFailed(let reason): storage.warning("a snapshot failed: \(reason)")
         case .snapshotInstalling(let index): raft.info("applying snapshot at index \(index)...")
         case .snapshotInstalled(let index): raft.info("raft applied incoming snapshot at index \(index)")
-        case .readerInTheWay(let file, let bytes, let holders, let bytesMax):
-            let who = holders.isEmpty ? "another program" : holders.joined(separator: ", ")
-            storage.warning(
-                "\(file)-wal has grown to \(bytes >> 20) MiB because \(who) keeps a read transaction on \(file) open; end it. At \(bytesMax >> 20) MiB the server goes on with a copy of the file, and leaves the old one to the reader")
-        case .fileReplaced(let file):
-            storage.warning(
-                "the server goes on with a copy of \(file): a reader has kept the WAL of the old file from being reset. The old one has no name any more and takes room on the disk until the reader ends")
-        case .replacementFailed(let file, let reason):
-            storage.warning("\(file) cannot be copied to leave the old file to its reader, so its WAL goes on growing: \(reason)")
+        case .readerInTheWay(let file, let bytes, let holders):
+            let who = holders.isEmpty ? "a backup, a snapshot or a process in another container" : holders.joined(separator: ", ")
+            let advice = "the WAL grows until that ends, and may fill the disk. End the reader if it is idle"
+            storage.warning("\(file)-wal has grown to \(bytes >> 20) MiB because \(who) keeps a read transaction open; \(advice)")
         case .diskFull: storage.error("no space left on the device: writes are refused until there is room")
         case .fileLocked(let file, let holders):
             let who = holders.isEmpty ? "another program" : holders.joined(separator: ", ")
             storage.error("\(who) has a write transaction open on \(file); end it: writes are refused until then")
         case .filesRemoved(let directory):
+            let advice =
+                "If only a -wal or -shm file is gone, its contents are saved: end any sqlite3 session and restart the server. "
+                + "Otherwise put the file back, or read the keys from this process before it ends"
             storage.error(
-                "\(directory), or a file in it, was removed while the server runs: writes are refused. What is there can still be read from here, and is gone when this process ends"
-            )
+                "\(directory), or a file in it, was removed while the server runs, or replaced: writes are refused. \(advice)")
         case .diskHasRoom: storage.notice("the device has room again: writes are accepted")
         }
     }

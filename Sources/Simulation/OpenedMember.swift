@@ -16,7 +16,9 @@ struct OpenedMember {
         self.directory = directory
         try FileOperations.makeDirectories(directory.transfer)
         for name in FileOperations.names(in: directory.transfer) { try FileOperations.remove(directory.transfer + "/" + name) }
+        try FileReplacement.resumeLog(in: directory)
         log = try LogStore(directory.log)
+        try FileReplacement.resumeTree(in: directory, log: log)
         _ = try SnapshotInstall.resume(in: directory, log: log)
         guard FileOperations.exists(directory.tree) || log.cut == .origin else {
             throw .damaged(file: directory.tree, place: "the file", reason: "it is missing, and the log has been cut")

@@ -105,5 +105,7 @@ package final class SimulatedDisk {
             }
             return read < 0 ? nil : bytes
         },
-        append: { path, bytes in bytes.withUnsafeBytes { etclite_disk_append(path, $0.baseAddress, Int64($0.count)) == 0 } })
+        append: { path, bytes in bytes.withUnsafeBytes { etclite_disk_append(path, $0.baseAddress, Int64($0.count)) == 0 } },
+        overwrite: { path, bytes in bytes.withUnsafeBytes { etclite_disk_overwrite(path, $0.baseAddress, Int64($0.count)) } },
+        freeBytes: { etclite_disk_is_full($0) != 0 ? 0 : nil })
 }

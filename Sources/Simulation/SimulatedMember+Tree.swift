@@ -34,6 +34,7 @@ extension SimulatedMember {
                 startTree(after: 100_000)
             }
         } catch .diskFull {
+            if try tree.reclaimSpace() { try handle(.treeDurable(tree.durable.index)) }
             if layer != nil { try noteDisk(isTreeFull: true) }
             startTree(after: 250_000)
         } catch { throw error }

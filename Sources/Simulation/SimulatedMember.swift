@@ -215,6 +215,7 @@ final class SimulatedMember {
     func logTurn() throws(StorageError) {
         do { try writeBatch() } catch .diskFull {
             // The host waits for room.
+            try reclaimLogSpace()
             try noteDisk(isLogFull: true)
             return world.schedule(after: 250_000, .logTurn(process))
         } catch { throw error }
@@ -229,8 +230,21 @@ final class SimulatedMember {
             }
         }
         do { try log.checkpointIfDue() } catch .diskFull {} catch { throw error }
+        if chance.happens(1) { try reclaimLogSpace() }
         isLogBusy = false
         try startLog()
+    }
+
+    /// Sizes the files by the free space and reclaims space, as the host does. A disk that is not full gets a random amount of
+    /// free space, so that short runs see small budgets too.
+    private func reclaimLogSpace() throws(StorageError) {
+        let mebibytes: Int = chance.pick([1, 16, 100_000, 100_000])
+        let free = FileOperations.freeBytes(directory.log) ?? mebibytes << 20
+        log.budget = SpaceBudget(freeBytes: free)
+        try tree.setBudget(log.budget)
+        if try log.hasSpaceToReclaim(freePageBytesMax: 0) { world.count("log space reclaimed") }
+        try log.reclaimSpace(freePageBytesMax: 0)
+        try handle(.logBytesAllowed(log.budget.logBytes))
     }
 
     /// Is that entry on its disk, or behind it by now?

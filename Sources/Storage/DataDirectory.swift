@@ -7,6 +7,7 @@ import SQLite
 ///     └── member/
 ///         ├── lock              held while a server runs; its text is the pid
 ///         ├── log.db  (-wal)    identity, hard state, entries, where the log was cut
+///         ├── log.db.end        how far the log has come (`LogEndMarker`)
 ///         ├── tree.db (-wal)    key tree, events, members, applied position
 ///         ├── tree.db-checkpoint  how far the last checkpoint came (`CheckpointMarker`)
 ///         ├── tree.db.incoming  a snapshot that is taking the tree's place
@@ -30,7 +31,7 @@ package final class DataDirectory {
     package var log: String { member + "/log.db" }
     package var tree: String { member + "/tree.db" }
     package var transfer: String { member + "/transfer" }
-    var lockFile: String { member + "/lock" }
+    package var lockFile: String { member + "/lock" }
     var reserve: String { member + "/reserve" }
 
     /// True when a member has been here: then flags that found a cluster are ignored.

@@ -27,7 +27,9 @@ package final class DirectoryReader {
 
     package convenience init(_ directory: DataDirectory) throws(StorageError) {
         let tree = FileOperations.kind(directory.tree) == nil ? nil : try directory.openToLook(directory.tree, Schema.tree)
+        let endMarker = directory.logEndMarker
         try self.init(directory, treeConnection: tree, logConnection: DirectoryReader.openLog(directory))
+        try LogEndMarker.require(endMarker, isReachedBy: log)
     }
 
     /// `treeConnection`: nil when there is no tree, or when it is not to be used.
@@ -107,8 +109,10 @@ package final class DirectoryReader {
 extension DirectoryReader {
     /// Only the log, whatever has become of the tree.
     package static func logOnly(_ directory: DataDirectory) throws(StorageError) -> LogContents {
+        let endMarker = directory.logEndMarker
         let log = try LogContents(openLog(directory))
         try log.requireHardState(fits: log.verifiedTail(rows: LogStore.quickCheckRows))
+        try LogEndMarker.require(endMarker, isReachedBy: log)
         return log
     }
 

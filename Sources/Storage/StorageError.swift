@@ -8,7 +8,7 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     case diskFull(String)
     /// Another program has a write transaction open on this file. It may work again later.
     case locked(file: String)
-    /// This file was removed, or moved away, while it was in use. It may come back.
+    /// This file was removed, moved away or replaced while it was in use. It may come back.
     case removed(file: String)
     /// A broken promise of disk or code: which file, where in it, what is wrong.
     case damaged(file: String, place: String, reason: String)

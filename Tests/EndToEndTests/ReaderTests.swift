@@ -46,11 +46,8 @@ struct ReaderTests {
 
     static let books = [Book(name: "log.db", query: "select count(*) from log;"), Book(name: "tree.db", query: "select count(*) from nodes;")]
 
-    /// Points where it may die, and how often it has passed them before.
-    static let failpoints = ["replace.log-copied", "replace.tree-copied", "replace.complete", "replace.committed", "replace.old-removed", "replace.swapped"]
-
     private static let bounds = [
-        "ETCLITE_READER_WARNING_BYTES": "\(8 << 20)", "ETCLITE_READER_REPLACEMENT_BYTES": "\(14 << 20)", "ETCLITE_LOG_CHECKPOINT_BYTES": "\(4 << 20)",
+        "ETCLITE_READER_WARNING_BYTES": "\(8 << 20)", "ETCLITE_LOG_CHECKPOINT_BYTES": "\(4 << 20)",
         "ETCLITE_TREE_CHECKPOINT_BYTES": "\(4 << 20)",
     ]
 
@@ -64,120 +61,50 @@ struct ReaderTests {
         return stat(path, &status) == 0 ? UInt64(status.st_ino) : 0
     }
 
-    @Test("It is named, then left the old file; the server goes on, its WAL is small, and nothing is lost", arguments: books)
-    func leftBehind(book: Book) throws {
+    private func pinnedBytes(_ server: Server, _ book: Book) throws -> Int? {
+        let lines = try server.client().request("GET", "/metrics").text.split(separator: "\n")
+        let line = lines.first { $0.hasPrefix("etclite_wal_pinned_bytes{file=\"\(book.name)\"}") }
+        return line?.split(separator: " ").last.flatMap { Int($0) }
+    }
+
+    @Test("A long reader is named and counted, and the file is never replaced", arguments: books)
+    func longReaderIsReportedAndFileStays(book: Book) throws {
         let place = try Workplace()
         let (directory, ledger) = try Sample.short().copy(to: place("data"))
         let server = try Server(directory, environment: Self.bounds)
         let file = directory + "/member/" + book.name
         let before = inode(file)
         let reader = try OpenReader(file, book.query, in: place)
-        let first = reader.answers
         let load = load(server, ledger, 1)
-        #expect(eventually(within: 120) { server.log.contains("goes on with a copy of \(file)") || server.child.ended != nil })
-        // It writes on into the new one.
-        let acknowledged = ledger.acknowledged
-        #expect(eventually(within: 60) { ledger.acknowledged > acknowledged + 100 })
+        #expect(try eventually(within: 120) { try (pinnedBytes(server, book) ?? 0) > 17_000_000 })
         try load.stop()
-        #expect(server.child.ended == nil && ledger.refusals.isEmpty, "\(server.log.suffix(1000))")
-        let warning = server.messages.first { $0.contains("keeps a read transaction") } ?? ""
-        #expect(warning.contains(file) && warning.contains("process \(reader.pid) (sqlite3)"), "\(server.log)")
-        #expect(inode(file) != before)
-        #expect(Files.size(file + "-wal") < 64 << 20)
-        try ledger.requireNoComplaints(about: server)
+        #expect(eventually { server.log.contains("process \(reader.pid) (sqlite3) keeps a read transaction") }, "\(server.log)")
+        #expect(inode(file) == before && ledger.refusals.isEmpty)
 
-        // What it reads is still of its moment.
-        try reader.say(book.query)
-        #expect(eventually(within: 20) { reader.answers.count > first.count })
-        #expect(Set(reader.answers) == Set(first))
-        let wal = inode(file + "-wal")
         try reader.quit()
-        #expect(inode(file + "-wal") == wal, "the reader took the new WAL for its own and removed it")
-        try server.client().put("/after", "1")
+        #expect(try eventually(within: 60) { try pinnedBytes(server, book) == 0 && Files.size(file + "-wal") < 17_000_000 })
         server.kill()
         let check = try Program.etcliteutl("check", directory)
         #expect(check.isClean, "\(check.text)")
         try server.restart()
         try ledger.requireNoComplaints(about: server)
-        #expect(try server.client().get("/after").answer().node?.value == "1")
-        #expect(try server.stop() == .signal(SIGTERM))
-        try server.restart()
-        try ledger.requireNoComplaints(about: server)
     }
 
-    @Test("The server dies first, and the reader is the last to use the old file: it leaves the new one's WAL alone", arguments: books)
-    func readerEndsAfterServer(book: Book) throws {
+    @Test("A WAL that fills the disk refuses writes until its reader ends", arguments: books)
+    func pinnedWALFillsDiskUntilReaderEnds(book: Book) throws {
         let place = try Workplace()
-        let (directory, ledger) = try Sample.short().copy(to: place("data"))
-        let server = try Server(directory, environment: Self.bounds)
-        let file = directory + "/member/" + book.name
-        let reader = try OpenReader(file, book.query, in: place)
-        let load = load(server, ledger, 2)
-        #expect(eventually(within: 120) { server.log.contains("goes on with a copy of \(file)") || server.child.ended != nil })
-        let acknowledged = ledger.acknowledged
-        #expect(eventually(within: 60) { ledger.acknowledged > acknowledged + 20 })
-        server.kill()
+        guard let disk = try SmallDisk(place("disk"), megabytes: 48) else { return print("not tested: a reader on a small disk") }
+        let server = try Server(disk.path + "/data", flags: ["--history-events", "10"])
+        let reader = try OpenReader(server.directory + "/member/" + book.name, book.query, in: place)
+        let ledger = Ledger()
+        let load = Load(
+            on: server.port, ledger,
+            .init(writers: 4, keysOfWriter: 15, valueBytesMax: 100_000, postEvery: 0, toleratesRefusals: true))
+        #expect(eventually(within: 180) { !ledger.refusals.isEmpty })
         try load.stop()
+        #expect(eventually { server.log.contains("process \(reader.pid) (sqlite3) keeps a read transaction") }, "\(server.log)")
         try reader.quit()
-        #expect(Files.exists(file + "-wal"))
-        try server.restart()
+        #expect(try eventually(within: 60) { try server.client().put("/after", "1").isSuccess }, "\(server.log.suffix(1000))")
         try ledger.requireNoComplaints(about: server)
-        server.kill()
-        let check = try Program.etcliteutl("check", directory)
-        #expect(check.isClean, "\(check.text)")
-    }
-
-    @Test("A copy of the log that takes long is of use all the same: the log is not cut behind its end meanwhile")
-    func slowCopy() throws {
-        let place = try Workplace()
-        let (directory, ledger) = try Sample.short().copy(to: place("data"))
-        let server = try Server(directory, environment: Self.bounds.merging(["ETCLITE_FAILPOINT": "replace.log-copied:4000ms"]) { $1 })
-        let file = directory + "/member/log.db"
-        let reader = try OpenReader(file, Self.books[0].query, in: place)
-        let load = load(server, ledger, 4)
-        #expect(eventually(within: 60) { server.log.contains("goes on with a copy of \(file)") || server.child.ended != nil })
-        // What had to wait is cut then.
-        let cuts = server.log.components(separatedBy: "cutting the log").count
-        #expect(eventually(within: 60) { server.log.components(separatedBy: "cutting the log").count > cuts })
-        try load.stop()
-        try reader.quit()
-        try ledger.requireNoComplaints(about: server)
-    }
-
-    /// At the first byte of the copy, at its first commit, and when it has taken the place and is not open yet.
-    @Test(
-        "The disk gets full while the log is replaced: nothing is lost, and it goes on when there is room", .enabled(if: Program.isInstalled("clang")),
-        arguments: ["log.db.next.partial", "log.db.next.partial-wal", "log.db.next"], [false, true])
-    func fullDisk(at file: String, isKilled: Bool) throws {
-        let place = try Workplace()
-        let (directory, ledger) = try Sample.short().copy(to: place("data"))
-        let disk = try FillingDisk(at: file, in: place)
-        let server = try Server(directory, environment: Self.bounds.merging(disk.environment) { $1 })
-        let reader = try OpenReader(directory + "/member/log.db", Self.books[0].query, in: place)
-        try disk.requireSurvival(of: server, ledger, isKilled: isKilled) { try reader.quit() }
-    }
-
-    @Test("It dies while the file is replaced: the next start has everything", arguments: failpoints, books)
-    func dies(failpoint: String, book: Book) throws {
-        guard !failpoint.contains("-copied") || failpoint.contains(book.name.dropLast(3)) else { return }
-        let place = try Workplace()
-        let (directory, ledger) = try Sample.short().copy(to: place("data"))
-        let server = try Server(directory, environment: Self.bounds.merging(["ETCLITE_FAILPOINT": failpoint]) { $1 })
-        let file = directory + "/member/" + book.name
-        let reader = try OpenReader(file, book.query, in: place)
-        let load = load(server, ledger, 3)
-        #expect(server.child.wait(seconds: 120) == .signal(SIGKILL), "the failpoint was never passed: \(server.log.suffix(500))")
-        try load.stop()
-        if failpoint == "replace.committed" {
-            let check = try Program.etcliteutl("check", directory)
-            #expect(check.text.contains("start it once"), "\(check.text)")
-        }
-        try reader.quit()
-        try server.restart()
-        try ledger.requireNoComplaints(about: server)
-        #expect(Files.names(directory + "/member").filter { $0.contains(".next") } == [])
-        server.kill()
-        let check = try Program.etcliteutl("check", directory)
-        #expect(check.isClean, "\(check.text)")
     }
 }

@@ -55,7 +55,7 @@ struct LogPolicyTests {
     private static func policy(
         entries: UInt64 = 100, bytes: Int = 1 << 30, kept: UInt64 = 20, cutAt: Index = 0, durable: Index = 0
     ) -> LogPolicy {
-        LogPolicy(entriesBetweenCuts: entries, bytesBetweenCuts: bytes, entriesKept: kept, partAlone: 1, cutAt: cutAt, durable: durable)
+        LogPolicy(entriesBetweenCuts: entries, bytesBetweenCuts: bytes, entriesKept: kept, cutAt: cutAt, durable: durable)
     }
 
     @Test("Not before the tree holds it durably; that is asked for once")
@@ -121,13 +121,17 @@ struct LogPolicyTests {
         #expect(brain.handle(.time).cutLog == nil)
     }
 
-    @Test("A member by itself cuts sooner, as nobody needs what the tree holds; it does not ask for the tree sooner")
-    func alone() {
-        var brain = Brain.leader(policy: LogPolicy(entriesBetweenCuts: 800, entriesKept: 20, cutAt: 0, durable: 0))
-        let effects = brain.write(150)
-        #expect(!effects.makeTreeDurable)
-        #expect(brain.handle(.treeDurable(110)).cutLog == nil)
-        #expect(brain.handle(.treeDurable(121)).cutLog == 101)
+    @Test("On a small disk the log is cut at the size that the free space allows, and keeps half of that")
+    func logIsCutAtTheSizeThatFreeSpaceAllows() {
+        var brain = Brain.leader(policy: LogPolicy(entriesBetweenCuts: 100_000, cutAt: 0, durable: 0))
+        for _ in 1...8 {
+            _ = brain.write(1)
+            _ = brain.handle(.logGrew(bytes: 1 << 20))
+        }
+        #expect(brain.handle(.treeDurable(9)).cutLog == nil)
+        #expect(brain.handle(.logBytesAllowed(16 << 20)).cutLog == nil)
+        #expect(brain.handle(.logBytesAllowed(8 << 20)).cutLog == 5)
+        #expect(brain.handle(.logBytesAllowed(0)).cutLog == 9)
     }
 
     @Test("A log shorter than what is kept is never cut, however large its entries are")

@@ -54,6 +54,21 @@ struct SimulationTests {
         #expect(outcome.counts[counted, default: 0] > 0, "\(outcome.counts)")
     }
 
+    @Test("A single member reclaims log space between crashes and full disks, and loses nothing")
+    func singleMemberReclaimsSpaceSafely() {
+        var settings = SimulationSettings()
+        settings.members = 1
+        settings.safetyPhase = 40_000_000
+        settings.thinkTime = 1_000...100_000
+        settings.valueBytesMax = 3_000
+        (settings.entriesBetweenCuts, settings.entriesKept) = (50, 0)
+        settings.faultPause = 500_000...3_000_000
+        settings.faults = [.kill, .crash, .crashInWrite, .fullDisk]
+        let outcome = World.run(seed: 1, settings: settings)
+        #expect(outcome.violation == nil, "\(outcome.violation?.description ?? "")")
+        #expect(outcome.counts["log space reclaimed", default: 0] > 0, "\(outcome.counts)")
+    }
+
     @Test("A seed does the same each time")
     func digest() {
         let first = World.run(seed: 7, settings: settings(of: 7))

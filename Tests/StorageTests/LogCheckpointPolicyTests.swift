@@ -3,22 +3,17 @@ import Testing
 
 @Suite("When the log's WAL is copied")
 struct LogCheckpointPolicyTests {
-    private func policy(megabytes: Int, isAlone: Bool) -> LogCheckpointPolicy {
-        LogCheckpointPolicy(wal: megabytes << 20, entries: megabytes << 20, usual: 64 << 20, isAlone: isAlone)
+    @Test("Large entries wait for the limit; small commits are copied in portions")
+    func smallCommitsAreCheckpointedEarlier() {
+        let policy = LogCheckpointPolicy(limit: 8 << 20, budget: .unlimited)
+        #expect(policy.dueBytes(walBytes: 4 << 20, entryBytes: 4 << 20) == 8 << 20)
+        #expect(policy.dueBytes(walBytes: 4 << 20, entryBytes: 100 << 10) == 8 << 20)
+        #expect(policy.dueBytes(walBytes: 4 << 20, entryBytes: 500 << 10) == 0)
     }
 
-    @Test("The less a cut has left, the sooner; without a cut at a bound; and the tree is warned before that", arguments: [false, true])
-    func behindCuts(isAlone: Bool) {
-        let due = [0, 1 << 20, 30 << 20, nil].map { policy(megabytes: 20, isAlone: isAlone).due(leftByCut: $0, wasHeldUp: false) >> 20 }
-        #expect(due == (isAlone ? [32, 64, 144, 160] : [64, 64, 80, 96]))
-        #expect((1...200).first { policy(megabytes: $0, isAlone: isAlone).isNear } == (isAlone ? 120 : 48))
-    }
-
-    @Test("Early where little is to be copied, and where a reader was in the way")
-    func early() {
-        let small = LogCheckpointPolicy(wal: 4 << 20, entries: 500 << 10, usual: 64 << 20, isAlone: true)
-        #expect(small.hasPortion && small.due(leftByCut: nil, wasHeldUp: false) == 8 << 20)
-        let large = policy(megabytes: 4, isAlone: true)
-        #expect(!large.hasPortion && large.due(leftByCut: nil, wasHeldUp: true) == 8 << 20)
+    @Test("The limit falls with the free space, down to a minimum", arguments: [(1024, 8192), (60, 2048), (0, 512)])
+    func limitFollowsFreeSpace(freeMiB: Int, limitKiB: Int) {
+        let policy = LogCheckpointPolicy(limit: 8 << 20, budget: SpaceBudget(freeBytes: freeMiB << 20))
+        #expect(policy.dueBytes(walBytes: 0, entryBytes: 0) == limitKiB << 10)
     }
 }

@@ -67,20 +67,19 @@ struct LogStoreTests {
         #expect(store.bytesHeldUp > 0)
     }
 
-    @Test("Large entries are not copied early, nor right after a start; the log says when that is near")
+    @Test("Large entries are not copied early, nor right after a start")
     func largeCommits() throws {
-        func write(_ indexes: ClosedRange<UInt64>, bytes: Int) throws -> Bool {
+        func write(_ indexes: ClosedRange<UInt64>, bytes: Int) throws {
             let store = try LogStore(path, checkpointBytes: 16 << 20)
             for index in indexes {
                 try store.write(nil, [Logs.entry(index, value: [UInt8](repeating: 0x78, count: bytes))])
                 try store.checkpointIfDue()
             }
-            return store.isCheckpointNear
         }
         let file = try Files.read(path)
-        #expect(try !write(1...10, bytes: 1 << 20))
-        #expect(try !write(11...11, bytes: 1))
-        #expect(try write(12...14, bytes: 1 << 20))
+        try write(1...10, bytes: 1 << 20)
+        try write(11...11, bytes: 1)
+        try write(12...14, bytes: 1 << 20)
         let isUntouched = try Files.read(path) == file
         #expect(isUntouched)
     }

@@ -97,20 +97,26 @@ struct SpaceTests {
         #expect(try dump(path) == content)
     }
 
-    @Test("The log knows what it could do without")
+    @Test("The log returns the pages of a cut to the file system in place, and keeps its entries")
     func log() throws {
         let path = directory.file("log.db")
         try LogStore.create(path, identity: Logs.identity, hardState: HardState(term: 5))
         let store = try LogStore(path, checkpointBytes: 4 << 20)
-        let fresh = try store.bytesToSpare()
         for start in stride(from: UInt64(1), to: 6000, by: 500) {
             try store.write(
                 nil, (start..<start + 500).map { Logs.entry($0, value: Array(repeating: UInt8(ascii: "v"), count: 4096)) })
             try store.checkpointIfDue()
         }
-        #expect(try store.bytesToSpare() < fresh + 4 << 20)
+        #expect(try !store.hasSpaceToReclaim(freePageBytesMax: 8 << 20))
+        #expect(Files.size(path) > 16 << 20)
         while try !store.cutStep(upTo: 5900) {}
-        #expect(try store.bytesToSpare() > 20 << 20)
+        #expect(try store.hasSpaceToReclaim(freePageBytesMax: 8 << 20))
+        let entries = try Logs.contents(of: store)
+        store.budget = SpaceBudget(freeBytes: 0)
+        try store.reclaimSpace(freePageBytesMax: 8 << 20)
+        #expect(Files.size(path) < 1 << 20)
+        #expect(Files.size(path + "-wal") <= 1 << 20)
+        #expect(try Logs.contents(of: store) == entries && entries.count == 100)
         try store.close()
     }
 }

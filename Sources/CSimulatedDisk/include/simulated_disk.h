@@ -76,6 +76,10 @@ int64_t etclite_disk_size(const char *path);
 int64_t etclite_disk_read(const char *path, int64_t offset, void *buffer, int64_t count);
 /* Appends, and makes the file when it is missing. 0, or a SQLite code. */
 int etclite_disk_append(const char *path, const void *bytes, int64_t count);
+/* Writes at offset 0, and makes the file when it is missing. 0, or an errno. */
+int etclite_disk_overwrite(const char *path, const void *bytes, int64_t count);
+/* True while the volume of `path` is full. */
+int etclite_disk_is_full(const char *path);
 /* 0, or -1 when it is missing. */
 int etclite_disk_remove(const char *path);
 int etclite_disk_rename(const char *old_path, const char *new_path);

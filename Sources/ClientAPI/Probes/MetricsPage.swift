@@ -118,6 +118,9 @@ final class MetricsPage {
         }
         page.writeMetric("etcd_disk_wal_write_bytes_total", .counter, counters.logBytesWritten)
         page.writeMetric("etcd_mvcc_db_total_size_in_bytes", .gauge, counters.treeBytes)
+        let pinned = counters.pinnedWALBytes
+        page.writeMetric(
+            "etclite_wal_pinned_bytes", .gauge, [("file", "log.db", "\(pinned.log)"), ("file", "tree.db", "\(pinned.tree)")])
     }
 
     private func writeRequests(into page: inout ByteBuffer) {

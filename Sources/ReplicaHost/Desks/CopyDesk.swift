@@ -144,6 +144,11 @@ struct CopyDesk {
         return failed.map { backup in .other { backup.answer(.failure(reason)) } }
     }
 
+    /// Ends the snapshot that is being made, to free its space. It counts as failed and is requested again.
+    func abandonSnapshot() {
+        if case .making(let job, nil) = phase { job.abandonment.abandon() }
+    }
+
     /// The process ends: copies for members, too.
     mutating func abandonAll() {
         members = []

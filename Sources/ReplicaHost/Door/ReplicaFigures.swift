@@ -75,6 +75,8 @@ package struct ReplicaCounters: Sendable {
     package var isInstalling = false
     /// What the keys take, free pages and what is not in the file yet included.
     package var treeBytes: UInt64 = 0
+    /// The size of each WAL while a long read transaction keeps it from restarting, otherwise 0.
+    package var pinnedWALBytes = (log: 0, tree: 0)
     package var revisions = RevisionFigures()
 
     package init() {}

@@ -43,8 +43,6 @@ final class Applier: @unchecked Sendable {
         case tidy(@Sendable () -> Void)
         /// The staged snapshot takes the tree's place; the log is that of the snapshot already.
         case install(SnapshotManifest, done: @Sendable () -> Void)
-        /// A copy of the tree, which is there, takes its place.
-        case replace(LogPosition)
         case stop
     }
 
@@ -61,7 +59,6 @@ final class Applier: @unchecked Sendable {
     var applier: EntryApplier
     var file: TreeReader
     private let treePath: String
-    private let logPath: String
     private let historyEvents: Int
     let tree: TreeWriter
     private let beside: LongReader
@@ -100,16 +97,17 @@ final class Applier: @unchecked Sendable {
     /// Nodes that expire with one entry, or a few more.
     private static let expirySlice = 500
 
-    private var gathered: LayerPolicy { LayerPolicy(changes: applier.gatheredChanges, bytes: applier.gatheredBytes) }
+    private var gathered: LayerPolicy {
+        LayerPolicy(changes: applier.gatheredChanges, bytes: applier.gatheredBytes, bytesAllowed: tree.layerBytesAllowed)
+    }
 
     init(
-        applier: EntryApplier, file: TreeReader, treePath: String, logPath: String, historyEvents: Int, tree: TreeWriter,
+        applier: EntryApplier, file: TreeReader, treePath: String, historyEvents: Int, tree: TreeWriter,
         beside: LongReader, port: LoopPort, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.applier = applier
         self.file = file
         self.treePath = treePath
-        self.logPath = logPath
         self.historyEvents = historyEvents
         self.tree = tree
         self.beside = beside
@@ -117,7 +115,6 @@ final class Applier: @unchecked Sendable {
         self.fail = fail
         longRevisionReads = LongRevisionReads(port: port)
         tree.onCommit { [inbox] in inbox.wake() }
-        tree.onCopy { [inbox] position in inbox.submit(.replace(position)) }
     }
 
     func submit(_ item: Item) {
@@ -214,7 +211,6 @@ final class Applier: @unchecked Sendable {
         case .flush: waitingForFile.append((applier.applied.index, .flush))
         case .tidy(let done): waitingForFile.append((applier.applied.index, .tidy(done)))
         case .install(let manifest, let done): try install(manifest, &messages, done)
-        case .replace(let position): try replaceFile(position)
         case .stop: break
         }
     }
@@ -333,24 +329,6 @@ final class Applier: @unchecked Sendable {
                     leases: applier.leases, leaseCheckpoint: applier.leaseCheckpoint)))
     }
 
-    /// What the copy lacks is applied once more, and nobody is told of it again.
-    private func replaceFile(_ position: LogPosition) throws(StorageError) {
-        // A snapshot has come between, or the reader has left, the log was cut, and the copy is too old.
-        guard position.index <= applier.applied.index, let catchUp = try TreeCatchUp(log: logPath, from: position) else {
-            return tree.submit(.notReplaced(nil))
-        }
-        try file.release()
-        file.close()
-        tree.replaceAndWait()
-        file = try TreeReader(path: treePath, as: .reader)
-        let old = applier
-        applier = try EntryApplier(
-            file: file, historyEvents: historyEvents, historyBytes: applier.history.bytesMax, countedMax: Applier.countedMax)
-        (applier.watched, applier.wantsPrevious, applier.requestsBegin) = (old.watched, old.wantsPrevious, old.requestsBegin)
-        try catchUp.run(applier, upTo: old.state, isHashLate: old.isHashLate)
-        gatheringSince = applier.hasChanges ? WallClock.steady : nil
-    }
-
     /// Of large entries only a few at once: what they have changed stands in memory until it is written, and what they have replaced with it.
     private static func pieces(_ entries: [LogEntry]) -> [ArraySlice<LogEntry>] {
         if entries.bytes <= pieceBytes { return [entries[...]] }
@@ -435,7 +413,7 @@ final class Applier: @unchecked Sendable {
         guard let since = gatheringSince, !applier.isWriting else { return }
         let now = WallClock.steady
         let (age, quiet) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
-        guard isUrgent || gathered.isDue(age: age, quiet: quiet, isLogCheckpointNear: tree.isLogCheckpointNear), let layer = applier.freeze() else { return }
+        guard isUrgent || gathered.isDue(age: age, quiet: quiet), let layer = applier.freeze() else { return }
         gatheringSince = nil
         tree.submit(.write(layer))
     }

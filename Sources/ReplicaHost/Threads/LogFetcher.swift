@@ -50,10 +50,6 @@ final class LogFetcher: @unchecked Sendable {
                 case .read(let message):
                     var payloads: [EntryPayload]?
                     do throws(StorageError) {
-                        if let old = reader, old.isOutdated {
-                            old.close()
-                            reader = nil
-                        }
                         if reader == nil { reader = try LogReader(log) }
                         if let reader { payloads = try read(message, reader) }
                     } catch {

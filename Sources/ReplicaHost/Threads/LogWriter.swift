@@ -8,40 +8,43 @@ import Wire
 /// a member alone it hands on to the apply thread what it has written, which is committed by that. Nothing else is done here, but
 /// cuts and checkpoints when nobody waits.
 ///
-/// `@unchecked Sendable`: confined to its thread, but for `inbox`, the atomics and the closures, which are Sendable themselves.
+/// `@unchecked Sendable`: confined to its thread, but for `inbox`, `readers`, the atomics and the closures, which are Sendable
+/// themselves.
 final class LogWriter: @unchecked Sendable {
     enum Item: Sendable {
         /// If it is committed when it is durable, everything behind `handedOn` goes to the apply thread with it.
         case persist(PersistRequest, handedOn: Index)
         /// These entries are committed, durable, and no longer in memory: the apply thread gets them from the file.
         case handOver(after: Index, upTo: Index)
-        case cut(upTo: Index)
         /// In the place of log and tree, when everything before is written.
         case install(IncomingTree)
         /// The tree is swapped.
         case installed
-        /// The copy that `ReaderWatch` asked for is made, or not.
-        case copied(StorageError?)
         case stop
     }
 
     private let inbox = Inbox<Item>()
-    private var store: LogStore
-    private var readers: ReaderWatch
-    private let files: FilePresence
+    private let store: LogStore
+    let readers: ReaderWatch
+    /// The files that a commit goes to; checked before each one.
+    private let dataFiles: FilePresence
+    /// Checked at each inspection.
+    private let lockFiles: FilePresence
     /// Steady nanoseconds.
-    private var filesSeenAt: Int64 = 0
-    /// False between two files.
-    private var hasFile = true
+    private var nextInspection: Int64 = 0
+    private var lastWrite = WallClock.steady
     private let directory: String
     private let applier: Applier
     private let port: LoopPort
     private let fail: @Sendable (StorageError) -> Never
-    private var cutTarget: Index?
-    /// Something was written since the file was last found to have the size that it needs.
-    private var isUntidy = true
-    /// A copy is under way only for that.
-    private var isTidying = false
+    /// The index up to which the log is to be compacted; 0: none. Not an item of the inbox, because a write that waits for disk
+    /// space must be able to compact the log.
+    private let cutTarget = Atomic<UInt64>(0)
+    /// The last step of the cut failed; the next attempt waits for an inspection.
+    private var isCutBlocked = false
+    private var isCutting: Bool { !isCutBlocked && cutTarget.load(ordering: .relaxed) > 0 }
+    /// Entries written since the free space was measured.
+    private var bytesUnmeasured = 0
     /// The index of the last entry that is known to be committed.
     private let committed = Atomic<UInt64>(0)
     /// Somebody waits for the thread's end.
@@ -52,15 +55,23 @@ final class LogWriter: @unchecked Sendable {
         fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.store = store
-        readers = ReaderWatch(file: DataDirectory(path: directory).log, notice: notice)
+        let paths = DataDirectory(path: directory)
+        readers = ReaderWatch(file: paths.log, notice: notice)
         self.directory = directory
-        files = FilePresence(of: DataDirectory(path: directory))
+        dataFiles = FilePresence([paths.log, paths.log + "-wal"])
+        lockFiles = FilePresence([paths.lockFile, paths.log + "-shm"])
         self.applier = applier
         self.port = port
         self.fail = fail
     }
 
     func submit(_ item: Item) { inbox.submit(item) }
+
+    /// Has the log compacted up to `index`, which the tree must hold durably. Any thread.
+    func requestCut(upTo index: Index) {
+        cutTarget.max(index.value, ordering: .relaxed)
+        inbox.wake()
+    }
 
     /// For the hard state, with what is written next: no reason to wake up.
     func note(committed index: Index) { committed.store(index.value, ordering: .relaxed) }
@@ -77,9 +88,9 @@ final class LogWriter: @unchecked Sendable {
             var goesOn = true
             while goesOn {
                 // With a cut under way the thread does not sleep: a step between two commits keeps each of them short.
-                let items = inbox.takeAll(timeoutMilliseconds: nextCut != nil ? 1 : isUntidy ? LogWriter.restMilliseconds : nil)
-                if items.isEmpty, cutTarget == nil { try tidy() }
+                let items = inbox.takeAll(timeoutMilliseconds: isCutting ? 1 : WriteRetry.inspectionMilliseconds)
                 goesOn = try work(items)
+                if goesOn { goesOn = try maintain() }
             }
             try end()
         } catch {
@@ -87,108 +98,75 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    /// So long nobody has asked for anything.
-    private static let restMilliseconds = 5000
-
-    /// A file that was much larger under load than what it holds now makes place for a copy, as for a reader that does not let go. While
-    /// writes come its free pages are of use.
-    private func tidy() throws(StorageError) {
-        guard isUntidy, try store.bytesToSpare() > LogWriter.spareMax else { return isUntidy = false }
-        // Soon after one that came to nothing, or beside another: again after a while.
-        guard !isTidying, readers.mayCopy() else { return }
-        (isUntidy, isTidying) = (false, true)
-        copyFile()
-    }
-
-    /// A copy that is being made would be of no use when the log began behind its end: on a slow disk under load, each of them.
-    private var nextCut: Index? { readers.isCopying ? nil : cutTarget }
-
-    private static let spareMax = 16 << 20
-    /// A rest that has ended meanwhile was none; the next one will come.
-    private static let lagMaxWhenTidying: UInt64 = 1000
-
     /// False when the thread must end.
     private func work(_ items: [Item]) throws(StorageError) -> Bool {
         var goesOn = true
         var requests: [(PersistRequest, handedOn: Index)] = []
         for item in items {
             switch item {
-            case .persist(let request, let handedOn):
-                requests.append((request, handedOn))
-                isUntidy = true
+            case .persist(let request, let handedOn): requests.append((request, handedOn))
             case .handOver(let index, let upTo): try handOver(after: index, upTo: upTo)
-            case .cut(let target): cutTarget = max(cutTarget ?? target, target)
             case .install(let incoming):
                 guard try write(requests), try install(incoming) else { return false }
                 requests = []
             case .installed:
                 guard try untilThereIsRoom({ () throws(StorageError) in try store.finishInstall() }) else { return false }
-            case .copied(let error):
-                guard try write(requests), try replaceFile(error) else { return false }
-                requests = []
             case .stop: goesOn = false
             }
         }
-        guard try write(requests) else { return false }
-        if let target = nextCut, try cutStep(target) {
-            cutTarget = nil
-            isUntidy = true
-            port.post([.logWasCut(store.cut.position)])
-        }
-        try checkpointIfDue()
-        applier.tree.isLogCheckpointNear = store.isCheckpointNear
-        if goesOn, readers.mustCopy(bytesHeldUp: store.bytesHeldUp) { copyFile() }
-        return goesOn
+        return try write(requests) && goesOn
     }
 
-    /// Beside this thread, which writes on meanwhile.
-    private func copyFile() {
-        let (path, committed, inbox) = (DataDirectory(path: directory).log, store.committed, inbox)
-        WorkerThread(name: "copy log") { [self] in
-            do throws(StorageError) {
-                try LogReplacement.prepare(path) { max(committed, Index(self.committed.load(ordering: .relaxed))) }
-                inbox.submit(.copied(nil))
-            } catch {
-                // The thread that writes may wait for just this room; it tries once more, and says what is wrong.
-                try? FileReplacement.clear(path)
-                inbox.submit(.copied(error))
-            }
-        }.detach()
-    }
+    /// After this long without a write, free pages beyond `freePageBytesAtRest` are returned to the file system.
+    private static let restNanoseconds: Int64 = 5_000_000_000
+    private static let freePageBytesAtRest = 8 << 20
+    /// Under load the free space is measured after this many bytes, because it can change faster than inspections come.
+    private static let bytesBetweenMeasurements = 512 << 10
 
-    /// What the copy lacks is little, and then it is the file. Up to there a full disk changes nothing. False when there is no room behind that
-    /// and the thread must end: it has no file any more then.
-    private func replaceFile(_ error: StorageError?) throws(StorageError) -> Bool {
-        let path = DataDirectory(path: directory).log
-        do throws(StorageError) {
-            if let error { throw error }
-            guard try LogReplacement.bringUp(from: store, lagMax: isTidying ? LogWriter.lagMaxWhenTidying : .max) else {
-                readers.failed(nil)
-                isTidying = false
-                try FileReplacement.clear(path)
-                return true
-            }
-        } catch {
-            // One that was only to save room, and found none, is not worth a line.
-            readers.failed(isTidying && error.hindrance != nil ? nil : error)
-            isTidying = false
-            try FileReplacement.clear(path)
-            return true
+    /// Compaction, checkpoints and the periodic inspection, between commits. False when the thread must end.
+    private func maintain() throws(StorageError) -> Bool {
+        let now = WallClock.steady
+        let mustInspect = now >= nextInspection
+        if mustInspect { isCutBlocked = false }
+        if mustInspect || isCutting {
+            guard try untilThereIsRoom({ () throws(StorageError) in try lockFiles.require() }) else { return false }
         }
-        let committed = store.committed
-        try LogReplacement.takePlace(of: store)
-        hasFile = false
-        guard try untilThereIsRoom({ () throws(StorageError) in store = try LogReplacement.open(path, committed: committed) }) else {
-            return false
+        if mustInspect || bytesUnmeasured >= LogWriter.bytesBetweenMeasurements { measureSpace() }
+        if isCutting { try cutStep() }
+        // On a full disk the WAL keeps everything, and a later commit brings the next attempt.
+        do { try store.checkpointIfDue() } catch .diskFull {} catch { throw error }
+        if mustInspect {
+            // Earlier than the timeout of the inbox, so that an idle thread inspects each time it wakes.
+            nextInspection = now + Int64(WriteRetry.inspectionMilliseconds) * 900_000
+            try reclaimExcess(isAtRest: now - lastWrite >= LogWriter.restNanoseconds)
         }
-        hasFile = true
-        readers.copied(isOfNote: !isTidying)
-        isTidying = false
+        readers.update(pinnedBytes: store.bytesHeldUp, budget: store.budget)
         return true
     }
 
+    private func measureSpace() {
+        bytesUnmeasured = 0
+        let budget = SpaceBudget(diskOf: directory)
+        guard budget != store.budget else { return }
+        store.budget = budget
+        port.post([.spaceBudget(budget)])
+    }
+
+    private func reclaimExcess(isAtRest: Bool) throws(StorageError) {
+        let limit = min(store.budget.freePageBytes, isAtRest ? LogWriter.freePageBytesAtRest : .max)
+        // Under load, commits must not wait for a reader; `checkpointIfDue` notices its end. At rest only this does.
+        if store.bytesHeldUp > 0, !isAtRest { return }
+        let hasExcess = try store.hasSpaceToReclaim(freePageBytesMax: limit)
+        let isDue = hasExcess || isCutBlocked || store.bytesHeldUp > 0
+        if isDue { try store.reclaimSpace(freePageBytesMax: limit) }
+    }
+
     private func end() throws(StorageError) {
-        guard hasFile else { return }
+        guard dataFiles.isIntact, lockFiles.isIntact else {
+            // A commit or a restart of the WAL could destroy what a replaced database file still needs from it.
+            try store.saveWAL()
+            return store.abandon()
+        }
         // What is committed is known anyway at the next start; here it is for whoever looks into the file.
         try writeCommit()
         try store.close()
@@ -204,7 +182,7 @@ final class LogWriter: @unchecked Sendable {
                 try store.beginInstall(incoming.manifest)
             })
         else { return false }
-        cutTarget = nil
+        cutTarget.store(0, ordering: .relaxed)
         applier.submit(.install(incoming.manifest) { [inbox] in inbox.submit(.installed) })
         return true
     }
@@ -225,7 +203,7 @@ final class LogWriter: @unchecked Sendable {
         var bytes = 0
         for order in orders {
             let size = order.0.entries.bytes
-            if !group.isEmpty, bytes + size > LogWriter.transactionBytes {
+            if !group.isEmpty, bytes + size > min(LogWriter.transactionBytes, store.budget.walBytes) {
                 guard try writeGroup(group) else { return false }
                 (group, bytes) = ([], 0)
             }
@@ -243,16 +221,17 @@ final class LogWriter: @unchecked Sendable {
         let requests = orders.map(\.0)
         let entries = LogWriter.entries(of: requests)
         let changes = requests.map { LogChange(hardState: $0.hardState, truncateFrom: $0.truncateFrom, entries: $0.entries) }
-        if !entries.isEmpty { store.isAlone = requests.contains { $0.durableIsCommitted } }
         var messages: [LoopMessage] = []
         // An order without contents only waits for those before it.
         if changes.contains(where: { $0.hardState != nil || $0.truncateFrom != nil || !$0.entries.isEmpty }) {
             let start = WallClock.steady
             guard try untilThereIsRoom({ () throws(StorageError) in
-                try requireFiles()
+                store.bytesReservedForTree = applier.tree.bytesNeeded
                 try store.write(changes)
             }) else { return false }
-            messages.append(.commitTook(nanoseconds: UInt64(WallClock.steady - start), isLog: true))
+            lastWrite = WallClock.steady
+            bytesUnmeasured += entries.bytes
+            messages.append(.commitTook(nanoseconds: UInt64(lastWrite - start), isLog: true))
         }
         messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
         guard let first = orders.first(where: { $0.0.durableIsCommitted }),
@@ -262,8 +241,6 @@ final class LogWriter: @unchecked Sendable {
             return true
         }
         store.noteCommitted(last)
-        // For a copy that is being made.
-        self.committed.store(last.value, ordering: .relaxed)
         // With another member, which may have come meanwhile, what is behind waits for its word.
         let isAll = entries.first?.index == first.handedOn.next && entries.last?.index == last
         let committed = isAll ? entries : entries.filter { $0.index > first.handedOn && $0.index <= last }
@@ -306,52 +283,59 @@ final class LogWriter: @unchecked Sendable {
     /// The apply thread waits for nothing that this one does.
     private func waitForApplier() { while applier.isBehind, !mustEnd.load(ordering: .relaxed) { sleepAMillisecond() } }
 
-    /// Once a second is enough.
-    private func requireFiles() throws(StorageError) {
-        let now = WallClock.steady
-        guard now - filesSeenAt > 1_000_000_000 else { return }
-        try files.require()
-        filesSeenAt = now
-    }
-
     /// Runs `body` again while the disk is full, or something else is in the way that may pass. What it wants to write was proposed already
     /// and must stay next in line; the loop refuses everything new meanwhile. Returns false when the thread must end instead: no client was
     /// answered, so nothing is lost with it.
     private func untilThereIsRoom(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
-        var hindrance: Hindrance?
-        var tries = 0
+        var retry = WriteRetry()
         while true {
             do {
+                try dataFiles.require()
                 try body()
-                if hindrance != nil { port.post([.hindered(.log, nil)]) }
+                if retry.reported != nil { port.post([.hindered(.log, nil)]) }
                 return true
             } catch {
                 guard let reason = error.hindrance else { throw error }
                 if mustEnd.load(ordering: .relaxed) { return false }
-                if hindrance != reason {
+                if reason == .removed { try store.saveWAL() }
+                if retry.recordFailure(reason) {
                     port.post([.hindered(.log, reason)])
                     if reason == .locked { readers.nameWriter() }
                 }
-                hindrance = reason
+                if reason == .noRoom, retry.shouldReclaim { try reclaimAll() }
                 sleepBriefly()
-                // A copy that is nearly made takes room, too, and nobody takes it over while this thread waits here.
-                if reason == .noRoom, hasFile, readers.isCopying { try? FileReplacement.clear(DataDirectory(path: directory).log) }
-                // The reader that was in the WAL's way may be gone. Without one it would only give room for a moment, and again and again.
-                if reason == .noRoom, hasFile, store.bytesHeldUp > 0, tries % triesBetweenCheckpoints == 0 { try store.makeRoom() }
-                tries += 1
             }
         }
     }
 
-    private func checkpointIfDue() throws(StorageError) {
-        // The WAL has everything and goes on; the next commit brings the next try.
-        do { try store.checkpointIfDue() } catch .diskFull {} catch { throw error }
+    /// Frees all the space that the log can do without.
+    private func reclaimAll() throws(StorageError) {
+        measureSpace()
+        // The first pass restarts the WAL, which gives the cut space for its commits; the second returns the pages of the cut.
+        try store.reclaimSpace(freePageBytesMax: store.budget.freePageBytes)
+        if cutTarget.load(ordering: .relaxed) > 0 {
+            while try cutStep() {}
+            try store.reclaimSpace(freePageBytesMax: store.budget.freePageBytes)
+        }
+        readers.update(pinnedBytes: store.bytesHeldUp, budget: store.budget)
     }
 
-    private func cutStep(_ target: Index) throws(StorageError) -> Bool {
-        do { return try store.cutStep(upTo: target) } catch {
+    /// Deletes one step of the requested cut. Returns true if more can be deleted now; on a full disk the request stays pending.
+    @discardableResult
+    private func cutStep() throws(StorageError) -> Bool {
+        let target = cutTarget.load(ordering: .relaxed)
+        guard target > 0 else { return false }
+        // A request from before a snapshot was installed deletes nothing, and must not report the snapshot's position.
+        let before = store.cut
+        defer { if store.cut != before { port.post([.logWasCut(store.cut.position)]) } }
+        do {
+            guard try store.cutStep(upTo: Index(target)) else { return true }
+        } catch {
             guard error.hindrance != nil else { throw error }
-            return true
+            isCutBlocked = true
+            return false
         }
+        // A higher target may have arrived in the meantime.
+        return !cutTarget.compareExchange(expected: target, desired: 0, ordering: .relaxed).exchanged
     }
 }

@@ -26,6 +26,8 @@ enum LoopMessage: Sendable {
     case treeDurable(Index, isAtRest: Bool = false)
     /// Entries up to here are gone from the log.
     case logWasCut(LogPosition)
+    /// The free space of the disk has changed.
+    case spaceBudget(SpaceBudget)
     /// A file cannot be written, or can be again.
     case hindered(WrittenFile, Hindrance?)
     case commitTook(nanoseconds: UInt64, isLog: Bool)

@@ -1,74 +1,41 @@
 import Storage
+import Synchronization
 
-/// What is done about a reader that keeps the WAL of one file from starting anew: first it is named, then left behind with the old file.
-/// Confined to the thread that writes the file.
-struct ReaderWatch {
+/// Reports the processes that keep one database file from being checkpointed or written. It takes no action against them: a WAL
+/// that a reader pins grows until the reader ends or the disk is full.
+final class ReaderWatch: Sendable {
     private let file: String
     private let notice: @Sendable (ReplicaNotice) -> Void
-    private var warnedAt = 0
-    private var nextCopy: Int64 = 0
-    /// From the order of a copy until `copied` or `failed`.
-    private(set) var isCopying = false
+    private let pinned = Atomic<Int>(0)
+    /// The size in the last warning; the next one follows at twice that.
+    private let warnedAt = Atomic<Int>(0)
 
-    /// From so much on it is worth a line.
-    static let warningBytes = Failpoint.bound("ETCLITE_READER_WARNING_BYTES", otherwise: 64 << 20)
-    /// At so much the server goes on with a copy of the file.
-    static let replacementBytes = Failpoint.bound("ETCLITE_READER_REPLACEMENT_BYTES", otherwise: 512 << 20)
-    /// Until the next try, when a copy could not be made.
-    private static let patienceNanoseconds: Int64 = 30_000_000_000
+    private static let warningBytes = Failpoint.bound("ETCLITE_READER_WARNING_BYTES", otherwise: 64 << 20)
 
     init(file: String, notice: @escaping @Sendable (ReplicaNotice) -> Void) {
         self.file = file
         self.notice = notice
     }
 
-    /// True when it is time to make a copy: it has been ordered then, until `copied` or `failed`.
-    mutating func mustCopy(bytesHeldUp bytes: Int) -> Bool {
-        guard bytes >= Self.warningBytes else {
-            warnedAt = 0
-            return false
-        }
-        if bytes >= 2 * warnedAt {
-            warnedAt = bytes
-            warn(bytes)
-        }
-        guard bytes >= Self.replacementBytes, !isCopying, WallClock.steady >= nextCopy else { return false }
-        isCopying = true
-        return true
+    /// The size of the WAL while a reader pins it, otherwise 0. Any thread.
+    var pinnedBytes: Int { pinned.load(ordering: .relaxed) }
+
+    /// Called by the thread that writes the file. On a small disk the warning comes earlier, before the disk is full.
+    func update(pinnedBytes bytes: Int, budget: SpaceBudget) {
+        pinned.store(bytes, ordering: .relaxed)
+        if bytes == 0 { return warnedAt.store(0, ordering: .relaxed) }
+        guard bytes >= max(min(Self.warningBytes, 8 * budget.walBytes), 2 * warnedAt.load(ordering: .relaxed)) else { return }
+        warnedAt.store(bytes, ordering: .relaxed)
+        // The system's list of locks may be long, so another thread reads it.
+        WorkerThread(name: "readers") { [self] in
+            notice(.readerInTheWay(file: file, bytes: bytes, holders: WALReaders.find(of: file).map(\.description)))
+        }.detach()
     }
 
-    /// True when a copy may be made for another reason: it has been ordered then, too.
-    mutating func mayCopy() -> Bool {
-        guard !isCopying, WallClock.steady >= nextCopy else { return false }
-        isCopying = true
-        return true
-    }
-
-    /// - Parameter isOfNote: false when there was no reader in the way.
-    mutating func copied(isOfNote: Bool = true) {
-        (isCopying, warnedAt) = (false, 0)
-        if isOfNote { notice(.fileReplaced(file: file)) }
-    }
-
-    /// Nil: it was not needed any more, or nobody has to know.
-    mutating func failed(_ error: StorageError?) {
-        isCopying = false
-        nextCopy = WallClock.steady + Self.patienceNanoseconds
-        if let error { notice(.replacementFailed(file: file, "\(error)")) }
-    }
-
-    /// Somebody else writes to the file, and holds up everybody.
+    /// Reports the process that holds the write lock.
     func nameWriter() {
-        let (notice, file) = (notice, file)
-        WorkerThread(name: "readers") { notice(.fileLocked(file: file, holders: WALReaders.find(of: file, writing: true).map(\.description))) }.detach()
-    }
-
-    /// On a thread of its own: the list of locks may be long.
-    private func warn(_ bytes: Int) {
-        let (notice, file) = (notice, file)
-        WorkerThread(name: "readers") {
-            let holders = WALReaders.find(of: file).map(\.description)
-            notice(.readerInTheWay(file: file, bytes: bytes, holders: holders, bytesMax: Self.replacementBytes))
+        WorkerThread(name: "readers") { [self] in
+            notice(.fileLocked(file: file, holders: WALReaders.find(of: file, writing: true).map(\.description)))
         }.detach()
     }
 }

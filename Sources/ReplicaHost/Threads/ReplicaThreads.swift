@@ -23,7 +23,7 @@ final class ReplicaThreads: Sendable {
             treePath: directory.tree, transfer: directory.transfer, fileLock: fileLock, port: port, notice: notice, fail: fail)
         opened.applier.requestsBegin = ProposalDesk.requestsBegin(of: opened.log.identity.member)
         let applier = Applier(
-            applier: opened.applier, file: opened.file, treePath: directory.tree, logPath: directory.log,
+            applier: opened.applier, file: opened.file, treePath: directory.tree,
             historyEvents: historyEvents, tree: tree, beside: reader, port: port, fail: fail)
         reader.register = { [weak applier] in applier?.submit(.watchOn($0)) }
         reader.readWithoutFile = { [weak applier] in applier?.submit(.read($0)) }

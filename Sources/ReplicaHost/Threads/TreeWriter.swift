@@ -6,8 +6,8 @@ import Synchronization
 
 /// The tree thread: owns the writing side of `tree.db`; commits one layer after the other, and checkpoints.
 ///
-/// `@unchecked Sendable`: `store`, `readers`, `wanted`, `triesAgain`, `isUntidy`, `isTidying`, `isCompacting`, `isHistoryHeld`, `isAtRest` and `waitingForTidiness` are confined
-/// to its thread; the rest is Sendable itself.
+/// `@unchecked Sendable`: `store`, `files`, `wanted`, `triesAgain`, `isUntidy`, `isTidying`, `isCompacting`, `isHistoryHeld`,
+/// `isAtRest` and `waitingForTidiness` are confined to its thread; the rest is Sendable itself.
 final class TreeWriter: @unchecked Sendable {
     enum Item: Sendable {
         case write(TreeLayer)
@@ -19,10 +19,6 @@ final class TreeWriter: @unchecked Sendable {
         case makeDurable(upTo: Index)
         /// The staged snapshot takes the place of the file; `swapped` is called on this thread with what reads it.
         case swap(@Sendable () -> Void)
-        /// The same with the copy that `ReaderWatch` asked for.
-        case replace(@Sendable () -> Void)
-        /// That copy cannot be had, or is not needed any more.
-        case notReplaced(StorageError?)
         /// Give back what space can be had now, a step after the other, and say so. Under load that takes a moment and not all is given.
         case tidy(@Sendable () -> Void)
         case stop
@@ -33,11 +29,10 @@ final class TreeWriter: @unchecked Sendable {
     private var store: TreeStore
     private let directory: String
     private let historyEvents: Int
-    private var readers: ReaderWatch
-    /// Up to where the stored tree is.
-    private let stored: Atomic<UInt64>
-    /// Gets the copy to put in place; any thread.
-    private let copied = Hook<LogPosition>()
+    let readers: ReaderWatch
+    private var files: FilePresence
+    private let layerBytesMax = Atomic<Int>(.max)
+    private let needed = Atomic<Int>(0)
     private let fileLock: TreeFileLock
     private let port: LoopPort
     private let fail: @Sendable (StorageError) -> Never
@@ -48,7 +43,6 @@ final class TreeWriter: @unchecked Sendable {
     /// The process is about to end, or another tree takes the place of this one: nobody waits for room on a full disk any more.
     private let mustEnd = Atomic<Bool>(false)
     private let mustYield = Atomic<Bool>(false)
-    private let logCheckpointIsNear = Atomic<Bool>(false)
     private let total = Atomic<Int>(0)
     private let free = Atomic<Int>(0)
     /// Somebody waits for the tree to be durable up to here. Without new changes nobody would ask again.
@@ -93,7 +87,7 @@ final class TreeWriter: @unchecked Sendable {
         self.directory = directory
         self.historyEvents = historyEvents
         readers = ReaderWatch(file: DataDirectory(path: directory).tree, notice: notice)
-        stored = Atomic(store.state.applied.index.value)
+        files = FilePresence(database: DataDirectory(path: directory).tree)
         // What the last run has left in the WAL; nobody waits for that.
         triesAgain = store.durable.index < store.state.applied.index
         self.fileLock = fileLock
@@ -114,27 +108,19 @@ final class TreeWriter: @unchecked Sendable {
     /// Once for each committed layer: what `TreeStore.write` has returned for it.
     func takeCommit() -> StateHash? { committed.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
 
-    /// `take` is given the place of a copy of the tree that waits to be put in place.
-    func onCopy(_ take: @escaping @Sendable (LogPosition) -> Void) { copied.set(take) }
+    /// The size that the free space of the disk allows a layer. Any thread.
+    var layerBytesAllowed: Int { layerBytesMax.load(ordering: .relaxed) }
 
-    /// The log is about to copy its WAL; see `LayerPolicy`. Any thread.
-    var isLogCheckpointNear: Bool {
-        get { logCheckpointIsNear.load(ordering: .relaxed) }
-        set { logCheckpointIsNear.store(newValue, ordering: .relaxed) }
-    }
+    /// The disk space that a checkpoint needs which a reader or a full disk is delaying; otherwise 0. Any thread.
+    var bytesNeeded: Int { needed.load(ordering: .relaxed) }
 
     func endSoon() { mustEnd.store(true, ordering: .relaxed) }
 
     /// Asks for the swap, and waits until the new file is open. The caller has closed its readers.
-    func swapAndWait() { submitAndWait { .swap($0) } }
-
-    /// The same, with the copy in the place of the file.
-    func replaceAndWait() { submitAndWait { .replace($0) } }
-
-    private func submitAndWait(_ item: (@escaping @Sendable () -> Void) -> Item) {
+    func swapAndWait() {
         let answers = Inbox<Void>()
         mustYield.store(true, ordering: .relaxed)
-        inbox.submit(item { answers.wake() })
+        inbox.submit(.swap { answers.wake() })
         _ = answers.takeAll()
     }
 
@@ -150,7 +136,11 @@ final class TreeWriter: @unchecked Sendable {
         do {
             var isStopping = false
             while !isStopping {
-                let items = inbox.takeAll(timeoutMilliseconds: waitMilliseconds)
+                let (items, hasFiles) = try nextItems()
+                guard hasFiles else {
+                    isStopping = try handleWithoutFiles(items)
+                    continue
+                }
                 if items.isEmpty { try usePause() } else { (isUntidy, isTidying, hasPages) = (true, false, true) }
                 for item in items {
                     switch item {
@@ -159,8 +149,7 @@ final class TreeWriter: @unchecked Sendable {
                         try write(layer)
                         try compact()
                         try giveBack(isAtRest: false)
-                        let isWelcome = LayerPolicy.wantsCheckpoint(bytes: layer.allBytes, isLogCheckpointNear: isLogCheckpointNear)
-                        try checkpoint(force: wanted != nil, isWelcome: isWelcome && store.bytesHeldUp == 0)
+                        try checkpoint(force: wanted != nil)
                     case .free: break
                     case .restBegins: isAtRest = true
                     case .makeDurable(let index):
@@ -169,24 +158,70 @@ final class TreeWriter: @unchecked Sendable {
                     case .swap(let swapped):
                         try swap()
                         swapped()
-                    case .replace(let replaced):
-                        try replace()
-                        replaced()
-                    case .notReplaced(let error):
-                        readers.failed(error)
-                        try FileReplacement.clear(DataDirectory(path: directory).tree)
                     case .tidy(let done): waitingForTidiness.append((WallClock.steady + Self.tidinessNanoseconds, done))
                     case .stop: isStopping = true
                     }
                 }
                 tellTidiness(isStopping: isStopping)
                 if triesAgain, !isStopping { try checkpoint(force: true) }
-                if !isStopping { try lookAfterReaders() }
             }
-            try store.close()
+            try closeStore()
         } catch {
             fail(error)
         }
+    }
+
+    /// Waits for items for at most `waitMilliseconds`, and inspects the files and the free space meanwhile.
+    private func nextItems() throws(StorageError) -> (items: [Item], hasFiles: Bool) {
+        var remaining = waitMilliseconds ?? .max
+        while true {
+            let slice = min(remaining, WriteRetry.inspectionMilliseconds)
+            let items = inbox.takeAll(timeoutMilliseconds: slice)
+            remaining -= slice
+            let hasFiles = try retrying { () throws(StorageError) in try inspectSpace() }
+            if !hasFiles || !items.isEmpty || remaining == 0 { return (items, hasFiles) }
+        }
+    }
+
+    private func inspectSpace() throws(StorageError) {
+        try measureSpace(isBlocked: false)
+        // Under load, layers must not wait for a reader; `checkpoint` notices its end, and at rest `tidy` does.
+        if store.bytesHeldUp == 0, store.isWALFileTooLong, store.budget.walBytes < Self.amplyBudgetedBytes { try reclaimSpace() }
+    }
+
+    /// With a budget of this size, a long WAL is left to `journal_size_limit` and to `tidy`.
+    private static let amplyBudgetedBytes = 32 << 20
+
+    private func measureSpace(isBlocked: Bool) throws(StorageError) {
+        try store.setBudget(SpaceBudget(diskOf: directory))
+        layerBytesMax.store(store.budget.walBytes, ordering: .relaxed)
+        let bytes = try isBlocked || store.bytesHeldUp > 0 ? store.checkpointGrowthBytes() + SpaceBudget.headroomBytes : 0
+        needed.store(bytes, ordering: .relaxed)
+        readers.update(pinnedBytes: store.bytesHeldUp, budget: store.budget)
+    }
+
+    /// Handles items while the files are missing and the thread may no longer wait for them. Layers are dropped, because the log
+    /// has their entries. Returns true when the thread must end.
+    private func handleWithoutFiles(_ items: [Item]) throws(StorageError) -> Bool {
+        var isStopping = false
+        for item in items {
+            switch item {
+            case .swap(let swapped):
+                try swap()
+                swapped()
+            case .tidy(let done): done()
+            case .stop: isStopping = true
+            case .write, .free, .restBegins, .makeDurable: break
+            }
+        }
+        return isStopping
+    }
+
+    private func closeStore() throws(StorageError) {
+        guard !files.isIntact else { return try store.close() }
+        // Truncating the WAL could destroy what a replaced database file still needs from it.
+        try store.saveWAL()
+        store.leave()
     }
 
     /// Nobody has asked for anything for a while.
@@ -266,35 +301,8 @@ final class TreeWriter: @unchecked Sendable {
 
     private func swap() throws(StorageError) {
         let directory = DataDirectory(path: directory)
-        try store.close()
+        try closeStore()
         try open(directory.tree) { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
-    }
-
-    private func replace() throws(StorageError) {
-        let path = DataDirectory(path: directory).tree
-        try FileReplacement.commit(path)
-        store.leave()
-        try open(path) { () throws(StorageError) in try FileReplacement.finish(path) }
-        readers.copied()
-        port.post([.treeDurable(store.durable.index)])
-    }
-
-    private func lookAfterReaders() throws(StorageError) {
-        let directory = DataDirectory(path: directory)
-        guard readers.mustCopy(bytesHeldUp: store.bytesHeldUp) else { return }
-        let (tree, log) = (directory.tree, directory.log)
-        WorkerThread(name: "copy tree") { [self] in
-            do throws(StorageError) {
-                let position = try TreeReplacement.prepare(
-                    tree: tree, log: log, historyEvents: historyEvents, applied: { Index(stored.load(ordering: .acquiring)) },
-                    copying: { (body: () throws(StorageError) -> Void) throws(StorageError) in try fileLock.hold(body) })
-                copied.call(position)
-            } catch {
-                // The thread that writes may wait for just this room; it tries once more, and says what is wrong.
-                try? FileReplacement.clear(tree)
-                inbox.submit(.notReplaced(error))
-            }
-        }.detach()
     }
 
     private func open(_ path: String, _ swap: () throws(StorageError) -> Void) throws(StorageError) {
@@ -309,7 +317,7 @@ final class TreeWriter: @unchecked Sendable {
                 sleepBriefly()
             }
         }
-        stored.store(store.state.applied.index.value, ordering: .releasing)
+        files = FilePresence(database: path)
         isCompacting = true
         committed.withLock { $0.removeAll() }
         mustYield.store(false, ordering: .relaxed)
@@ -322,48 +330,61 @@ final class TreeWriter: @unchecked Sendable {
     }
 
     private func write(_ layer: TreeLayer) throws(StorageError) {
-        var hindrance: Hindrance?
-        var tries = 0
+        var counted = StateHash()
+        let isWritten = try retrying { () throws(StorageError) in
+            let start = WallClock.steady
+            counted = try store.write(layer)
+            port.post([.commitTook(nanoseconds: UInt64(WallClock.steady - start), isLog: false)])
+        }
+        // Otherwise the log has it all; the next start applies it again.
+        guard isWritten else { return }
+        committed.withLock { [counted] in $0.append(counted) }
+        noticed.call(())
+    }
+
+    /// Runs `body` until the files are present and nothing hinders it. Returns false if the thread must end, or swap the tree,
+    /// first.
+    private func retrying(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
+        var retry = WriteRetry()
         while true {
             do {
-                let start = WallClock.steady
-                let counted = try store.write(layer)
-                stored.store(store.state.applied.index.value, ordering: .releasing)
-                var messages = [LoopMessage.commitTook(nanoseconds: UInt64(WallClock.steady - start), isLog: false)]
-                if hindrance != nil {
+                try files.require()
+                try body()
+                if retry.reported != nil {
                     full.withLock { $0 = false }
-                    messages.append(.hindered(.tree, nil))
+                    port.post([.hindered(.tree, nil)])
                 }
-                port.post(messages)
-                committed.withLock { $0.append(counted) }
-                noticed.call(())
-                return
+                return true
             } catch {
                 guard let reason = error.hindrance else { throw error }
-                if hindrance != reason {
+                if reason == .removed { try store.saveWAL() }
+                if retry.recordFailure(reason) {
                     full.withLock { $0 = true }
                     port.post([.hindered(.tree, reason)])
                     if reason == .locked { readers.nameWriter() }
                 }
-                hindrance = reason
-                // The log has it all; the next start applies it again.
-                if mustEnd.load(ordering: .relaxed) || mustYield.load(ordering: .relaxed) { return }
+                if mustEnd.load(ordering: .relaxed) || mustYield.load(ordering: .relaxed) {
+                    // The apply thread must not wait for a layer that is never written.
+                    full.withLock { $0 = true }
+                    return false
+                }
+                if reason == .noRoom, retry.shouldReclaim {
+                    try reclaimSpace()
+                    try measureSpace(isBlocked: true)
+                }
                 sleepBriefly()
-                if reason == .noRoom, store.bytesHeldUp > 0, tries % triesBetweenCheckpoints == 0 { try makeRoom() }
-                tries += 1
             }
         }
     }
 
-    /// The reader that was in the WAL's way may be gone: then it gives its room back, and the log can be cut.
-    private func makeRoom() throws(StorageError) {
-        do { if try store.cutWAL() { port.post([.treeDurable(store.durable.index)]) } } catch .diskFull {} catch { throw error }
+    /// Truncates the WAL, which also allows the log to be compacted.
+    private func reclaimSpace() throws(StorageError) {
+        if try store.reclaimSpace() { port.post([.treeDurable(store.durable.index)]) }
     }
 
-    /// - Parameter isWelcome: it is tried though it is not due, but unlike a forced one not again.
-    private func checkpoint(force: Bool, isWelcome: Bool = false) throws(StorageError) {
+    private func checkpoint(force: Bool) throws(StorageError) {
         do {
-            if try store.checkpointIfDue(force: force || isWelcome) {
+            if try store.checkpointIfDue(force: force) {
                 triesAgain = false
                 if let index = wanted, store.durable.index >= index { wanted = nil }
                 port.post([.treeDurable(store.durable.index)])
@@ -381,8 +402,5 @@ final class TreeWriter: @unchecked Sendable {
 
 /// Between two tries on a full disk.
 func sleepBriefly() { usleep(250_000) }
-
-/// On a full disk a checkpoint is tried as well, but not each time: it may copy much, and in vain.
-let triesBetweenCheckpoints = 20
 
 func sleepAMillisecond() { usleep(1000) }

@@ -59,11 +59,18 @@ package final class FullVerification {
     package init(_ directory: DataDirectory, progress: ProgressReport? = nil) {
         self.directory = directory
         self.progress = progress
+        reportRemovedWALs()
         let canOpenLog = lookAtWALs()
+        let endMarker = directory.logEndMarker
         // The tree's moment first: its position then lies within the log.
         let tree = attempt(directory.tree) { () throws(StorageError) in try openTree() } ?? nil
         let log = canOpenLog ? attempt(directory.log) { () throws(StorageError) in try directory.openToLook(directory.log, Schema.log) } : nil
         let logIsSound = log.map { checkLog($0) } ?? false
+        if logIsSound, let log {
+            attempt(directory.log) { () throws(StorageError) in
+                try LogEndMarker.require(endMarker, isReachedBy: LogContents(log))
+            }
+        }
         let treeIsSound = tree.map { checkTree($0) } ?? (FileOperations.kind(directory.tree) == nil)
         // Comparing what is known to be broken would only repeat it in other words.
         guard logIsSound, treeIsSound, let log else { return }
@@ -90,6 +97,20 @@ package final class FullVerification {
 
     func report(_ file: String, _ place: String, _ problem: String) {
         report(Finding(file: file, place: place, problem: problem))
+    }
+
+    /// Reports WALs that are missing after a crash, unless SQLite itself may have removed them: it removes the WAL index too.
+    /// Whether the log is complete then, only its end marker can tell. Must run before the files are opened, which creates empty
+    /// WALs.
+    private func reportRemovedWALs() {
+        guard directory.holder == .nobody, (FileOperations.size(directory.lockFile) ?? 0) > 0 else { return }
+        for file in [directory.log, directory.tree] where FileOperations.exists(file) {
+            let lacksMarker = file == directory.log && directory.logEndMarker.isEmpty
+            guard FileOperations.kind(file + "-wal") == nil, FileOperations.exists(file + "-shm") || lacksMarker else { continue }
+            report(
+                file + "-wal", "the file",
+                "it is missing although the server did not stop cleanly, so commits may be lost; put it back if it was moved")
+        }
     }
 
     /// False when the log's WAL is damaged: SQLite would make its index anew, and a server might no longer see what was seen here.

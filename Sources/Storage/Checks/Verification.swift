@@ -8,6 +8,7 @@ package enum Verification {
     /// The log reaches from the tree's position to its own end, and both agree on the term there. Behind it the log may hold entries that
     /// are not committed; before it nothing may ever be removed from the tail.
     package static func quick(log: LogStore, tree: TreeStore) throws(StorageError) {
+        try log.startMarkingEnd()
         try compare(
             applied: tree.state.applied, cut: log.cut.position, tail: log.tail.position,
             file: tree.connection.path, log: LogContents(log.connection))

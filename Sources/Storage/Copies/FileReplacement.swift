@@ -1,47 +1,46 @@
-/// A new database file takes the place of one that a reader holds on to: the reader keeps the old one, which has no name any more, and the
-/// server goes on with a WAL that can be reset.
+import Raft
+
+/// Cleanup after earlier releases, which replaced `log.db` and `tree.db` with copies while the server ran.
 ///
-///     X.next.partial   is being made; complete and synced at the end, and without a WAL      crash: thrown away at the start
-///     X.next           has its name: it counts from here on, and nothing is written to X     crash: the start goes on
-///     -                the WAL of X goes, then X.next becomes X
-///
-/// SQLite removes a WAL by its name when the last connection to its file ends, and here that may be the reader of the old file. It first
-/// looks whether the file still has its name (SQLITE_FCNTL_HAS_MOVED, since 3.16 of 2017), and then leaves the WAL alone.
+/// They wrote the copy to `X.next.partial`, renamed it to `X.next`, removed the WAL of `X`, and renamed `X.next` to `X`. A crash
+/// may have left any of these states. Every step here is idempotent.
 package enum FileReplacement {
-    package static func partial(_ path: String) -> String { path + ".next.partial" }
     private static func next(_ path: String) -> String { path + ".next" }
 
-    /// Removes what was not finished.
-    package static func clear(_ path: String) throws(StorageError) {
-        for suffix in SnapshotFile.suffixes { try FileOperations.remove(partial(path) + suffix) }
-    }
-
-    /// True when the new file counts and has not taken its place yet.
+    /// True when a complete copy of `path` was left behind; the WAL of `path` may be gone already.
     static func isUnderWay(_ path: String) -> Bool { FileOperations.exists(next(path)) }
 
-    /// The partial file is complete. When this returns, nothing may be written to the old one.
-    package static func commit(_ path: String) throws(StorageError) {
-        FileOperations.takeRights(of: path, for: partial(path))
-        try FileOperations.synchronize(partial(path))
-        Failpoint.pass("replace.complete")
-        try FileOperations.rename(partial(path), to: next(path))
-        Failpoint.pass("replace.committed")
+    /// Finishes the replacement of the log, before it is opened. The copy was verified to be equal, and nothing was written after
+    /// that.
+    package static func resumeLog(in directory: DataDirectory) throws(StorageError) {
+        try removeFiles(of: next(directory.log) + ".partial")
+        if isUnderWay(directory.log) { try finish(directory.log) }
     }
 
-    /// May be repeated. Nobody of this process writes to the old file any more.
-    package static func finish(_ path: String) throws(StorageError) {
-        guard isUnderWay(path) else { return }
+    /// Finishes or cancels the replacement of the tree, before it is opened.
+    ///
+    /// The copy lags, and is usable only if the log still has every entry after it. Otherwise the log was compacted in the
+    /// meantime, which happens only after a complete checkpoint of the old file: that file then holds acknowledged writes that
+    /// exist nowhere else.
+    package static func resumeTree(in directory: DataDirectory, log: LogStore) throws(StorageError) {
+        let copy = next(directory.tree)
+        try removeFiles(of: copy + ".partial")
+        guard isUnderWay(directory.tree) else { return }
+        let reader = try TreeReader(path: copy, as: .immutable)
+        defer { reader.close() }
+        if try reader.state().applied.index >= log.cut.position.index { return try finish(directory.tree) }
+        try removeFiles(of: copy)
+        try FileOperations.synchronize(directory.member)
+    }
+
+    private static func removeFiles(of path: String) throws(StorageError) {
+        for suffix in SnapshotFile.suffixes { try FileOperations.remove(path + suffix) }
+    }
+
+    private static func finish(_ path: String) throws(StorageError) {
         for suffix in ["-wal", "-shm", "-journal"] { try FileOperations.remove(path + suffix) }
-        // The old WAL must be gone for good before the new file is there: SQLite would apply it to whatever it finds.
+        // The removal must be durable before the rename: SQLite would apply the old WAL to the new file.
         try FileOperations.synchronize(FileOperations.directoryOf(path))
-        Failpoint.pass("replace.old-removed")
         try FileOperations.rename(next(path), to: path)
-        Failpoint.pass("replace.swapped")
-    }
-
-    /// At a start, before the file is opened.
-    package static func resume(_ path: String) throws(StorageError) {
-        try clear(path)
-        try finish(path)
     }
 }

@@ -108,6 +108,7 @@ extension LogStore {
         // A vote is one of its term.
         if state.term != hardState.term { state.vote = .none }
         state.commit = link.position.index
+        try lowerEndMarker(to: link.position.index)
         do {
             try connection.transaction { () throws(SQLiteError) in
                 try connection.execute("DELETE FROM log")
@@ -128,6 +129,7 @@ extension LogStore {
         Failpoint.pass("install.log-reset")
         (cut, tail, hardState) = (link, link, state)
         noteCommitted(link.position.index)
+        try advanceEndMarker()
     }
 
     /// The tree is in place.

@@ -24,7 +24,9 @@ package enum TreeCopy {
         guard let free = FileOperations.freeBytes(folder) else { return }
         let needed = try storing { () throws(SQLiteError) in
             let pages = (try source.integer("PRAGMA page_count") ?? 0) - (try source.integer("PRAGMA freelist_count") ?? 0)
-            return Int(pages) * (try source.pageBytes()) + roomKept
+            let bytes = Int(pages) * (try source.pageBytes())
+            // The log and the tree's WAL grow while the copy is made and sent.
+            return bytes + min(max(bytes / 4, roomKept), 256 << 20)
         }
         if free < needed { throw .diskFull("a copy of \(source.path) needs \(needed >> 20) MB in \(folder), which has \(free >> 20)") }
     }

@@ -1,3 +1,5 @@
+import SQLite
+
 /// When a checkpoint is worth a try, and how much stands in a WAL that will not start anew.
 ///
 /// A try costs the more the longer the WAL is, and with a reader in the way it is in vain: so the next one comes when a sixteenth has been added.
@@ -16,9 +18,6 @@ struct CheckpointBacklog {
         return frames >= max(next, step)
     }
 
-    /// Since the WAL began anew.
-    func wasTried(_ frames: Int) -> Bool { next > 0 && frames >= last }
-
     mutating func tried(at frames: Int, every step: Int, isComplete: Bool) {
         if frames >= step { tries += 1 }
         completeAt = isComplete ? frames : nil
@@ -27,4 +26,12 @@ struct CheckpointBacklog {
 
     /// One try may come too late for a WAL that a single large transaction has made long.
     func bytesHeldUp(_ frames: Int, frameBytes: Int) -> Int { tries >= 2 && frames >= last && frames != completeAt ? frames * frameBytes : 0 }
+}
+
+extension Connection {
+    /// The number of bytes by which a complete checkpoint would extend the database file.
+    func checkpointGrowthBytes() throws(StorageError) -> Int {
+        let bytes = try storing { () throws(SQLiteError) in Int(try integer("PRAGMA page_count") ?? 0) * (try pageBytes()) }
+        return max(0, bytes - (FileOperations.size(path) ?? 0))
+    }
 }

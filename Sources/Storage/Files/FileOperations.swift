@@ -15,12 +15,6 @@ package enum FileOperations {
         return stat(path, &status) == 0 ? Int(status.st_size) : nil
     }
 
-    /// What it takes on the disk: less than its size when it has holes. Nil when it cannot be looked at.
-    static func bytesOnDisk(_ path: String) -> Int? {
-        var status = stat()
-        return stat(path, &status) == 0 ? Int(status.st_blocks) * 512 : nil
-    }
-
     /// Nil when it cannot be looked at.
     static func inode(_ path: String) -> UInt64? {
         var status = stat()
@@ -63,8 +57,9 @@ package enum FileOperations {
 
     /// Bytes that this user may still write to the file's disk; nil when nobody knows.
     package static func freeBytes(_ path: String) -> Int? {
+        if let files = FileSystem.simulated { return files.freeBytes(path) }
         var status = statvfs()
-        guard FileSystem.simulated == nil, statvfs(path, &status) == 0 else { return nil }
+        guard statvfs(path, &status) == 0 else { return nil }
         return Int(clamping: UInt64(status.f_bavail) * UInt64(status.f_frsize))
     }
 

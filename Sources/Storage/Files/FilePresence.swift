@@ -1,20 +1,32 @@
 import Glibc
 
-/// Sees whether the files of a member are still there. SQLite writes on to a file that was removed, and whatever is acknowledged then is
-/// gone with the process.
+/// Detects that open files were removed or replaced. SQLite keeps writing to such a file, and those writes end with the process.
 package struct FilePresence: Sendable {
-    private let files: [String]
+    private let files: [(path: String, inode: UInt64)]
 
-    /// Looks after those that are there now.
-    package init(of directory: DataDirectory) {
-        files = [directory.lockFile, directory.log, directory.tree].filter { !FilePresence.isGone($0) }
+    /// Watches those of `paths` that exist now.
+    package init(_ paths: [String]) {
+        files = paths.compactMap { path in FileOperations.inode(path).map { (path: path, inode: $0) } }
     }
+
+    /// Watches a database file, its WAL and the WAL index.
+    package init(database path: String) { self.init([path, path + "-wal", path + "-shm"]) }
+
+    package var isIntact: Bool { firstMissing == nil }
 
     /// - Throws: `removed`.
     package func require() throws(StorageError) {
-        for file in files where FilePresence.isGone(file) { throw .removed(file: file) }
+        if let firstMissing { throw .removed(file: firstMissing) }
     }
 
-    /// Not when the system cannot say.
-    private static func isGone(_ path: String) -> Bool { access(path, F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR) }
+    /// A file that cannot be examined for another reason counts as present.
+    private var firstMissing: String? {
+        for file in files {
+            var status = stat()
+            let isFound = stat(file.path, &status) == 0
+            let isMissing = isFound ? UInt64(status.st_ino) != file.inode : errno == ENOENT || errno == ENOTDIR
+            if isMissing { return file.path }
+        }
+        return nil
+    }
 }

@@ -16,6 +16,10 @@ package struct FileSystem: Sendable {
     package var read: @Sendable (String, Int, Int) -> [UInt8]?
     /// Makes a missing file.
     package var append: @Sendable (String, [UInt8]) -> Bool
+    /// Writes at offset 0 and makes a missing file. Returns 0 or an `errno`.
+    package var overwrite: @Sendable (String, [UInt8]) -> Int32
+    /// Of the disk that holds the path; nil when it is unlimited.
+    package var freeBytes: @Sendable (String) -> Int?
     /// What the WAL of `log.db` is grown to, more than 64 frames. A short run would never see a large one begin anew.
     package var logFrames = 2048
 
@@ -24,7 +28,8 @@ package struct FileSystem: Sendable {
         makeDirectory: @escaping @Sendable (String) -> Void, names: @escaping @Sendable (String) -> [String],
         remove: @escaping @Sendable (String) -> Bool, rename: @escaping @Sendable (String, String) -> Bool,
         synchronize: @escaping @Sendable (String) -> Bool, read: @escaping @Sendable (String, Int, Int) -> [UInt8]?,
-        append: @escaping @Sendable (String, [UInt8]) -> Bool
+        append: @escaping @Sendable (String, [UInt8]) -> Bool, overwrite: @escaping @Sendable (String, [UInt8]) -> Int32,
+        freeBytes: @escaping @Sendable (String) -> Int?
     ) {
         self.look = look
         self.makeDirectory = makeDirectory
@@ -34,6 +39,8 @@ package struct FileSystem: Sendable {
         self.synchronize = synchronize
         self.read = read
         self.append = append
+        self.overwrite = overwrite
+        self.freeBytes = freeBytes
     }
 
     /// Nil: the system's.

@@ -6,7 +6,6 @@ import Wire
 /// moment is nil, because it may have been cut, or not have reached the disk yet. Confined to one thread.
 package final class LogReader {
     private let connection: Connection
-    private let inode: UInt64?
     private let cut: Statement
     private let linkAt: Statement
     private let rows: Statement
@@ -15,7 +14,6 @@ package final class LogReader {
         let connection = try storing { () throws(SQLiteError) in try Connection(path, as: .reader) }
         do { try Migrator.requireKnown(connection, Schema.log) } catch { throw StorageError(error) }
         self.connection = connection
-        inode = FileOperations.inode(path)
         (cut, linkAt, rows) = try storing { () throws(SQLiteError) in
             (
                 try connection.prepare(RowChecksum.cutSQL(isChecked: Migrator.version(of: connection) >= RowChecksum.schema)),
@@ -26,9 +24,6 @@ package final class LogReader {
     }
 
     package func close() { connection.close() }
-
-    /// Another file has the name now.
-    package var isOutdated: Bool { FileOperations.inode(connection.path) != inode }
 
     /// Entries from `first` on, with their chain checked: at most `count`, and no more than `bytes` but for the first one.
     /// Nil when `first` is not in the log.

@@ -29,8 +29,7 @@ extension LogStore {
             throw StorageError(error)
         }
         cut = link
-        isJustCut = step == last
         Failpoint.pass("log.cut.after-commit")
-        return isJustCut
+        return step == last
     }
 }

@@ -46,13 +46,16 @@ package final class LogStore {
     let connection: Connection
     let frames: FrameCounter
     private var backlog = CheckpointBacklog()
-    private var isWALLimited = false
+    /// The value of `PRAGMA journal_size_limit`; nil until it is first set.
+    private var walSizeLimit: Int?
     /// Of the entries written since the WAL was last copied whole; at first, all that it holds.
     private var bytesUncopied = 0
-    /// The last cut is complete, and there was no checkpoint since.
-    var isJustCut = false
-    /// No other member has a vote; checkpoints are timed by it.
-    package var isAlone = false
+    /// Nil until `startMarkingEnd`: only a running member keeps a marker.
+    private var endMarker: LogEndMarker.Writer?
+    /// Set by the owner as the free space changes.
+    package var budget = SpaceBudget.unlimited
+    /// Free space that the tree needs before the log can be compacted again, and that new entries must leave; set by the owner.
+    package var bytesReservedForTree = 0
     package let identity: Identity
     package internal(set) var hardState: HardState
     /// What lies before the first entry that is kept.
@@ -71,12 +74,14 @@ package final class LogStore {
 
     /// Rows whose chain is checked at every start, whatever the size of the log.
     package static let quickCheckRows: UInt64 = 512
-    /// The usual size of the WAL at a checkpoint; see `LogCheckpointPolicy`.
-    package static let checkpointBytes = Failpoint.bound("ETCLITE_LOG_CHECKPOINT_BYTES", otherwise: 64 << 20)
+    /// The size of the WAL at which a checkpoint is due; see `LogCheckpointPolicy`.
+    package static let checkpointBytes = Failpoint.bound(
+        "ETCLITE_LOG_CHECKPOINT_BYTES", otherwise: LogCheckpointPolicy.preallocatedBytes)
+    /// `VACUUM` rebuilds the log in memory and delays commits meanwhile, so a larger log keeps its free pages.
+    private static let vacuumBytesMax = 16 << 20
     private let checkpointBytes: Int
     /// Of a page in the WAL; an old file has larger pages.
     private let frameBytes: Int
-    private var checkpointFrames: Int { FileSystem.simulated.map { $0.logFrames / 4 * 3 } ?? checkpointBytes / frameBytes }
 
     /// True when the file exists and belongs to a member. A crash while it was being made leaves one that does not.
     package static func hasIdentity(_ path: String) throws(StorageError) -> Bool {
@@ -112,6 +117,7 @@ package final class LogStore {
         _ path: String, identity: Identity, hardState: HardState = HardState(), start: ChainLink = .origin,
         entries: [LogEntry] = []
     ) throws(StorageError) {
+        try FileOperations.remove(LogEndMarker.path(of: path))
         let connection = try storing { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
         try migrate(connection)
         try storing { () throws(SQLiteError) in
@@ -142,12 +148,14 @@ package final class LogStore {
     /// The WAL gets its size, once: overwriting it later is a third cheaper than letting it grow.
     private static func grow(_ connection: Connection) throws(SQLiteError) {
         let pageBytes = try connection.pageBytes()
-        let frames = FileSystem.simulated?.logFrames ?? LogCheckpointPolicy.grown / pageBytes
+        let bytes = min(LogCheckpointPolicy.preallocatedBytes, SpaceBudget(diskOf: connection.path).walBytes)
+        let frames = FileSystem.simulated?.logFrames ?? bytes / pageBytes
         try connection.transaction { () throws(SQLiteError) in
             try connection.execute("CREATE TABLE growth(filler BLOB)")
             try connection.execute("INSERT INTO growth VALUES (zeroblob(\((frames - 64) * pageBytes)))")
         }
-        try connection.execute("DROP TABLE growth")
+        // Without the VACUUM, the checkpoint would copy the filler's pages into the database file.
+        try connection.execute("DROP TABLE growth; VACUUM")
         try connection.checkpoint(.restart)
         try beginWALAnew(connection)
     }
@@ -157,8 +165,6 @@ package final class LogStore {
     private static func beginWALAnew(_ connection: Connection) throws(SQLiteError) {
         try connection.transaction { () throws(SQLiteError) in try connection.execute("CREATE TABLE growth(filler BLOB); DROP TABLE growth") }
     }
-
-    func growWAL() throws(StorageError) { try storing { () throws(SQLiteError) in try LogStore.grow(connection) } }
 
     /// Opens the log and does the quick check: schema, identity, hard state, the chain at its end.
     package init(_ path: String, checkpointBytes: Int = LogStore.checkpointBytes) throws(StorageError) {
@@ -209,16 +215,36 @@ package final class LogStore {
         } catch .diskFull {} catch { throw error }
     }
 
+    /// Verifies that the log has everything that its end marker records, and keeps the marker up to date from here on.
+    func startMarkingEnd() throws(StorageError) {
+        try LogEndMarker.require(LogEndMarker.read(of: connection.path), isReachedBy: LogContents(connection))
+        endMarker = LogEndMarker.Writer(of: connection.path, member: identity.member)
+        try advanceEndMarker()
+    }
+
+    /// Must follow each commit that changes the tail, the term or the vote.
+    func advanceEndMarker() throws(StorageError) {
+        try endMarker?.advance(to: LogEndMarker(term: hardState.term, vote: hardState.vote, last: tail.position.index))
+    }
+
+    /// Must precede each transaction after which the log may end at `last`.
+    func lowerEndMarker(to last: Index) throws(StorageError) {
+        guard last < tail.position.index else { return }
+        try endMarker?.lower(to: LogEndMarker(term: hardState.term, vote: hardState.vote, last: last))
+    }
+
     /// Everything is in the database file, and the WAL keeps its size. On a full disk it stays in the WAL.
     package func close() throws(StorageError) {
         do {
-            try storing { () throws(SQLiteError) in
-                guard try connection.checkpoint(.restart, patienceMilliseconds: 200).isComplete else { return }
-                try LogStore.beginWALAnew(connection)
+            if try checkpoint(.restart, patienceMilliseconds: 200) {
+                try storing { () throws(SQLiteError) in try LogStore.beginWALAnew(connection) }
             }
         } catch .diskFull {} catch { throw error }
         connection.close()
     }
+
+    /// Closes the log without writing to it, because its files were removed or replaced.
+    package func abandon() { connection.close() }
 
     /// Writes the hard state, removes a tail, appends the entries: in one transaction. `entries` follow what is left without a gap.
     package func write(
@@ -232,7 +258,9 @@ package final class LogStore {
         var link = tail
         let newHardState = changes.last { $0.hardState != nil }?.hardState
         for change in changes { if let first = change.truncateFrom { try requireUncommitted(first) } }
-        try requireRoomBehindReader()
+        let entryBytes = changes.reduce(0) { $0 + $1.entries.bytes }
+        try requireSpace(forEntryBytes: entryBytes)
+        if let first = changes.compactMap(\.truncateFrom).min() { try lowerEndMarker(to: first.previous) }
         Failpoint.pass("log.append.begin")
         do {
             try connection.transaction { () throws(SQLiteError) in
@@ -261,11 +289,12 @@ package final class LogStore {
         }
         Failpoint.pass("log.append.after-commit")
         tail = link
-        for change in changes { bytesUncopied += change.entries.bytes }
+        bytesUncopied += entryBytes
         if let newHardState {
             hardState = newHardState
             noteCommitted(newHardState.commit)
         }
+        try advanceEndMarker()
     }
 
     /// The owner knows of commits before it writes them down.
@@ -304,59 +333,94 @@ package final class LogStore {
     /// Copies the WAL into the database file when enough has gathered; the owner calls it when nobody waits for it. Waits for nobody
     /// either: with a reader in the way the WAL grows on, and how far is the owner's business.
     package func checkpointIfDue() throws(StorageError) {
-        try limitWAL()
-        let policy = checkpointPolicy
-        let step = policy.due(leftByCut: isJustCut ? try bytesUsed() : nil, wasHeldUp: backlog.wasTried(frames.frames)) / frameBytes
-        isJustCut = false
-        guard backlog.isDue(frames.frames, every: policy.hasPortion ? 1 : step) else { return }
+        try limitWALFile()
+        let due = checkpointPolicy.dueBytes(walBytes: frames.frames * frameBytes, entryBytes: bytesUncopied)
+        guard backlog.isDue(frames.frames, every: max(1, due / frameBytes)) else { return }
         Failpoint.pass("log.checkpoint.begin")
-        let result = try storing { () throws(SQLiteError) in try connection.checkpoint(.passive) }
-        backlog.tried(at: frames.frames, every: min(step, LogCheckpointPolicy.betweenTriesMax / frameBytes), isComplete: result.isComplete)
-        if result.isComplete { bytesUncopied = 0 }
+        try checkpoint(.passive)
         Failpoint.pass("log.checkpoint.end")
     }
 
     private var checkpointPolicy: LogCheckpointPolicy {
-        LogCheckpointPolicy(wal: frames.frames * frameBytes, entries: bytesUncopied, usual: checkpointFrames * frameBytes, isAlone: isAlone)
+        let limit = FileSystem.simulated.map { $0.logFrames / 4 * 3 * frameBytes } ?? checkpointBytes
+        return LogCheckpointPolicy(limit: limit, budget: budget)
     }
 
-    /// A long WAL is soon to be copied, all but what has been cut by then.
-    package var isCheckpointNear: Bool { checkpointPolicy.isNear && bytesHeldUp == 0 }
+    /// Returns true if the whole WAL is in the database file. A checkpoint that cannot fit is not attempted: it would use up the
+    /// space that compacting the log needs.
+    @discardableResult
+    private func checkpoint(_ mode: Connection.CheckpointMode, patienceMilliseconds: Int32 = 0) throws(StorageError) -> Bool {
+        if let free = FileOperations.freeBytes(connection.path), try free < connection.checkpointGrowthBytes() { return false }
+        let result = try storing { () throws(SQLiteError) in
+            try connection.checkpoint(mode, patienceMilliseconds: patienceMilliseconds)
+        }
+        backlog.tried(at: frames.frames, every: checkpointPolicy.retryBytes / frameBytes, isComplete: result.isComplete)
+        if result.isComplete { bytesUncopied = 0 }
+        return result.isComplete
+    }
 
-    /// On a full disk: the WAL goes into the file if that has room, and what it took is there for all.
-    package func makeRoom() throws(StorageError) {
-        do {
-            let result = try storing { () throws(SQLiteError) in
-                try connection.checkpoint(.truncate, patienceMilliseconds: 50)
+    /// Copies the WAL into the database file and leaves the WAL as it is. This works through the open descriptors, so it saves
+    /// the commits of a WAL that was removed, and does no harm if the database file was replaced instead.
+    package func saveWAL() throws(StorageError) {
+        do { try checkpoint(.passive) } catch { guard error.hindrance != nil else { throw error } }
+    }
+
+    /// True if `reclaimSpace` would shrink a file.
+    package func hasSpaceToReclaim(freePageBytesMax: Int) throws(StorageError) -> Bool {
+        if isWALFileTooLong { return true }
+        return try shouldVacuum(freePageBytesMax)
+    }
+
+    /// Checkpoints the WAL, truncates it to its limit, and returns free pages to the file system. A step that a reader or a full
+    /// disk prevents is skipped.
+    ///
+    /// - Parameter freePageBytesMax: free pages up to this size are kept for new entries.
+    package func reclaimSpace(freePageBytesMax: Int) throws(StorageError) {
+        try limitWALFile()
+        do throws(StorageError) {
+            var isCopied = try checkpoint(.restart, patienceMilliseconds: 50)
+            // Also after a checkpoint that did not fit: pages beyond the new end of the file are not copied.
+            if bytesHeldUp == 0, try shouldVacuum(freePageBytesMax) {
+                try storing { () throws(SQLiteError) in try connection.execute("VACUUM") }
+                isCopied = try checkpoint(.restart, patienceMilliseconds: 50)
             }
-            backlog.tried(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
-            if result.isComplete { bytesUncopied = 0 }
-        } catch .diskFull {} catch { throw error }
-    }
-
-    /// As `TreeStore.requireRoomBehindReader`: what the WAL holds must have room in the file when the reader is gone.
-    private func requireRoomBehindReader() throws(StorageError) {
-        guard bytesHeldUp > 0, let free = FileOperations.freeBytes(connection.path), free < LogStore.roomAsked else { return }
-        let pages = try storing { () throws(SQLiteError) in try connection.integer("PRAGMA page_count") ?? 0 }
-        let growth = Int(pages) * (frameBytes - 24) - (FileOperations.bytesOnDisk(connection.path) ?? 0)
-        guard free < growth + LogStore.roomKept else { return }
-        throw .diskFull("\(connection.path): a reader keeps its WAL from being copied, and there is no more room than that takes")
-    }
-
-    /// Bytes free on the disk; with more nothing is counted, with less than the second and what the file lacks nothing is written.
-    private static let (roomAsked, roomKept) = (2 << 30, 16 << 20)
-
-    /// One that a long reader has made much longer than it needs to be is cut when it begins anew, and then keeps its size again.
-    private func limitWAL() throws(StorageError) {
-        let mustLimit = isWALLimited ? frames.frames >= checkpointFrames : frames.frames * frameBytes > LogStore.walBytesKept
-        guard mustLimit != isWALLimited else { return }
-        isWALLimited = mustLimit
-        try storing { () throws(SQLiteError) in
-            try connection.execute("PRAGMA journal_size_limit=\(mustLimit ? LogStore.walBytesKept : -1)")
+            // SQLite applies `journal_size_limit` at the first commit after a restart of the WAL.
+            if isCopied, isWALFileTooLong { try storing { () throws(SQLiteError) in try LogStore.beginWALAnew(connection) } }
+        } catch {
+            guard error.hindrance != nil else { throw error }
         }
     }
 
-    private static let walBytesKept = 176 << 20
+    private var isWALFileTooLong: Bool {
+        (FileOperations.size(connection.path + "-wal") ?? 0) > LogCheckpointPolicy.walFileBytesMax(budget)
+    }
+
+    private func shouldVacuum(_ freePageBytesMax: Int) throws(StorageError) -> Bool {
+        let pages = try storing { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") ?? 0 }
+        let (free, used) = (Int(pages) * frameBytes, try bytesUsed())
+        guard free > max(freePageBytesMax, used), used <= LogStore.vacuumBytesMax else { return false }
+        // The rebuilt log goes through the WAL.
+        guard let freeOnDisk = FileOperations.freeBytes(connection.path) else { return true }
+        return used < freeOnDisk + (FileOperations.size(connection.path + "-wal") ?? 0) / 2
+    }
+
+    private func limitWALFile() throws(StorageError) {
+        let limit = LogCheckpointPolicy.walFileBytesMax(budget)
+        guard limit != walSizeLimit else { return }
+        try storing { () throws(SQLiteError) in try connection.execute("PRAGMA journal_size_limit=\(limit)") }
+        walSizeLimit = limit
+    }
+
+    /// Refuses entries that would take the space for a pending checkpoint of the log or the tree. Without that checkpoint no
+    /// space could be reclaimed again, not even after the reader that delays it has ended. Votes are never refused here.
+    private func requireSpace(forEntryBytes bytes: Int) throws(StorageError) {
+        guard bytes > 0, bytesHeldUp > 0 || bytesReservedForTree > 0 else { return }
+        guard let free = FileOperations.freeBytes(connection.path) else { return }
+        let growth = try connection.checkpointGrowthBytes()
+        guard bytesHeldUp > 0 || growth > 0 else { return }
+        guard free < growth + 2 * bytes + bytesReservedForTree + SpaceBudget.headroomBytes else { return }
+        throw .diskFull("\(connection.path): the remaining space is needed for a pending checkpoint")
+    }
 
     /// What has gathered in the WAL though checkpoints were tried; 0 when nobody is in their way.
     package var bytesHeldUp: Int { backlog.bytesHeldUp(frames.frames, frameBytes: frameBytes) }
@@ -373,13 +437,6 @@ package final class LogStore {
             let free = try connection.integer("PRAGMA freelist_count") ?? 0
             return Int(max(0, pages - free)) * (try connection.pageBytes())
         }
-    }
-
-    /// What file and WAL take without need: free pages, and what the WAL has grown beyond its first size.
-    package func bytesToSpare() throws(StorageError) -> Int {
-        let free = try storing { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") ?? 0 }
-        let wal = FileOperations.size(connection.path + "-wal") ?? 0
-        return Int(free) * frameBytes + max(0, Int(wal) - LogCheckpointPolicy.grown)
     }
 
     static func record(_ link: ChainLink, _ connection: Connection) throws(SQLiteError) {

@@ -45,7 +45,8 @@ struct CheckpointMarker {
             try connection.checkpoint(mode, patienceMilliseconds: patienceMilliseconds)
         }
         guard isRecorded else { return result }
-        if walBytes == 0 {
+        // A WAL that was removed under the server has no size either, and may be copied only in part.
+        if walBytes == 0, result.isComplete {
             try FileOperations.remove(path)
         } else if let applied {
             try write("\(applied.value)")
@@ -59,6 +60,8 @@ struct CheckpointMarker {
         guard descriptor >= 0 else {
             let code = errno
             if SQLiteError.isNoRoom(systemError: code) || code == EMFILE || code == ENFILE { return }
+            // The directory was removed; the server keeps serving reads.
+            if code == ENOENT { return }
             throw FileOperations.failure("cannot write \(path)", code)
         }
         defer { close(descriptor) }

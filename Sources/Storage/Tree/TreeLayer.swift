@@ -29,8 +29,6 @@ package struct TreeLayer: Sendable {
     package var state = TreeState()
     /// Roughly what it holds, in bytes.
     package var bytes: Int { changeBytes + eventBytes }
-    /// The same with what it holds of the store with revisions.
-    package var allBytes: Int { bytes + (revisions?.bytes ?? 0) }
     private var changeBytes = 0
     private var eventBytes = 0
     /// Nodes that got an expiration here, and which; some may have lost it again, or got another.

@@ -47,18 +47,40 @@ extension TreeStore {
     /// Behind a reader the WAL grows, and what it holds has to get into the file some day. Were the disk full then, the WAL could never begin anew, and
     /// nothing would ever give room back: so writes end before.
     func requireRoomBehindReader() throws(StorageError) {
-        let held = bytesHeldUp
-        guard held > 0, let free = FileOperations.freeBytes(connection.path), free < max(TreeStore.roomAsked, 2 * held) else { return }
-        let pages = try storing { () throws(SQLiteError) in try connection.integer("PRAGMA page_count") ?? 0 }
-        let growth = Int(pages) * 4096 - (FileOperations.size(connection.path) ?? 0)
+        guard bytesHeldUp > 0, let free = FileOperations.freeBytes(connection.path) else { return }
         // The log's next checkpoint may take as much as its WAL has.
         let log = FileOperations.size(FileOperations.directoryOf(connection.path) + "/log.db-wal") ?? 0
-        guard free < growth + log + TreeStore.roomKept else { return }
+        // The next transaction takes its size twice: in the WAL, and in the database file.
+        let transaction = 2 * min(budget.walBytes, 16 << 20)
+        guard try free < checkpointGrowthBytes() + log + transaction + SpaceBudget.headroomBytes else { return }
         throw .diskFull("\(connection.path): a reader keeps its WAL from being copied, and there is no more room than that takes")
     }
 
-    /// Bytes free on the disk; with more nothing is counted, with less than the second and what the file lacks nothing is written.
-    private static let (roomAsked, roomKept) = (4 << 30, 32 << 20)
+    /// The number of bytes by which a complete checkpoint would extend the database file.
+    package func checkpointGrowthBytes() throws(StorageError) -> Int { try connection.checkpointGrowthBytes() }
+
+    /// Sizes checkpoints and the WAL file by the free space.
+    package func setBudget(_ new: SpaceBudget) throws(StorageError) {
+        guard new != budget else { return }
+        budget = new
+        try storing { () throws(SQLiteError) in try connection.execute("PRAGMA journal_size_limit=\(walFileBytesMax)") }
+    }
+
+    private var walFileBytesMax: Int { min(2 * budget.walBytes, 64 << 20) }
+
+    package var isWALFileTooLong: Bool { (FileOperations.size(connection.path + "-wal") ?? 0) > walFileBytesMax }
+
+    /// `cutWAL`, unless the checkpoint cannot fit on the disk: it would only use up the remaining space. Returns true if it was
+    /// done.
+    package func reclaimSpace() throws(StorageError) -> Bool {
+        if let free = FileOperations.freeBytes(connection.path), try free < checkpointGrowthBytes() { return false }
+        do { return try cutWAL() } catch .diskFull { return false } catch { throw error }
+    }
+
+    /// See `LogStore.saveWAL`. `durable` does not advance, because the database file may be the one that was removed.
+    package func saveWAL() throws(StorageError) {
+        do { _ = try checkpoint(.passive) } catch { guard error.hindrance != nil else { throw error } }
+    }
 
     /// Copies the WAL into the file and cuts both to what they hold. Returns false when a reader is in the way.
     package func cutWAL() throws(StorageError) -> Bool {

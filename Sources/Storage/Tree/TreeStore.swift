@@ -21,6 +21,8 @@ package final class TreeStore {
     private let historyEvents: Int
     private var checksum: StateChecksum
     private var backlog = CheckpointBacklog()
+    /// Changed by `setBudget`.
+    package internal(set) var budget = SpaceBudget.unlimited
     /// How far the last checkpoint came that somebody was in the way of, in frames.
     private var stuckAt: Int?
     /// As last committed: `StateChecksum` speaks of them.
@@ -40,6 +42,7 @@ package final class TreeStore {
 
     /// A checkpoint is due from here on: pages that change again and again are copied once for all of it.
     private static let checkpointFrames = Failpoint.bound("ETCLITE_TREE_CHECKPOINT_BYTES", otherwise: 32 << 20) / 4096
+    private var checkpointFrames: Int { min(TreeStore.checkpointFrames, budget.walBytes / 4096) }
 
     /// Makes or upgrades the file.
     ///
@@ -265,7 +268,7 @@ package final class TreeStore {
 
     /// Copies the WAL into the file when enough has gathered, or when `force` asks. Returns true when `durable` moved.
     package func checkpointIfDue(force: Bool = false) throws(StorageError) -> Bool {
-        guard backlog.isDue(frames.frames, every: TreeStore.checkpointFrames) || force else { return false }
+        guard backlog.isDue(frames.frames, every: checkpointFrames) || force else { return false }
         Failpoint.pass("tree.checkpoint.begin")
         // Our own readers hold on for moments and are waited for, so that the next commit starts the WAL anew. Whoever was in the way
         // the last time, and still is, is not one of them.
@@ -279,14 +282,14 @@ package final class TreeStore {
 
     func noteCheckpoint(_ result: Connection.Checkpoint) {
         stuckAt = result.isComplete ? nil : result.copied
-        backlog.tried(at: frames.frames, every: TreeStore.checkpointFrames, isComplete: result.isComplete)
+        backlog.tried(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
         if result.isComplete { durable = state.applied }
     }
 
     /// What has gathered in the WAL though checkpoints were tried; 0 when nobody is in their way.
     package var bytesHeldUp: Int { backlog.bytesHeldUp(frames.frames, frameBytes: 4120) }
 
-    /// Closes it as it is: another file takes its place.
+    /// Closes the tree without writing to it, because its files were removed or replaced.
     package func leave() { connection.close() }
 
     /// Gives back memory that is of use only while one layer comes after another.
