@@ -76,6 +76,10 @@ extension Applier {
             from: question.from, upTo: revisions.current, changesMax: Applier.changesMax, bytesMax: Applier.changeBytesMax,
             wantsPrevious: question.wantsPrevious, in: question.ranges)
         messages.append(.changes(question, found.events, next: found.next))
+        // Backpressure: thousands of streams may catch up at once, each with its own copy of the same large events.
+        var bytes = 0
+        for event in found.events { bytes += event.state.bytes + (event.previous?.bytes ?? 0) }
+        if bytes > Applier.bytesReadAlone { postInTurn(&messages, bytes: bytes) }
     }
 
     /// Of the past, at one go: then others have their turn.
