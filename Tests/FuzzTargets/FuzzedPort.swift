@@ -94,7 +94,7 @@ extension FuzzedPort {
         configuration.v3.tokenKey = try TokenKey(method: "HS256", publicKey: nil, privateKey: bytes("secret"), secondsToLive: 300)
         let api = ClientDoor(configuration: configuration, loop: loop)
         let listener = Listener(responder: api, limits: HTTPServerLimits(), loop: loop)
-        let calls = GRPCServer(responder: api.calls, limits: GRPCLimits(), loop: loop)
+        let calls = GRPCServer(responder: api.calls, limits: GRPCLimits(), loop: loop, budget: listener.budget)
         (api.listener, api.calls.server, listener.secondProtocol) = (listener, calls, calls.secondProtocol)
         let replica = makeReplica()
         api.open(replica)
