@@ -125,7 +125,9 @@ package final class ClientDoor: HTTPResponder {
         case .health: health.respond(to: request, query: query, on: exchange)
         case .checks(let wanted): checks.respond(to: request, wanted, query: query, on: exchange)
         case .metrics: metrics.respond(on: exchange)
-        case .debugVariables: debug.respondWithVariables(of: replica?.status ?? ReplicaStatus(), on: exchange)
+        case .debugVariables:
+            let isOpen = replica.map { configuration.accessPolicy.allows(.root(.local), in: $0.access) } ?? false
+            debug.respondWithVariables(of: replica?.status ?? ReplicaStatus(), showsCommandLine: isOpen, on: exchange)
         case .localLog: debug.setLogLevel(request, on: exchange)
         default:
             if let endpoints { return endpoints.serve(route, request, path, query: query, by: caller, on: exchange) }

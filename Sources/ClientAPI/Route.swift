@@ -116,7 +116,9 @@ enum Route {
         case .members: verb == .get ? .clusterInfo(.v2) : .root(.local)
         case .authEnable: verb == .get ? .anyone : .rootOf(.v2, .linearizable)
         case .authUsers, .authRoles, .authUser, .authRole: .rootOf(.v2, verb == .get ? .local : .linearizable)
-        case .debugVariables, .localLog, .backup: .root(.local)
+        // Open as in etcd; the command line is left out while authentication is on.
+        case .debugVariables: .anyone
+        case .localLog, .backup: .root(.local)
         }
     }
 

@@ -23,10 +23,17 @@ extension TreePath {
     /// propose, because old logs can hold paths from before `isWithinLimits`.
     private static let ancestorBytesMax = 256 << 20
 
+    /// The root, or non-empty segments that each follow a slash.
     fileprivate var isStorable: Bool {
         let slash = UInt8(ascii: "/")
-        guard isRoot || bytes.first == slash else { return false }
-        return bytes.count <= Self.bytesMax || bytes.count(where: { $0 == slash }) <= Self.ancestorBytesMax / bytes.count
+        if isRoot { return true }
+        guard bytes.first == slash, bytes.last != slash else { return false }
+        var depth = 0
+        for offset in bytes.indices where bytes[offset] == slash {
+            guard bytes[offset + 1] != slash else { return false }
+            depth += 1
+        }
+        return depth <= Self.ancestorBytesMax / bytes.count
     }
 }
 

@@ -124,8 +124,8 @@ struct AccessMatrixTests {
         case .members: verb == .get ? .v2Info : .administration
         case .authEnable: verb == .get ? .everyone : .v2Users
         case .authUsers, .authRoles, .authUser, .authRole: .v2Users
-        case .debugVariables, .localLog, .backup: .administration
-        case .version, .health, .metrics, .checks, .authInvalid, .v3: .everyone
+        case .localLog, .backup: .administration
+        case .version, .health, .metrics, .checks, .debugVariables, .authInvalid, .v3: .everyone
         }
     }
 

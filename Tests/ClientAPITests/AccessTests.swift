@@ -113,7 +113,7 @@ struct AccessTests {
         ("PUT", "/v2/members/1", true), ("DELETE", "/v2/members/1", true),
         ("GET", "/v2/machines", false), ("GET", "/v2/stats/self", false), ("GET", "/v2/stats/store", false),
         ("GET", "/v2/stats/leader", false), ("GET", "/v2/leader", false), ("GET", "/version", false), ("GET", "/health", false),
-        ("GET", "/metrics", false), ("GET", "/debug/vars", true), ("PUT", "/config/local/log", true), ("GET", "/etclite/backup", true),
+        ("GET", "/metrics", false), ("GET", "/debug/vars", false), ("PUT", "/config/local/log", true), ("GET", "/etclite/backup", true),
     ]
 
     @Test("Every other endpoint is open to all or to the role root alone")

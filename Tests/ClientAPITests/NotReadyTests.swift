@@ -28,7 +28,7 @@ struct NotReadyTests {
             door.show(replica)
         }
         #expect(try server.ask("GET", "/health").body.contains("NOT READY, NO LEADER"))
-        #expect(try server.ask("GET", "/debug/vars").status == 200, "authentication is known to be off")
+        #expect(try server.ask("GET", "/debug/vars").status == 200)
         #expect(try server.ask("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
     }
 

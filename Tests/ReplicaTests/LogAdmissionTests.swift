@@ -58,6 +58,8 @@ struct LogAdmissionTests {
         EntryPayload(rawKind: 99, version: 1, operation: 1, path: [], value: [], options: [], time: 1, client: [], request: 5),
         EntryPayload(kind: .keys, version: 9, operation: 1, path: Array("/a".utf8)),
         EntryPayload(kind: .keys, operation: 1, path: Array("no slash".utf8)),
+        EntryPayload(kind: .keys, operation: 1, path: Array("/".utf8)),
+        EntryPayload(kind: .keys, operation: 1, path: Array("/a//b".utf8)),
         EntryPayload(kind: .keys, operation: 1, path: Array(String(repeating: "/a", count: 50_000).utf8)),
         EntryPayload(kind: .membership, operation: 99), EntryPayload(kind: .access, operation: 99),
         EntryPayload(kind: .revisions, operation: 3, options: [255]), EntryPayload(kind: .rangeAccess, operation: 99),

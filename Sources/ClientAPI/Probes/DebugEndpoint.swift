@@ -6,11 +6,11 @@ import ReplicaHost
 struct DebugEndpoint {
     let configuration: ClientAPIConfiguration
 
-    func respondWithVariables(of status: ReplicaStatus, on exchange: HTTPExchange) {
+    func respondWithVariables(of status: ReplicaStatus, showsCommandLine: Bool, on exchange: HTTPExchange) {
         let figures = ProcessFigures()
         var body = ByteBuffer()
         body.writeStaticString("{\n\"cmdline\": ")
-        body.writeStrings(configuration.commandLine)
+        body.writeStrings(showsCommandLine ? configuration.commandLine : [])
         body.writeString(",\n\"file_descriptor_limit\": \(figures.descriptorLimit)")
         body.writeString(",\n\"memstats\": {\"Sys\":\(figures.virtualBytes),\"HeapInuse\":\(figures.residentBytes)}")
         let state = status.isLeader ? "StateLeader" : "StateFollower"

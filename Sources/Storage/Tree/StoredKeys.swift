@@ -28,7 +28,8 @@ package struct StoredKeys {
     }
 
     package func mayHold(_ key: [UInt8]) -> Bool {
-        if case .complete = phase { filter.mayContain(key) } else { true }
+        // Reading begins behind the empty key, so the filter does not know whether the file has that one.
+        if case .complete = phase, !key.isEmpty { filter.mayContain(key) } else { true }
     }
 
     /// It was put, and was not there before.
