@@ -6,7 +6,7 @@ import Testing
 struct UpgradeTests {
     private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Releases/"
     /// By the newest migration that they know.
-    static let releases = ["schema-4", "schema-7", "schema-8", "schema-12"]
+    static let releases = ["schema-4", "schema-7", "schema-8", "schema-12", "schema-13"]
 
     private func unpack(_ release: String, to directory: String) throws {
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)

@@ -63,6 +63,15 @@ struct ProtectionTests {
         #expect(outcome.code == 1 && outcome.stderr.contains("is encrypted. Use https there"), "\(outcome.stderr)")
     }
 
+    @Test func featureGatesTurnOnTheCorruptionCheckAndLeaseCheckpoints() {
+        let on = Outcome(["--feature-gates=InitialCorruptCheck=true, LeaseCheckpoint=1"])
+        #expect(on.configuration.initialCorruptCheck && on.configuration.checkpointsLeases)
+        #expect(!on.notices.contains { $0.contains("has no effect") })
+        let off = Outcome(["--feature-gates=LeaseCheckpoint=false"]).configuration
+        #expect(!off.initialCorruptCheck && !off.checkpointsLeases)
+        #expect(Outcome(["--experimental-initial-corrupt-check"]).configuration.initialCorruptCheck)
+    }
+
     @Test func protectionBesideAConfigFileThatLacksItStopsTheStart() {
         for outcome in [
             start(Self.encrypted, ["--client-cert-auth"]), start(Self.encrypted, environment: ["ETCD_PEER_CERT_ALLOWED_CN": "a"]),

@@ -193,13 +193,14 @@ extension ServerConfiguration {
         strictAlarms = settings.boolean("strict-alarms")
         initialCorruptCheck =
             settings.boolean("experimental-initial-corrupt-check")
-            || Blanks.items(text("feature-gates")).contains("InitialCorruptCheck=true")
+            || settings.isGateEnabled("InitialCorruptCheck")
         // To etcd 0 means the default, and nothing is less than a tenth of a second.
         let progress = OptionValue.nanoseconds(text("experimental-watch-progress-notify-interval")) ?? 0
         if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }
         checkpointsLeases =
             settings.boolean("experimental-enable-lease-checkpoint")
             || settings.boolean("experimental-enable-lease-checkpoint-persist")
+            || settings.isGateEnabled("LeaseCheckpoint") || settings.isGateEnabled("LeaseCheckpointPersist")
         func seconds(_ name: String) -> Int { Int((Double(OptionValue.nanoseconds(text(name)) ?? 0) / 1e9).rounded(.up)) }
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")

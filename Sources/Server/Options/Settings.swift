@@ -26,6 +26,12 @@ struct Settings: Sendable {
 
     func boolean(_ name: String) -> Bool { OptionValue.boolean(text(name)) ?? false }
 
+    /// Whether `--feature-gates` turns this gate on, as in `LeaseCheckpoint=true`.
+    func isGateEnabled(_ gate: String) -> Bool {
+        let value = Blanks.items(text("feature-gates")).last { $0.hasPrefix(gate + "=") }?.dropFirst(gate.count + 1)
+        return value.flatMap { OptionValue.boolean(String($0)) } ?? false
+    }
+
     func unsigned(_ name: String) -> UInt64 { OptionValue.unsigned(text(name)) ?? 0 }
 
     func urls(_ name: String) -> [EndpointURL] { (try? EndpointURL.list(text(name))) ?? [] }

@@ -182,7 +182,7 @@ enum StartupChecks {
 
     private static func hasOnlyHonouredGates(_ settings: Settings) -> Bool {
         Blanks.items(settings.text("feature-gates")).allSatisfy { gate in
-            ["InitialCorruptCheck=", "CompactHashCheck="].contains { gate.hasPrefix($0) }
+            ["InitialCorruptCheck=", "CompactHashCheck=", "LeaseCheckpoint=", "LeaseCheckpointPersist="].contains { gate.hasPrefix($0) }
         }
     }
 

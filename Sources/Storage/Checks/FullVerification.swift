@@ -60,6 +60,11 @@ package final class FullVerification {
         self.directory = directory
         self.progress = progress
         reportRemovedWALs()
+        if DivergenceMarker.exists(in: directory) {
+            report(
+                DivergenceMarker.path(in: directory), "the file",
+                "this member's state differs from the majority's; remove it from the cluster and add it again with an empty directory")
+        }
         let canOpenLog = lookAtWALs()
         let endMarker = directory.logEndMarker
         // The tree's moment first: its position then lies within the log.
