@@ -46,6 +46,7 @@ package enum Compaction {
                     of: source.log, behind: source.log.link(at: source.committed), upTo: source.tail.position.index,
                     to: target.log, origin: source.log.identity.origin, progress: progress)
                 try LogCopy.shrink(target.log)
+                try DivergenceMarker.carryOver(from: directory, to: target)
                 return state
             }, pass: { Failpoint.pass("compact.before-rename") })
         return Report(

@@ -6,8 +6,8 @@ import Storage
 struct NewDirectory {
     let path: String
     let partial: DataDirectory
-    private static let memberFiles = ["log.db", "tree.db"]
-        .flatMap { [$0, $0 + "-wal", $0 + "-shm", $0 + "-journal", $0 + "-checkpoint"] }
+    private static let memberFiles = ["log.db.end", "diverged"]
+        + ["log.db", "tree.db"].flatMap { name in ["", "-wal", "-shm", "-journal", "-checkpoint"].map { name + $0 } }
 
     /// Builds with `body`. Nothing is left behind when it throws.
     static func build<Value>(

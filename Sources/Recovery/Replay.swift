@@ -52,6 +52,7 @@ package struct Replay: Sendable {
                 let last = try source.log.last()
                 try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)
                 try Looking.requireStopped(directory)
+                try DivergenceMarker.carryOver(from: directory, to: target)
                 return Report(
                     directory: new, start: tree.start, replayed: tree.replayed, state: tree.state, isSameAsSource: tree.isSame,
                     identity: identity, uncommittedTail: UncommittedTail(committed: source.committed, last: last))

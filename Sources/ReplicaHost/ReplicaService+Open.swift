@@ -134,6 +134,8 @@ extension ReplicaService {
         // A broken frame with sound ones behind it can be what a crash of the machine left, since this WAL is not synced at each
         // commit; or a flipped bit. The contents tell.
         let wal = try WALFile.inspect(directory.tree + "-wal", afterPowerLoss: false)
+        let hasCommits = if case .sound(frames: 1...) = wal { true } else { false }
+        if hadTree, directory.endedUncleanly, !hasCommits { try TreeStore.requireSealable(directory.tree) }
         if wal.isDamaged {
             notice(.treeProven(file: directory.tree))
             try TreeStore.prove(directory.tree)

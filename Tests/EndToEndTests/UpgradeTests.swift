@@ -48,6 +48,18 @@ struct UpgradeTests {
         #expect(check.isClean, "\(check.text)")
     }
 
+    @Test(.enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
+    func treeThatAShellCheckpointedAfterACrashIsRefusedUnchanged() throws {
+        let place = try Workplace()
+        try unpack("schema-13", to: place("data"))
+        let tree = place("data") + "/member/tree.db"
+        #expect(try Run("sqlite3", [tree, "SELECT count(*) FROM nodes"]).isClean)
+        let before = try Files.read(tree)
+        let failure = #expect(throws: (any Error).self) { try Server(place("data")) }
+        #expect("\(String(describing: failure))".contains("The file was not upgraded"), "\(String(describing: failure))")
+        #expect(try Files.read(tree) == before)
+    }
+
     @Test("Before their first start they list their nodes, and no keys of the v3 API", arguments: releases.prefix(3))
     func listed(_ release: String) throws {
         let place = try Workplace()

@@ -26,6 +26,18 @@ struct RebuildTests {
         #expect(found == sample.model.table)
     }
 
+    @Test func divergedMemberFailsCheckAndStaysMarkedInItsCopies() throws {
+        let place = Workplace()
+        let sample = try SampleDirectory(place("d"))
+        try DivergenceMarker.create(in: sample.directory)
+        _ = try Compaction.run(sample.path, into: place("compacted"))
+        _ = try Replay().run(sample.path, into: place("replayed"))
+        for name in ["d", "compacted", "replayed"] {
+            let findings = FullVerification(DataDirectory(path: place(name))).findings
+            #expect(findings.contains { "\($0)".contains("differs from the majority's") }, "\(name): \(findings)")
+        }
+    }
+
     @Test("A backup has everything acknowledged, and plain SQLite opens it", arguments: [false, true])
     func backup(killed: Bool) throws {
         let place = Workplace()

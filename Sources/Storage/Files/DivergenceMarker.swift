@@ -15,6 +15,11 @@ package enum DivergenceMarker {
         try FileOperations.synchronize(directory.member)
     }
 
+    /// Marks a copy that keeps the member's identity, if its source is marked.
+    package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
+        if exists(in: source) { try create(in: copy) }
+    }
+
     package static func remove(in directory: DataDirectory) throws(StorageError) {
         try FileOperations.remove(path(in: directory))
         try FileOperations.synchronize(directory.member)

@@ -55,7 +55,7 @@ struct LogEndMarker {
         throw .damaged(
             file: file + "-wal", place: "its end",
             reason: "it was removed or truncated, and acknowledged writes or a vote are lost: \(loss). \(advice). "
-                + "To accept the loss in a cluster of one member, delete \(path(of: file))")
+                + "For a cluster of one member, \(StorageError.wayAroundLog)")
     }
 
     /// The open marker file of a running member. Confined to the thread that writes the log.
