@@ -100,6 +100,10 @@ package final class ClientDoor: HTTPResponder {
             guard route.takes(request.verb) else {
                 return PlainAnswers.methodNotAllowed(exchange, allowed: route.allowed)
             }
+            // A GET of the v3 API opens a WebSocket, to which browsers do not apply CORS (RFC 6455 §10.2).
+            if case .v3 = route, request.verb == .get, !policy.allowsOrigin(of: request) {
+                return PlainAnswers.message(exchange, .forbidden, "the origin is not allowed by --cors")
+            }
             admit(route, request, path, query: query, on: exchange)
         }
     }

@@ -42,6 +42,7 @@ final class ReplicaEndpoints {
     func admit(_ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (V3Caller) -> Void) {
         let credentials = request.bytes(of: .authorization) ?? []
         let caller = V3Caller(address: request.remoteAddress, commonName: request.commonName, token: credentials)
+        exchange.onClose { caller.leave() }
         gate.admit(caller, rule) { [keys] refusal in
             guard exchange.isOpen else { return }
             switch refusal {

@@ -24,6 +24,13 @@ package struct BrowserPolicy {
         return Self.lines(origin: origin)
     }
 
+    /// Whether the request has no origin, a listed one, or that of the server itself, which WebSocket libraries send by default.
+    package func allowsOrigin(of request: HTTPRequest) -> Bool {
+        guard let origins, let origin = request.bytes(of: .origin) else { return true }
+        let own = Array((request.isEncrypted ? "https://" : "http://").utf8) + (request.bytes(of: .host) ?? [])
+        return origin == own || origins.contains(Self.withoutUsualPort(origin))
+    }
+
     /// The host that is not on the list; nil when all is well.
     package func unknownHost(in request: HTTPRequest) -> [UInt8]? {
         guard let hosts, !request.isEncrypted else { return nil }

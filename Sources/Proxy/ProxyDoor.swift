@@ -68,6 +68,9 @@ package final class ProxyDoor: HTTPResponder {
 
     package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         exchange.setCommonFields(policy.fields(for: request))
+        guard policy.unknownHost(in: request) == nil else {
+            return Self.refuse(exchange, .misdirectedRequest, "the Host field is not allowed by --host-whitelist")
+        }
         let path = String(request.target.prefix { $0 != "?" })
         if path == "/metrics" { return respondWithMetrics(on: exchange) }
         if request.verb == .options { return exchange.respond(.ok, nil) }

@@ -30,7 +30,9 @@ extension ReplicaService {
             quarantine()
             do { try DivergenceMarker.create(in: directory) } catch { notice(.divergenceNotRecorded(error.description)) }
         case .disputed: quarantine()
-        case .resolved: room.isQuarantined = false
+        case .resolved:
+            room.isQuarantined = false
+            leaseBook.extendAll(from: WallClock.steady)
         case .peerStatus: break
         }
     }

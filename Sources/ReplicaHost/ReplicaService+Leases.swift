@@ -136,13 +136,14 @@ extension ReplicaService {
         guard isLeadingInFull else { return }
         beginLeases(at: now)
         if writesLeaseCheckpoints, let checkpoint = leaseBook.takeCheckpoint(at: now) { append(checkpoint) }
-        guard leaseBook.hasDue(at: now), !room.isFull else { return }
+        guard leaseBook.hasDue(at: now), !room.isFull, !room.isQuarantined else { return }
         if isLoneVoter { endLeases() } else { _ = confirmLeases() }
     }
 
     /// This member leads, by the word of a majority, or alone.
     func endLeases() {
-        guard isLeadingInFull, leaseBook.isLeading, !room.isFull, !room.isStopping else { return }
+        // A quarantined leader refuses renewals, so it must not expire leases either.
+        guard isLeadingInFull, leaseBook.isLeading, !room.isFull, !room.isStopping, !room.isQuarantined else { return }
         let due = leaseBook.takeDue(at: WallClock.steady, countMax: Self.leasesEndedMax)
         figures.counters.revisions.leasesExpired += UInt64(due.count)
         // One entry for each: its keys go at one revision, and a lease with very many holds up nobody else's end.

@@ -51,7 +51,7 @@ extension Assembly {
         let file = ProxyClusterFile(configuration.dataDirectory)
         try file.prepare()
         let cluster = ProxiedCluster(peers, file: file, ask: questions)
-        let policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: [])
+        let policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
         let http = try HTTPClient(eventLoop: loop, tls: policyForMembers())
         let (loop, forwarding) = (loop, proxy)
         try loop.submit {

@@ -116,6 +116,29 @@ struct CrossAPIAccessTests {
         try must("maintenance/status", as: logIn("u"))
     }
 
+    @Test func waitForAQuorumIsWithdrawnWhenTheClientLeaves() throws {
+        try server.onLoop { $0.store.heldCatchUps = [] }
+        do {
+            let client = try server.client()
+            client.send(APIServer.request("POST", "/v3/auth/authenticate", form: #"{"name":"u","password":"pw"}"#))
+            try #require(try server.eventually { $0.store.heldCatchUps?.count == 1 && $0.withdrawn.isEmpty })
+            client.reset()
+        }
+        #expect(try server.eventually { !$0.withdrawn.isEmpty })
+    }
+
+    @Test func forbiddenRevokeAndLockAreNotProposed() throws {
+        try must("auth/user/add", #"{"name":"u","password":"pw"}"#)
+        try must("lease/grant", #"{"ID":1,"TTL":600}"#)
+        try must("kv/put", #"{"key":"YQ==","lease":1}"#)
+        try enableV3()
+        let user = try logIn("u")
+        let before = try server.onLoop { $0.clients.count }
+        #expect(try post("lease/revoke", #"{"ID":1}"#, as: user).contains("permission denied"))
+        #expect(try post("lock/lock", #"{"name":"bA==","lease":1}"#, as: user).contains("permission denied"))
+        #expect(try server.onLoop { $0.clients.count } == before)
+    }
+
     @Test func leaseCallsNeedRightsOnTheAttachedKeys() throws {
         try must("auth/role/add", #"{"name":"r"}"#)
         try must("auth/role/grant", #"{"name":"r","perm":{"permType":"READWRITE","key":"YQ=="}}"#)

@@ -25,8 +25,7 @@ struct ClusterDiskTests {
             #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress: \(what)")
         }
         expectProgress("before")
-        try disk.fill("filler")
-        let isFull = eventually(within: 30) { full.log.contains("no space left on the device: writes are refused") }
+        let isFull = try disk.fill("filler", within: 60) { full.log.contains("no space left on the device: writes are refused") }
         #expect(isFull, "\(full.log.suffix(500))")
         // The leader does it, and says what came of it.
         #expect(try eventually(within: 10) { try full.client().put("/full", "1").isSuccess }, "\(full.log.suffix(500))")

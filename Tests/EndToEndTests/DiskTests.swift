@@ -22,8 +22,7 @@ struct DiskTests {
                 on: server.port, ledger,
                 .init(writers: 4, keysOfWriter: 400, valueBytesMax: 30_000, toleratesRefusals: true, round: round))
             #expect(eventually { ledger.acknowledged > 50 * round })
-            try disk.fill("filler")
-            #expect(eventually(within: 30) { !ledger.refusals.isEmpty }, "no write was refused")
+            #expect(try disk.fill("filler", within: 60) { !ledger.refusals.isEmpty }, "no write was refused")
             #expect(try eventually { try server.client().put("/full", "1").status == 500 })
             let refusal = try server.client().put("/full", "1").answer()
             #expect(refusal.errorCode == 300)

@@ -41,6 +41,7 @@ struct ProtectionTests {
         ("peer-transport-security: {client-cert-file: /c}", "unknown key \"peer-transport-security.client-cert-file\""),
         ("client-transport-securty: {client-cert-auth: true}", "unknown key"),
         ("allowed-cn: [a]", "unknown key"),
+        ("trusted_ca_file: /ca", "unknown key"),
         ("<<: {client-cert-auth: true}", "unknown key"),
         ("client-cert-auth: true\nclient-transport-security: {client-cert-auth: false}", "sets client-cert-auth twice"),
         ("peer-transport-security: {client-cert-auth: true, allowed-cn: ['a,b']}", "have no comma"),
@@ -75,6 +76,8 @@ struct ProtectionTests {
     @Test func protectionBesideAConfigFileThatLacksItStopsTheStart() {
         for outcome in [
             start(Self.encrypted, ["--client-cert-auth"]), start(Self.encrypted, environment: ["ETCD_PEER_CERT_ALLOWED_CN": "a"]),
+            start(Self.encrypted + "client-cert-auth: false", ["--client-cert-auth"]),
+            start(Self.encrypted, ["--tls-min-version=TLS1.3"]),
         ] {
             #expect(outcome.code == 1 && outcome.stderr.contains("would be ignored"), "\(outcome.stderr)")
         }

@@ -28,7 +28,7 @@ final class AccessGate {
     func admit(_ caller: V3Caller, _ rule: AccessRule, then: @escaping (Refusal?) -> Void) {
         check(caller, rule) { [self] refusal in
             guard refusal == nil, rule.isLinearizable else { return then(refusal) }
-            replica.catchUp { [self] reason in
+            caller.catchUp(replica, withdrawingFrom: replica) { [self] reason in
                 if let reason { then(.unavailable(reason)) } else { check(caller, rule, then: then) }
             }
         }

@@ -1,5 +1,6 @@
 import Access
 import NIOCore
+import ReplicaHost
 
 /// Who makes a call, and whether he still waits for it.
 final class V3Caller {
@@ -26,6 +27,9 @@ final class V3Caller {
 
     private(set) var hasLeft = false
     private var onLeave: (() -> Void)?
+    /// Withdraws each `catchUp` that is in progress, by its number.
+    private var waits: [Int: () -> Void] = [:]
+    private var lastWait = 0
     /// What is to be taken back if he leaves: done after what `whenLeft` was given.
     var farewell: (() -> Void)?
 
@@ -58,6 +62,23 @@ final class V3Caller {
         if hasLeft { body() } else { onLeave = body }
     }
 
+    /// Calls `body` when this member has applied everything that was acknowledged, or cannot; never, if the caller leaves first.
+    ///
+    /// The wait is withdrawn when the caller leaves. Without a quorum it lasts for seconds, and `body` holds the request, which
+    /// the memory budget no longer counts once its stream is reset.
+    func catchUp(_ revisions: any RevisionDoor, withdrawingFrom replica: any ReplicaDoor, _ body: @escaping (Unavailable?) -> Void) {
+        if hasLeft { return }
+        lastWait += 1
+        let number = lastWait
+        var isOver = false
+        let token = revisions.catchUp { [self] reason in
+            isOver = true
+            waits[number] = nil
+            body(reason)
+        }
+        if !isOver { waits[number] = { replica.withdraw(token) } }
+    }
+
     /// He has his answer.
     func forget() { (onLeave, farewell) = (nil, nil) }
 
@@ -65,8 +86,10 @@ final class V3Caller {
         if hasLeft { return }
         hasLeft = true
         ends(.cancelled)
-        let (told, last) = (onLeave, farewell)
+        let (told, last, withdrawals) = (onLeave, farewell, waits)
         forget()
+        waits = [:]
+        for withdraw in withdrawals.values { withdraw() }
         told?()
         last?()
     }

@@ -135,6 +135,13 @@ struct LeaseDesk {
         }
     }
 
+    /// Gives every lease its full time to live again, after a period in which this leader refused renewals.
+    mutating func extendAll(from now: Int64) {
+        for (lease, given) in seconds {
+            if let end = timers[lease]?.end { timers[lease]?.end = max(end, Self.end(given, from: now)) }
+        }
+    }
+
     mutating func stopLeading() {
         leadership = nil
         timers = [:]

@@ -112,7 +112,9 @@ enum ConfigFile {
     /// Whether an unknown top-level key looks like a misspelt or misplaced security setting, which must not be skipped with a warning.
     /// A YAML merge key (`<<`) can bring in any setting.
     private static func mayBeProtection(_ key: String) -> Bool {
-        key == "<<" || ["transport", "security", "cert-auth", "allowed-", "crl"].contains { key.contains($0) }
+        let name = key.replacing("_", with: "-")
+        return name == "<<" || TLSOptions.protections.contains(name)
+            || ["transport-sec", "security", "cert-auth", "allowed-", "crl"].contains { name.contains($0) }
     }
 
     /// The value as it would stand on the command line; its YAML type has to fit, as in etcd.

@@ -108,7 +108,9 @@ private struct LaunchAttempt {
             let flag = flags.source(of: option.name).map { _ in flags.text(option.name) }
             let sources = [("flag --\(option.name)", flag), ("environment variable \(option.variable)", variables.value(of: option.name))]
             for case (let source, let value?) in sources {
-                if TLSOptions.protections.contains(option.name), option.departs(from: value), !settings.isGiven(option.name) {
+                if TLSOptions.protections.contains(option.name), option.departs(from: value),
+                    !option.departs(from: settings.text(option.name))
+                {
                     throw .verification(
                         "\(source) would be ignored, because only the config file counts. Set \(option.name) in \(path), or remove it")
                 }

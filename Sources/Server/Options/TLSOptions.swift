@@ -5,7 +5,7 @@ import TLS
 enum TLSOptions {
     /// Options that restrict who may connect or that turn encryption on. None of them may be dropped with a mere warning.
     static let protections = Set(
-        restrictions("") + restrictions("peer-")
+        restrictions("") + restrictions("peer-") + ["tls-min-version", "cipher-suites", "host-whitelist", "cors"]
             + ["", "peer-"].flatMap { prefix in ["client-cert-auth", "trusted-ca-file", "ca-file", "cert-file"].map { prefix + $0 } })
 
     /// Options that reject some of the certificates that the authority has signed.

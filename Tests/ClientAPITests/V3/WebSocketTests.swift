@@ -32,6 +32,17 @@ struct WebSocketTests {
         #"{"create_request":{"key":"YQ==","watch_id":"\#(id)"}\#(String(repeating: " ", count: padding))}"#
     }
 
+    @Test(arguments: [("https://good.example", 101), ("http://x", 101), ("https://evil.example", 403)])
+    func handshakeNeedsAnOriginThatCORSAllows(origin: String, status: Int) throws {
+        var configuration = ClientAPIConfiguration()
+        configuration.corsOrigins = ["https://good.example"]
+        let server = try APIServer(configuration)
+        let client = try RawClient(port: server.port)
+        client.send("GET /v3/watch HTTP/1.1\r\nHost: x\r\nOrigin: \(origin)\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n")
+        #expect(try client.take(through: "\r\n\r\n").hasPrefix("HTTP/1.1 \(status) "))
+        withExtendedLifetime(server) {}
+    }
+
     @Test("Messages are put together, however they arrive, and served in order", arguments: [1, 7, 100_000])
     func fragmentsAreReassembledInOrder(step: Int) throws {
         let server = try APIServer()

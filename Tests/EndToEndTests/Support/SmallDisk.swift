@@ -15,6 +15,14 @@ final class SmallDisk {
 
     deinit { _ = try? Run("umount", ["-l", path]) }
 
+    /// Fills the disk again and again until `isDone`, because a member reclaims its own space before it refuses a write.
+    func fill(_ name: String, within seconds: Double, until isDone: () throws -> Bool) throws -> Bool {
+        try eventually(within: seconds) {
+            try fill(name)
+            return try isDone()
+        }
+    }
+
     /// Writes until there is no room for another block of the last size: for a single byte more, if nothing else is said.
     func fill(_ name: String, blocks: [Int] = [1 << 20, 4096, 1]) throws {
         let descriptor = open(path + "/" + name, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)

@@ -26,6 +26,14 @@ struct LeaseDeskTests {
         #expect(desk.takeDue(at: .max, countMax: 10).isEmpty && desk.ids == [1, 2])
     }
 
+    @Test func leaseThatRanOutWhileRenewalsWereRefusedGetsItsFullTimeAgain() {
+        var desk = LeaseDesk([(1, 10)])
+        desk.lead(at: 0, grace: 0)
+        desk.extendAll(from: 60 * Self.second)
+        #expect(desk.takeDue(at: 69 * Self.second, countMax: 10).isEmpty)
+        #expect(desk.takeDue(at: 70 * Self.second, countMax: 10) == [1])
+    }
+
     @Test("A renewal puts the end off; what is not renewed ends, and is asked for again only after a while")
     func renewing() {
         var desk = LeaseDesk([])

@@ -2,9 +2,9 @@ import Access
 import ReplicaHost
 import Revisions
 
-/// Checks a user's rights on the keys attached to leases, as etcd 3.5.30 does: write to renew a lease, read to list it.
+/// Checks a user's rights on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease, read to list it.
 ///
-/// Revocation and attaching a key are log entries, and apply checks them. Confined to the replica's loop.
+/// Attaching a key is a log entry, and apply checks it. Confined to the replica's loop.
 final class LeaseRights {
     private struct Lookup: Hashable {
         let lease: Int64

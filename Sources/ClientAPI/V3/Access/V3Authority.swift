@@ -159,7 +159,9 @@ final class V3Authority {
     }
 
     /// Goes on when this member has heard of whatever was answered to him.
-    func wait(for caller: V3Caller, _ body: @escaping () -> Void) { revisions.catchUp { _ in body() } }
+    func wait(for caller: V3Caller, _ body: @escaping () -> Void) {
+        caller.catchUp(revisions, withdrawingFrom: access) { _ in body() }
+    }
 
     // MARK: Tokens
 

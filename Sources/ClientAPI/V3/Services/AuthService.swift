@@ -36,7 +36,7 @@ final class AuthService {
 
     func authenticate(_ request: Etcdserverpb_AuthenticateRequest, _ caller: V3Caller, _ answer: @escaping UnaryAnswer) {
         // A user that was added through another member is known here, too.
-        core.revisions.catchUp { [self] reason in
+        caller.catchUp(core.revisions, withdrawingFrom: core.replica) { [self] reason in
             if let reason { return answer(.failure(V3Error(reason))) }
             logIn(AccessName(request.name.utf8), Array(request.password.utf8), caller, attempts: 1, answer)
         }

@@ -44,12 +44,16 @@ final class LeaseService {
         do throws(V3Error) {
             if request.id == 0 { throw .leaseNotFound }
             try core.checkAlarms(adds: nil)
-            let token = core.revisions.propose(.revoke(leases: [request.id], isExpiry: false), client: caller.client) { [core] result in
+        } catch {
+            return answer(.failure(error))
+        }
+        // Apply checks the rights too, but a revoke in the leader's log already suspends the lease's renewal and expiry.
+        core.leaseRights.check(caller, may: .write, leases: [request.id]) { [core] error in
+            if let error { return answer(.failure(error)) }
+            let token = core.revisions.propose(.revoke(leases: [request.id], isExpiry: false), client: caller.client) { result in
                 answer(core.answer(result) { _, header in ByteBuffer(header: header) })
             }
             core.withdraw(token, whenLeft: caller)
-        } catch {
-            answer(.failure(error))
         }
     }
 

@@ -33,11 +33,26 @@ final class StoreRecipes {
     func change(
         _ txn: Txn, _ caller: V3Caller, _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
+        var bytes: Int?
+        for case .put(let put) in txn.success { bytes = (bytes ?? 0) + put.key.count + put.value.count }
         do throws(V3Error) {
-            try core.checkAlarms(adds: txn.success.contains { if case .put = $0 { true } else { false } } ? 0 : nil)
+            if let bytes, bytes > core.limits.requestBytesMax { throw .requestTooLarge }
+            try core.checkAlarms(adds: bytes)
         } catch {
             return body(.failure(error.withoutCode))
         }
+        // Apply would deny it too, but only after the value has gone through every member's log.
+        let isAllowed = { [core] in bytes == nil || core.authority.mayStillRead(caller, .txn(txn)) }
+        if isAllowed() { return propose(txn, caller, body) }
+        core.authority.wait(for: caller) { [self] in
+            if isAllowed() { propose(txn, caller, body) } else { body(.failure(V3Error.permissionDenied.withoutCode)) }
+        }
+    }
+
+    private func propose(
+        _ txn: Txn, _ caller: V3Caller,
+        _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
+    ) {
         // Nobody withdraws it: whoever leaves takes back what it may have done.
         core.revisions.propose(.operation(.txn(txn)), client: caller.client) { result in
             switch result {
