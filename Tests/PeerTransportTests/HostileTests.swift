@@ -67,7 +67,8 @@ struct HostileTests {
             if round % 50 == 49 { #expect(try server.answersHTTP()) }
         }
         #expect(try server.eventually { $0.listener.connectionCount <= 12 })
-        #expect(try server.onLoop { $0.links.receiver == nil })
+        // The last transfer's file may still be with the thread that writes it.
+        #expect(try server.eventually { $0.links.receiver == nil })
         // Snapshots that came through whole belong to the owner; nothing else is left, and nothing else was touched.
         let whole = try server.onLoop { $0.record.snapshots.map(\.path) }
         #expect(folder.names.filter { $0 != "mine" }.allSatisfy { whole.contains("\(folder.path)/\($0)") })

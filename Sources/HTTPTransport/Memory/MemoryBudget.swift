@@ -210,7 +210,8 @@ package final class MemoryBudget {
     /// Runs once a second while more than half of the budget is used.
     private func monitor() {
         for account in accounts.values { account.measureProgress() }
-        if isExhausted || hasWaiters(for: .response) || hasWaiters(for: .largeResponse) { evict() }
+        // Two responses with the capped charge fill the budget exactly.
+        if usedBytes >= maxBytes || hasWaiters(for: .response) || hasWaiters(for: .largeResponse) { evict() }
         isMonitoring = usedBytes > maxBytes / 2
         if isMonitoring { schedule(in: .seconds(1)) { $0.monitor() } }
     }
