@@ -185,6 +185,8 @@ final class TreeWriter: @unchecked Sendable {
 
     private func inspectSpace() throws(StorageError) {
         try measureSpace(isBlocked: false)
+        // Another program may take the space of a truncated WAL, and the much larger free part of the file could never be returned.
+        if store.hasPagesToGiveBack { return }
         // Under load, layers must not wait for a reader; `checkpoint` notices its end, and at rest `tidy` does.
         if store.bytesHeldUp == 0, store.isWALFileTooLong, store.budget.walBytes < Self.amplyBudgetedBytes { try reclaimSpace() }
     }

@@ -12,8 +12,9 @@ extension TreeStore {
     private static let spareUnderLoad = 16 << 20
     /// At rest a sixteenth of the file may be free, or this.
     private static var spareAtRest: Int { FileSystem.simulated == nil ? 1 << 20 : 8 * 4096 }
-    /// A step: a moment's work.
-    private static let stepPages = 256
+    /// A step is a moment's work. On a full disk it must also fit into the WAL file as it is, with the pages that refer to the
+    /// moved ones.
+    private var stepPages: Int { min(256, budget.walBytes / 4096 / 8) }
 
     static func convert(_ connection: Connection) throws(SQLiteError) {
         guard try connection.integer("PRAGMA auto_vacuum") != 2,
@@ -39,7 +40,7 @@ extension TreeStore {
             let spare = isAtRest ? max(Int(all) / 16, TreeStore.spareAtRest / 4096) : max(Int(all) / 2, TreeStore.spareUnderLoad / 4096)
             guard Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
             Failpoint.pass("tree.give-back")
-            try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, TreeStore.stepPages)))")
+            try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages)))")
             return true
         }
     }
@@ -67,6 +68,9 @@ extension TreeStore {
     }
 
     private var walFileBytesMax: Int { min(2 * budget.walBytes, 64 << 20) }
+
+    /// Whether free pages are waiting to be returned to the file system, which takes space in the WAL.
+    package var hasPagesToGiveBack: Bool { bytesFree > max(bytes / 16, TreeStore.spareAtRest) }
 
     package var isWALFileTooLong: Bool { (FileOperations.size(connection.path + "-wal") ?? 0) > walFileBytesMax }
 
