@@ -363,7 +363,8 @@ def write(seed):
 def read():
     global restarts
     client = Client()
-    while not over.is_set():
+    # On a slow machine every list may be overtaken by a compaction until those end.
+    while not over.is_set() or not lists:
         try:
             revision, objects, wrong = pages(client, 500)
             lists.append((revision, {kv.key: kv.mod_revision for kv in objects}, wrong))
@@ -470,7 +471,8 @@ check([21], 'a thousand objects of one lease go at one revision', seen[0] == [0]
 many = [Watch(one).create(b'/registry/streams') for _ in range(150)]
 for watch in many: watch.wait(1)
 one.create(b'/registry/streams', b'x')
-check([19], 'more than a hundred streams on one connection', {len(watch.hear(1)) for watch in many} == {1})
+check([19], 'more than a hundred streams on one connection', {len(watch.hear(1)) for watch in many} == {1},
+    [(len(watch.answers), watch.error) for watch in many if len(watch.events) != 1][:5])
 for n in range(6): one.create(b'/registry/limits/%d' % n, bytes(1000000))
 check([19], 'an answer of six million bytes', sum(len(kv.value) for kv in one.list(b'/registry/limits/').kvs) == 6000000)
 slow = Watch(one).create(b'/registry/slow', start=newest + 1)
