@@ -113,7 +113,7 @@ package enum ReplicaNotice: Sendable {
     case snapshotFailed(String)
     case snapshotInstalling(Index)
     case snapshotInstalled(Index)
-    /// Somebody reads a database file in a transaction that does not end, so its WAL grows.
+    /// A process reads a database file in a transaction that does not end, so its WAL grows.
     /// `holders`: whom the system names, none if it names nobody.
     case readerInTheWay(file: String, bytes: Int, holders: [String])
     case diskFull

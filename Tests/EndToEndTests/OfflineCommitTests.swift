@@ -29,7 +29,7 @@ struct OfflineCommitTests {
         #expect(try leader.client().get("/k", "quorum=true").answer().node?.value == "uncommitted")
     }
 
-    /// What a leader leaves behind when it stores an entry and loses its followers.
+    /// The state of a leader that has stored an entry and lost its followers.
     private func appendUncommittedWrite(to directory: String) throws {
         var command = Command(.set, TreePath("/k"))
         command.value = Array("uncommitted".utf8)

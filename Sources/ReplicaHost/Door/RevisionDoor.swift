@@ -31,7 +31,7 @@ package protocol RevisionDoor: AnyObject {
 
     /// Leases as applied here. The leader knows which end first, and has them in that order; others, by id.
     var leases: [Int64] { get }
-    /// Starts the time of a lease anew; answered by a confirmed leader, wherever it is asked. Nil: there is no such lease.
+    /// Renews a lease; answered by a confirmed leader, wherever it is asked. Nil: there is no such lease.
     func keepAlive(lease: Int64, answer: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
     /// Nil: there is no such lease.
     func timeToLive(lease: Int64, withKeys: Bool, answer: @escaping (Result<LeaseTime?, Unavailable>) -> Void)

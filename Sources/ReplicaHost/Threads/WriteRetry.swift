@@ -10,7 +10,7 @@ struct WriteRetry {
     static let inspectionMilliseconds = 500
     /// A full disk is reported only after this many attempts, in which both threads reclaim their own space.
     private static let quietAttempts = 4
-    /// Later attempts to reclaim are less frequent, because a checkpoint may copy much in vain.
+    /// Later attempts to reclaim are less frequent, because a checkpoint may copy many pages and free nothing.
     private static let attemptsBetweenReclaims = 8
 
     /// Counts a failure. Returns true if the event loop must be told of it now.

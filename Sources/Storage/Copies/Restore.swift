@@ -51,7 +51,7 @@ extension BackupFile {
                 for table in SchemaObject.statisticsTables { try tree.execute("DROP TABLE IF EXISTS \(table.name)") }
                 try tree.execute("UPDATE state SET keys_index = \(keysIndex)\(checksum)")
                 guard manifest.schema >= RevisionRows.schema else { return }
-                // As with the events: whoever asks for what was, or may have been, is told that it is gone.
+                // As with the events, a request for earlier history is refused as compacted.
                 let skipped = restoration.indexesSkipped
                 try tree.execute(
                     """

@@ -96,7 +96,7 @@ final class LocalCluster {
             return "\(response.headers["x-raft-index"] ?? "?") \(response.headers["x-etcd-index"] ?? "?")"
         }
 
-        /// What the files hold, with the committed entries of the log applied.
+        /// The contents of the files, with the committed entries of the log applied.
         func stateHash() throws -> String {
             let status = try Program.etcliteutl("status", directory)
             guard let line = status.text.split(separator: "\n").first(where: { $0.contains("state hash") }) else {
