@@ -9,6 +9,7 @@ package enum Backup {
     package static func make(
         of path: String, to file: String, progress: ProgressReport? = nil, leftOut: (UncommittedTail) -> Void = { _ in }
     ) throws(RecoveryError) -> BackupManifest {
+        try requireNotDiverged(Looking.directory(path))
         let reader = try Looking.reader(path)
         let manifest = try recovering { () throws(StorageError) in try BackupFile.make(of: reader, to: file, progress: progress) }
         if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) { leftOut(tail) }
@@ -18,6 +19,7 @@ package enum Backup {
     /// From `tree.db` alone, for a directory whose log cannot be read. The last changes may be missing: the manifest says up to where it goes.
     package static func make(ofTreeIn path: String, to file: String, progress: ProgressReport? = nil) throws(RecoveryError) -> BackupManifest {
         let directory = try Looking.directory(path)
+        try requireNotDiverged(directory)
         return try recovering { () throws(StorageError) in try BackupFile.make(ofTreeIn: directory, to: file, progress: progress) }
     }
 
@@ -25,6 +27,14 @@ package enum Backup {
     package static func look(at file: String) throws(RecoveryError) -> (manifest: BackupManifest, revision: Int64) {
         try Looking.file(file)
         return try recovering { () throws(StorageError) in try BackupFile.look(at: file) }
+    }
+
+    /// A backup does not carry the divergence marker, so a restore would serve the wrong state as healthy.
+    private static func requireNotDiverged(_ directory: DataDirectory) throws(RecoveryError) {
+        guard DivergenceMarker.exists(in: directory) else { return }
+        throw .refused(
+            "the state in \(directory.path) differs from the majority's; back up another member, "
+                + "or remove \(DivergenceMarker.path(in: directory)) to accept this state")
     }
 }
 

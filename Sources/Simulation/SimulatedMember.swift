@@ -55,6 +55,9 @@ final class SimulatedMember {
     /// Received, verified, and offered to the machine; in the order of arrival.
     var offers: [(path: String, manifest: SnapshotManifest)] = []
 
+    /// See `FaultKind.longReader`.
+    var outsideReader: ReadTransaction?
+
     var wakeScheduled: UInt64?
     private var vainWakes = 0
     var committedSeen: Index = 0

@@ -141,4 +141,8 @@ package enum FaultKind: Int, CaseIterable, Sendable {
     case allFull
     /// Its power or its cable: nothing closes its connections.
     case silentDeath
+    /// An outside reader keeps a transaction open, which blocks checkpoints.
+    case longReader
+    /// The process is killed and one of its WAL files is deleted.
+    case deletedWAL
 }

@@ -52,6 +52,11 @@ extension World {
             fillLeader(leader)
             return leader.id
         case .allFull: fillAll()
+        case .longReader:
+            let path = faults.chance.pick([victim.directory.log, victim.directory.tree])
+            step(victim.process) { (member: SimulatedMember) throws(StorageError) in member.outsideReader = try ReadTransaction(on: path) }
+            schedule(after: faults.chance.within(1_000_000...30_000_000), .heal(kind, id))
+        case .deletedWAL: return deleteWAL(of: victim)
         case .interruptedSnapshots:
             faults.interruptsSnapshots = true
             schedule(after: faults.chance.within(1_000_000...20_000_000), .heal(kind, .none))
@@ -122,6 +127,24 @@ extension World {
         return isDone
     }
 
+    /// The next start must either recover everything or report corruption.
+    private func deleteWAL(of victim: SimulatedMember) -> MemberID? {
+        let id = victim.id
+        guard mayLose(id) else { return nil }
+        let path = faults.chance.pick([victim.directory.log, victim.directory.tree, victim.directory.tree])
+        let last = victim.log.tail.position.index
+        machines[place(of: id)].isSuspect = true
+        end(id)
+        for suffix in ["-wal", "-shm"] { _ = SimulatedDisk.files.remove(path + suffix) }
+        start(id)
+        guard let restarted = machines[place(of: id)].member else { return id }
+        count("starts without a WAL")
+        if restarted.log.tail.position.index < last {
+            checks.report("durability", "\(id) starts without \(path)-wal although its log no longer reaches entry \(last)")
+        }
+        return id
+    }
+
     private func disturb(_ kind: FaultKind, _ victim: SimulatedMember) -> MemberID? {
         let ids = faults.chance.shuffled(machines.filter { !$0.isGone }.map(\.id))
         guard ids.count > 1 else { return nil }
@@ -158,6 +181,7 @@ extension World {
         case .interruptedSnapshots: faults.interruptsSnapshots = false
         case .membership: retire(id)
         case .oldDisk: bringOldDisk()
+        case .longReader: machines[place(of: id)].member?.outsideReader = nil
         default: network.heal()
         }
     }

@@ -164,8 +164,13 @@ struct ClusterFullDiskTests {
         #expect(eventually(within: 25) { ledger.acknowledged > 100 })
         // Large values use up what the logs have written in advance, before the trees find that there is no room.
         let burst = Load(on: cluster.ports, ledger, .init(writers: 8, firstWriter: 10, keysOfWriter: 1, valueBytesMax: 1_000_000, postEvery: 0, round: 1))
-        for disk in disks.values { try disk.fill("filler") }
-        #expect(eventually(within: 60) { members.allSatisfy { $0.log.contains(Self.isFullText) } })
+        // Members reclaim their own space first, so the disks are refilled. A member notices a full disk only when it writes, and
+        // once a majority cannot write, the last one may never be sent another entry.
+        let isMajorityStalled = try eventually(within: 90) {
+            for disk in disks.values { try disk.fill("filler") }
+            return members.count { $0.log.contains(Self.isFullText) } >= 2
+        }
+        #expect(isMajorityStalled, "\(members.map { $0.log.suffix(300) })")
         try burst.stop()
         for member in members { #expect(try member.client().get("/").status == 200) }
         // The leader stops: nobody can take its place, and nobody tries in vain for long.

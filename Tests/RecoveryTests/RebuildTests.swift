@@ -26,6 +26,19 @@ struct RebuildTests {
         #expect(found == sample.model.table)
     }
 
+    @Test func divergedMemberIsNeitherBackedUpNorExported() throws {
+        let place = Workplace()
+        let sample = try SampleDirectory(place("d"))
+        try DivergenceMarker.create(in: sample.directory)
+        let errors = [
+            #expect(throws: RecoveryError.self) { _ = try Backup.make(of: sample.path, to: place("backup")) },
+            #expect(throws: RecoveryError.self) { _ = try Backup.make(ofTreeIn: sample.path, to: place("backup")) },
+            #expect(throws: RecoveryError.self) { _ = try EtcdExport.run(sample.path, to: place("backup")) },
+        ]
+        #expect(errors.allSatisfy { $0?.description.contains("back up another member") == true }, "\(errors)")
+        #expect(!FileOperations.exists(place("backup")))
+    }
+
     @Test func divergedMemberFailsCheckAndStaysMarkedInItsCopies() throws {
         let place = Workplace()
         let sample = try SampleDirectory(place("d"))

@@ -54,6 +54,23 @@ struct SimulationTests {
         #expect(outcome.counts[counted, default: 0] > 0, "\(outcome.counts)")
     }
 
+    @Test("With readers that block checkpoints and with deleted WALs, a member recovers everything or refuses to start")
+    func deletedWALIsRecoveredOrReported() {
+        var (recovered, refused) = (0, 0)
+        for seed in UInt64(1)...8 {
+            var settings = SimulationSettings()
+            settings.safetyPhase = 20_000_000
+            settings.thinkTime = 1_000...200_000
+            settings.faultPause = 1_000_000...4_000_000
+            settings.faults = [.longReader, .longReader, .deletedWAL]
+            let outcome = World.run(seed: seed, settings: settings)
+            #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
+            recovered += outcome.counts["starts without a WAL", default: 0]
+            refused += outcome.counts["damage found", default: 0]
+        }
+        #expect(recovered > 0 && refused > 0, "\(recovered) recovered, \(refused) refused")
+    }
+
     @Test("A single member reclaims log space between crashes and full disks, and loses nothing")
     func singleMemberReclaimsSpaceSafely() {
         var settings = SimulationSettings()

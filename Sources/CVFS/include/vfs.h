@@ -6,6 +6,10 @@
 
 struct sqlite3;
 
+/* Reads a file's inode number without its timestamps. Returns 0 or an errno. Since Linux 6.13 a query of the timestamps makes the
+ * next write update the inode (docs.kernel.org/filesystems/multigrain-ts.html), which slows a small commit. */
+int etclite_inode(const char *path, unsigned long long *inode);
+
 /* Registers the VFS; more than once does no harm. Returns a SQLite result code. */
 int etclite_vfs_register(void);
 

@@ -1,4 +1,5 @@
 import Glibc
+import SQLite
 
 /// Detects that open files were removed or replaced. SQLite keeps writing to such a file, and those writes end with the process.
 package struct FilePresence: Sendable {
@@ -22,9 +23,8 @@ package struct FilePresence: Sendable {
     /// A file that cannot be examined for another reason counts as present.
     private var firstMissing: String? {
         for file in files {
-            var status = stat()
-            let isFound = stat(file.path, &status) == 0
-            let isMissing = isFound ? UInt64(status.st_ino) != file.inode : errno == ENOENT || errno == ENOTDIR
+            let (inode, code) = FileIdentity.inode(of: file.path)
+            let isMissing = code == 0 ? inode != file.inode : code == ENOENT || code == ENOTDIR
             if isMissing { return file.path }
         }
         return nil

@@ -26,7 +26,7 @@ struct CheckpointMarker {
     func needsVerification(_ connection: Connection) -> Bool {
         guard walBytes < CheckpointMarker.smallestCommitBytes, exists else { return false }
         // Anything unreadable is left to the verification, which reports it.
-        guard let recorded = FileOperations.systemFile(path).flatMap({ Int64($0) }),
+        guard let recorded = read().flatMap({ Int64($0) }),
             let applied = try? connection.integer("SELECT applied_index FROM state")
         else { return true }
         return applied < recorded
@@ -38,8 +38,8 @@ struct CheckpointMarker {
     func checkpoint(
         _ connection: Connection, _ mode: Connection.CheckpointMode, applied: Index?, patienceMilliseconds: Int32 = 0
     ) throws(StorageError) -> Connection.Checkpoint {
-        // Temporary copies of the tree are discarded after a crash, and the simulator never deletes a WAL.
-        let isRecorded = database.hasSuffix("/tree.db") && FileSystem.simulated == nil
+        // Temporary copies of the tree are discarded after a crash.
+        let isRecorded = database.hasSuffix("/tree.db")
         if isRecorded, walBytes > 0 { try write("") }
         let result = try storing { () throws(SQLiteError) in
             try connection.checkpoint(mode, patienceMilliseconds: patienceMilliseconds)
@@ -54,8 +54,19 @@ struct CheckpointMarker {
         return result
     }
 
+    private func read() -> String? {
+        guard let files = FileSystem.simulated else { return FileOperations.systemFile(path) }
+        return files.read(path, 0, 32).map { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
+    }
+
     /// A full disk or a lack of file descriptors must not prevent the checkpoint, which may be what relieves the disk.
     private func write(_ text: String) throws(StorageError) {
+        if let files = FileSystem.simulated {
+            // A simulated file cannot be truncated, so a zero byte ends the text.
+            let code = files.overwrite(path, Array(text.utf8) + [0])
+            if code == 0 || SQLiteError.isNoRoom(systemError: code) { return }
+            throw FileOperations.failure("cannot write \(path)", code)
+        }
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard descriptor >= 0 else {
             let code = errno

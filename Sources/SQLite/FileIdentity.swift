@@ -1,0 +1,11 @@
+import CVFS
+
+/// Identifies a file that SQLite has open, cheaply enough to do so before every commit.
+package enum FileIdentity {
+    /// The inode number of `path`; `code` is 0, or an `errno` if there is no number.
+    package static func inode(of path: String) -> (number: UInt64, code: Int32) {
+        var number: CUnsignedLongLong = 0
+        let code = etclite_inode(path, &number)
+        return (UInt64(number), code)
+    }
+}
