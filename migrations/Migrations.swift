@@ -1,4 +1,5 @@
-/// The catalogue of numbered SQL files, embedded in the binary; README.md beside it has the rules.
+/// The numbered SQL migrations, embedded in the binary. `log` is for `log.db`, `tree` for the state database. See README.md in
+/// this directory for the rules.
 package enum Migrations {
     package struct File: Sendable {
         package let number: Int

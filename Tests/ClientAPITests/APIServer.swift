@@ -1,18 +1,18 @@
 import ClientAPI
 import Glibc
 import HTTPTransport
-import Keyspace
+import V2Store
 import NIOCore
 import NIOPosix
-import ReplicaHost
+import ReplicaRuntime
 import TestSupport
 
-/// The client API over a fake replica, on a port of its own.
+/// Serves the client API over a `FakeReplica` on an ephemeral port.
 final class APIServer: Sendable {
     let port: Int
     let peerPort: Int
     private let group: MultiThreadedEventLoopGroup
-    private typealias State = NIOLoopBound<(replica: FakeReplica, door: ClientDoor, listeners: [Listener])>
+    private typealias State = NIOLoopBound<(replica: FakeReplica, door: ClientRouter, listeners: [Listener])>
 
     private let state: State
 
@@ -24,15 +24,15 @@ final class APIServer: Sendable {
         let loop = group.next()
         let (state, ports) = try loop.flatSubmit { () -> EventLoopFuture<(State, [Int])> in
             let replica = FakeReplica()
-            let clients = ClientDoor(configuration: configuration, loop: loop)
-            if isReady { clients.open(replica) }
-            let doors: [any HTTPResponder] = [
-                clients,
-                PeerDoor(replica: replica, configuration: configuration),
+            let router = ClientRouter(configuration: configuration, loop: loop)
+            if isReady { router.startServing(replica) }
+            let responders: [any HTTPResponder] = [
+                router,
+                PeerHandler(replica: replica, configuration: configuration),
             ]
-            let listeners = doors.map { Listener(responder: $0, limits: limits, loop: loop) }
-            clients.listener = listeners.first
-            let state = State((replica: replica, door: clients, listeners: listeners), eventLoop: loop)
+            let listeners = responders.map { Listener(responder: $0, limits: limits, loop: loop) }
+            router.listener = listeners.first
+            let state = State((replica: replica, door: router, listeners: listeners), eventLoop: loop)
             let ports = listeners.map { $0.bind(.tcp(host: "127.0.0.1", port: 0)).map { $0 ?? 0 } }
             return EventLoopFuture.whenAllSucceed(ports, on: loop).map { (state, $0) }
         }.wait()
@@ -52,13 +52,13 @@ final class APIServer: Sendable {
         return try state.eventLoop.submit { body(state.value.replica) }.wait()
     }
 
-    /// For one that was made not ready.
-    func atDoor(_ body: @escaping @Sendable (ClientDoor, FakeReplica) -> Void) throws {
+    /// Runs `body` with the router, for a server created with `isReady: false`.
+    func withRouter(_ body: @escaping @Sendable (ClientRouter, FakeReplica) -> Void) throws {
         let state = state
         try state.eventLoop.submit { body(state.value.door, state.value.replica) }.wait()
     }
 
-    /// Waits until that of the client port is as it should be, a few seconds at most.
+    /// Waits up to ten seconds for `condition` to hold for the client port's listener.
     func eventuallyAtListener(_ condition: @escaping @Sendable (Listener) -> Bool) throws -> Bool {
         let state = state
         for _ in 0..<1000 {
@@ -68,7 +68,7 @@ final class APIServer: Sendable {
         return false
     }
 
-    /// Waits until `condition` holds, a few seconds at most.
+    /// Waits up to five seconds for `condition` to hold.
     func eventually(_ condition: @escaping @Sendable (FakeReplica) -> Bool) throws -> Bool {
         for _ in 0..<500 {
             if try onLoop(condition) { return true }
@@ -79,11 +79,11 @@ final class APIServer: Sendable {
 
     func client() throws -> RawClient { try RawClient(port: port) }
 
-    /// Sends a request on a connection of its own and gives the whole answer.
-    func ask(_ verb: String, _ target: String, form: String? = nil, fields: String = "") throws -> String {
+    /// Sends a request on a new connection and returns the whole response.
+    func send(_ verb: String, _ target: String, form: String? = nil, fields: String = "") throws -> String {
         let client = try client()
         client.send(Self.request(verb, target, form: form, fields: fields))
-        return try client.answer(isHead: verb == "HEAD")
+        return try client.receiveResponse(isHead: verb == "HEAD")
     }
 
     static func request(_ verb: String, _ target: String, form: String? = nil, fields: String = "") -> String {
@@ -95,7 +95,7 @@ final class APIServer: Sendable {
 }
 
 extension String {
-    /// The body of an answer.
+    /// The body of an HTTP response.
     var body: String {
         guard let end = range(of: "\n\n") else { return "" }
         return String(self[end.upperBound...])

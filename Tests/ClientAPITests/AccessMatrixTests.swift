@@ -1,11 +1,11 @@
-import Access
-import EtcdMessages
+import Auth
+import EtcdProto
 import Foundation
 import HTTPTransport
 import NIOCore
 import NIOPosix
-import ReplicaHost
-import Revisions
+import ReplicaRuntime
+import MVCC
 import Testing
 
 @testable import ClientAPI
@@ -33,19 +33,19 @@ private struct Setting: Sendable {
     func install(in replica: FakeReplica) {
         let (root, all, ann, bob) = (BuiltIn.root, Array("all".utf8), Array("ann".utf8), Array("bob".utf8))
         let (two, three) = (Self.hashes[0], Self.hashes[1])
-        let ranges = RangeAccess(
+        let ranges = V3AuthStore(
             isEnabled: isV3On, revision: 9,
             users: [
-                RangeUser(name: root, password: three, roles: [root]), RangeUser(name: bob, password: three, roles: [all]),
+                V3User(name: root, password: three, roles: [root]), V3User(name: bob, password: three, roles: [all]),
             ],
-            roles: [RangeRole(name: all, grants: [.everything])])
+            roles: [V3Role(name: all, grants: [.everything])])
         let users = [
             User(name: root, password: two), User(name: ann, password: two, roles: [all]),
             User(name: Array("admin".utf8), password: two, roles: [root]),
         ]
-        replica.access = AccessState(
-            isEnabled: isV2On, users: users, roles: [Role(name: all, permissions: .everything)], ranges: ranges)
-        for (user, secret) in Self.secrets { replica.tokens[SimpleToken.mark(Array(secret.utf8))] = Array(user.utf8) }
+        replica.authStore = V2AuthStore(
+            isEnabled: isV2On, users: users, roles: [Role(name: all, permissions: .everything)], v3: ranges)
+        for (user, secret) in Self.secrets { replica.tokens[SimpleToken.digest(Array(secret.utf8))] = Array(user.utf8) }
     }
 }
 
@@ -98,8 +98,8 @@ private enum Audience {
     }
 }
 
-private final class RecordingOutlet: Outlet {
-    let takesMore = true
+private final class RecordingResponseStream: ResponseStream {
+    let isWritable = true
     var text = ""
 
     func send(_ message: ByteBuffer) { text += String(buffer: message) }
@@ -129,7 +129,7 @@ struct AccessMatrixTests {
         }
     }
 
-    private static let refusals = [
+    private static let authErrors = [
         "permission denied", "user name is empty", "invalid auth token", "user name not found", "user not found",
     ]
 
@@ -154,12 +154,12 @@ struct AccessMatrixTests {
             let server = try APIServer(configuration)
             for path in Self.paths {
                 let route = try #require(Route(Array(path.utf8), isV2Enabled: true, isJSONEnabled: true))
-                for (name, verb) in verbs where route.takes(verb) {
+                for (name, verb) in verbs where route.accepts(verb) {
                     for setting in settings {
                         let admitted = try Caller.allCases.filter { caller in
                             try server.onLoop { setting.install(in: $0) }
                             let field = caller.password.map { "Authorization: Basic \(Data($0.utf8).base64EncodedString())\r\n" }
-                            return try server.ask(name, path, fields: field ?? "").status != 401
+                            return try server.send(name, path, fields: field ?? "").status != 401
                         }
                         #expect(admitted == Self.audience(of: route, verb).callers(in: setting), "\(name) \(path), \(setting)")
                     }
@@ -170,17 +170,17 @@ struct AccessMatrixTests {
 
     @Test func v3MethodsAdmitExactlyTheExpectedCallers() throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
-        let desk = PasswordDesk(loop: loop)
+        let hasher = PasswordHasher(loop: loop)
         var raise = Etcdserverpb_AlarmRequest()
         raise.action = .activate
         for setting in Setting.all {
             let replica = FakeReplica()
-            let services = V3Services(V3Core(replica, limits: V3Limits(), policy: setting.policy, desk: desk, loop: loop))
+            let services = V3Services(ServiceContext(replica, limits: V3Limits(), policy: setting.policy, hasher: hasher, loop: loop))
             func admitted(to method: V3Method, _ message: ByteBuffer) -> [Caller] {
                 Caller.allCases.filter { caller in
                     setting.install(in: replica)
                     let text = Self.call(method, message, as: caller)
-                    return !Self.refusals.contains { text.contains($0) }
+                    return !Self.authErrors.contains { text.contains($0) }
                 }
             }
             for (path, method) in services.methods {
@@ -195,7 +195,7 @@ struct AccessMatrixTests {
         }
     }
 
-    /// An empty request, except where the handler would refuse that with an authorisation error.
+    /// An empty request, except where the handler would reject that with an authorization error.
     private static func request(for path: String) -> ByteBuffer {
         // Field 1 is the name in each of these, and the create request of a watch.
         if path.contains("Auth/User") { return ByteBuffer(string: "\n\u{3}bob") }
@@ -206,15 +206,15 @@ struct AccessMatrixTests {
     /// The error and the stream messages of a call, as text. Nothing here is asynchronous: no caller sends a password.
     private static func call(_ method: V3Method, _ message: ByteBuffer, as caller: Caller) -> String {
         let client = V3Caller(address: [], commonName: Array(caller.commonName.utf8), token: Array((caller.token ?? "").utf8))
-        defer { client.leave() }
-        let outlet = RecordingOutlet()
+        defer { client.cancel() }
+        let responseStream = RecordingResponseStream()
         // Logging in verifies a password on another thread; `CrossAPIAccessTests` covers it.
         if method.name.hasSuffix("/Authenticate") { return "" }
-        switch method.shape {
+        switch method.handler {
         case .unary(let serve):
-            serve(message, client) { if case .failure(let error) = $0 { outlet.finish(error) } }
-        case .stream(let open): open(client, outlet).receive(message)
+            serve(message, client) { if case .failure(let error) = $0 { responseStream.finish(error) } }
+        case .stream(let open): open(client, responseStream).receive(message)
         }
-        return outlet.text
+        return responseStream.text
     }
 }

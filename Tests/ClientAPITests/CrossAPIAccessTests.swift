@@ -1,63 +1,63 @@
-import Access
+import Auth
 import Foundation
-import ReplicaHost
-import Revisions
+import ReplicaRuntime
+import MVCC
 import TestSupport
 import Testing
 
 @testable import ClientAPI
 
-@Suite("Authorisation across the two APIs, of leases, and with signed tokens")
+@Suite("Authorization across the two APIs, for leases, and with JWTs")
 struct CrossAPIAccessTests {
     private let server: APIServer
-    private let key: TokenKey
+    private let jwt: JWTProvider
 
     init() throws {
-        key = try TokenKey(method: "HS256", publicKey: nil, privateKey: Array("key".utf8), secondsToLive: 3600)
+        jwt = try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array("key".utf8), ttlSeconds: 3600)
         var configuration = ClientAPIConfiguration()
-        configuration.v3.tokenKey = key
+        configuration.v3.jwtProvider = jwt
         server = try APIServer(configuration)
     }
 
     private func post(_ path: String, _ body: String = "{}", as token: String = "") throws -> String {
-        try server.ask("POST", "/v3/\(path)", form: body, fields: token.isEmpty ? "" : "Authorization: \(token)\r\n")
+        try server.send("POST", "/v3/\(path)", form: body, fields: token.isEmpty ? "" : "Authorization: \(token)\r\n")
     }
 
-    private func must(_ path: String, _ body: String = "{}", as token: String = "") throws {
-        let answer = try post(path, body, as: token)
-        try #require(answer.status == 200, "\(path): \(answer)")
+    private func postExpectingOK(_ path: String, _ body: String = "{}", as token: String = "") throws {
+        let response = try post(path, body, as: token)
+        try #require(response.status == 200, "\(path): \(response)")
     }
 
     private func logIn(_ user: String, _ password: String = "pw") throws -> String {
-        let answer = try post("auth/authenticate", #"{"name":"\#(user)","password":"\#(password)"}"#)
-        return String(try #require(answer.firstMatch(of: /"token":"([^"]+)"/), "\(answer)").output.1)
+        let response = try post("auth/authenticate", #"{"name":"\#(user)","password":"\#(password)"}"#)
+        return String(try #require(response.firstMatch(of: /"token":"([^"]+)"/), "\(response)").output.1)
     }
 
     private func enableV3(as token: String = "") throws {
-        try must("auth/user/add", #"{"name":"root","password":"pw"}"#, as: token)
-        try must("auth/user/grant", #"{"user":"root","role":"root"}"#, as: token)
-        try must("auth/enable", as: token)
+        try postExpectingOK("auth/user/add", #"{"name":"root","password":"pw"}"#, as: token)
+        try postExpectingOK("auth/user/grant", #"{"user":"root","role":"root"}"#, as: token)
+        try postExpectingOK("auth/enable", as: token)
     }
 
     private func enableV2() throws {
-        try #require(try server.ask("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"two"}"#).status == 201)
-        try #require(try server.ask("PUT", "/v2/auth/enable").status == 200)
+        try #require(try server.send("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"two"}"#).status == 201)
+        try #require(try server.send("PUT", "/v2/auth/enable").status == 200)
     }
 
     @Test func v2WatchEndsWhenV3AuthenticationIsEnabled() throws {
         let watch = try server.client()
         watch.send(APIServer.request("GET", "/v2/keys/a?wait=true&stream=true"))
-        #expect(try watch.take(through: "\r\n\r\n").hasPrefix("HTTP/1.1 200"))
+        #expect(try watch.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 200"))
         try enableV3()
-        #expect(try watch.take(through: "0\r\n\r\n") == "0\r\n\r\n")
+        #expect(try watch.receive(through: "0\r\n\r\n") == "0\r\n\r\n")
     }
 
     @Test func v3WatchEndsWhenV2AuthenticationIsEnabled() throws {
         let watch = try server.client()
         watch.send(APIServer.request("POST", "/v3/watch", form: #"{"create_request":{"key":"YQ=="}}"#))
-        _ = try watch.take(through: #""created":true"#)
+        _ = try watch.receive(through: #""created":true"#)
         try enableV2()
-        #expect(try watch.take(through: "denied").contains(#""canceled":true"#))
+        #expect(try watch.receive(through: "denied").contains(#""canceled":true"#))
     }
 
     @Test func v2RootLogsInAndEnablesV3Authentication() throws {
@@ -67,19 +67,19 @@ struct CrossAPIAccessTests {
         #expect(try post("kv/range", #"{"key":"YQ=="}"#, as: token).status == 403)
         try enableV3(as: token)
         #expect(try post("auth/disable", as: token).status == 403)
-        try must("kv/range", #"{"key":"YQ=="}"#, as: logIn("root"))
+        try postExpectingOK("kv/range", #"{"key":"YQ=="}"#, as: logIn("root"))
     }
 
-    @Test func userChangeIsAuthorisedAfterCatchingUp() throws {
+    @Test func userChangeIsAuthorizedAfterCatchingUp() throws {
         try server.onLoop { $0.store.heldCatchUps = [] }
         let client = try server.client()
         client.send(APIServer.request("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"mine"}"#))
         try #require(try server.eventually { $0.store.heldCatchUps?.count == 1 })
         try server.onLoop { replica in
-            replica.access.ranges = RangeAccess(isEnabled: true, revision: 2, users: [], roles: [])
+            replica.authStore.v3 = V3AuthStore(isEnabled: true, revision: 2, users: [], roles: [])
             replica.store.heldCatchUps?.removeFirst()(nil)
         }
-        #expect(try client.answer().status == 401)
+        #expect(try client.receiveResponse().status == 401)
     }
 
     @Test(arguments: [false, true])
@@ -87,36 +87,36 @@ struct CrossAPIAccessTests {
         try enableV3()
         let root = try logIn("root")
         func create() throws {
-            try must("auth/user/add", #"{"name":"u","password":"pw"}"#, as: root)
-            try must("auth/user/grant", #"{"user":"u","role":"root"}"#, as: root)
+            try postExpectingOK("auth/user/add", #"{"name":"u","password":"pw"}"#, as: root)
+            try postExpectingOK("auth/user/grant", #"{"user":"u","role":"root"}"#, as: root)
         }
         try create()
         let old = try logIn("u")
-        let revision = try server.onLoop { $0.rangeAccess.revision }
-        let foreign = try #require(key.token("u", revision: revision, at: Int64(Date().timeIntervalSince1970)))
-        for token in [old, foreign] { try must("maintenance/status", as: token) }
+        let revision = try server.onLoop { $0.v3AuthStore.revision }
+        let foreign = try #require(jwt.makeToken("u", revision: revision, at: Int64(Date().timeIntervalSince1970)))
+        for token in [old, foreign] { try postExpectingOK("maintenance/status", as: token) }
         let watch = try server.client()
         let request = #"{"create_request":{"key":"YQ=="}}"#
         watch.send(APIServer.request("POST", "/v3/watch", form: request, fields: "Authorization: \(old)\r\n"))
-        _ = try watch.take(through: #""created":true"#)
+        _ = try watch.receive(through: #""created":true"#)
         if isRecreated {
-            try must("auth/user/delete", #"{"name":"u"}"#, as: root)
+            try postExpectingOK("auth/user/delete", #"{"name":"u"}"#, as: root)
             try create()
         } else {
-            try must("auth/user/changepw", #"{"name":"u","password":"pw"}"#, as: root)
+            try postExpectingOK("auth/user/changepw", #"{"name":"u","password":"pw"}"#, as: root)
         }
-        #expect(try watch.take(through: "denied").contains(#""canceled":true"#))
+        #expect(try watch.receive(through: "denied").contains(#""canceled":true"#))
         for (token, status, error) in [(old, 401, "invalid auth token"), (foreign, 400, "revision of auth store is old")] {
             for path in ["kv/range", "lock/unlock", "election/resign", "maintenance/status", "auth/disable"] {
                 #expect(try post(path, as: token).contains(error), "\(path)")
             }
             #expect(try post("lease/keepalive", as: token).status == status)
-            #expect(try server.ask("GET", "/etclite/backup", fields: "Authorization: \(token)\r\n").status == 401)
+            #expect(try server.send("GET", "/etclite/backup", fields: "Authorization: \(token)\r\n").status == 401)
         }
-        try must("maintenance/status", as: logIn("u"))
+        try postExpectingOK("maintenance/status", as: logIn("u"))
     }
 
-    @Test func waitForAQuorumIsWithdrawnWhenTheClientLeaves() throws {
+    @Test func quorumWaitIsWithdrawnOnDisconnect() throws {
         try server.onLoop { $0.store.heldCatchUps = [] }
         do {
             let client = try server.client()
@@ -128,9 +128,9 @@ struct CrossAPIAccessTests {
     }
 
     @Test func forbiddenRevokeAndLockAreNotProposed() throws {
-        try must("auth/user/add", #"{"name":"u","password":"pw"}"#)
-        try must("lease/grant", #"{"ID":1,"TTL":600}"#)
-        try must("kv/put", #"{"key":"YQ==","lease":1}"#)
+        try postExpectingOK("auth/user/add", #"{"name":"u","password":"pw"}"#)
+        try postExpectingOK("lease/grant", #"{"ID":1,"TTL":600}"#)
+        try postExpectingOK("kv/put", #"{"key":"YQ==","lease":1}"#)
         try enableV3()
         let user = try logIn("u")
         let before = try server.onLoop { $0.clients.count }
@@ -139,25 +139,25 @@ struct CrossAPIAccessTests {
         #expect(try server.onLoop { $0.clients.count } == before)
     }
 
-    @Test func leaseCallsNeedRightsOnTheAttachedKeys() throws {
-        try must("auth/role/add", #"{"name":"r"}"#)
-        try must("auth/role/grant", #"{"name":"r","perm":{"permType":"READWRITE","key":"YQ=="}}"#)
-        try must("auth/role/grant", #"{"name":"r","perm":{"permType":"READ","key":"Yg=="}}"#)
-        try must("auth/user/add", #"{"name":"u","password":"pw"}"#)
-        try must("auth/user/grant", #"{"user":"u","role":"r"}"#)
+    @Test func leaseCallsNeedPermissionsOnAttachedKeys() throws {
+        try postExpectingOK("auth/role/add", #"{"name":"r"}"#)
+        try postExpectingOK("auth/role/grant", #"{"name":"r","perm":{"permType":"READWRITE","key":"YQ=="}}"#)
+        try postExpectingOK("auth/role/grant", #"{"name":"r","perm":{"permType":"READ","key":"Yg=="}}"#)
+        try postExpectingOK("auth/user/add", #"{"name":"u","password":"pw"}"#)
+        try postExpectingOK("auth/user/grant", #"{"user":"u","role":"r"}"#)
         try enableV3()
         let (root, user) = (try logIn("root"), try logIn("u"))
         // More leases than one batch of lookups.
         try server.onLoop { for id in 1...100 { _ = $0.store.apply(.grant(lease: Int64(id), seconds: 600)) } }
         func isDenied(_ call: String, _ token: String) throws -> Bool {
             let body = call == "leases" ? "{}" : call == "timetolive" ? #"{"ID":100,"keys":true}"# : #"{"ID":100}"#
-            let answer = try post("lease/\(call)", body, as: token)
-            #expect(answer.status == 200 || answer.status == 403, "\(answer)")
-            return answer.status == 403
+            let response = try post("lease/\(call)", body, as: token)
+            #expect(response.status == 200 || response.status == 403, "\(response)")
+            return response.status == 403
         }
         let calls = ["keepalive", "timetolive", "leases"]
         for (key, denied): (String, [String]) in [("YQ==", []), ("Yg==", ["keepalive"]), ("Yw==", calls)] {
-            try must("kv/put", #"{"key":"\#(key)","lease":100}"#, as: root)
+            try postExpectingOK("kv/put", #"{"key":"\#(key)","lease":100}"#, as: root)
             #expect(try calls.filter { try isDenied($0, user) } == denied, "\(key)")
             #expect(try calls.filter { try isDenied($0, root) } == [])
         }

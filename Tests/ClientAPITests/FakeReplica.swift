@@ -1,14 +1,14 @@
-import Access
+import Auth
 import Glibc
-import Keyspace
+import V2Store
 import NIOCore
-import ReplicaHost
+import ReplicaRuntime
 import Synchronization
 
-/// A replica in memory: the real key tree over the memory table, at once applied, with a history and watchers.
+/// An in-memory replica: the real v2 store over a memory table, applied synchronously, with history and watchers.
 ///
-/// Confined to its loop like the real one.
-final class FakeReplica: ReplicaDoor {
+/// Confined to its event loop, like the real one.
+final class FakeReplica: V2Backend {
     private struct Listing: Hashable {
         let path: TreePath
         let isRecursive: Bool
@@ -33,13 +33,13 @@ final class FakeReplica: ReplicaDoor {
     var peers: [PeerRecord] = []
     var leader: UInt64 = 0xce2a_822c_ea30_bfca
     var isDiskFull = false
-    /// What every change and quorum read gets instead of an answer.
+    /// If set, every write and quorum read fails with this reason.
     var unavailable: Unavailable?
-    /// Changes wait here for `answerHeld` when not nil.
+    /// If not nil, writes queue here until `applyHeld` is called.
     var held: [() -> Void]?
     private(set) var withdrawn: Set<RequestToken> = []
     var backupResult: Result<BackupCopy, Unavailable> = .failure(.stopped)
-    private(set) var keptCount = 0
+    private(set) var cachedListingCount = 0
     var clients: [[UInt8]] = []
     /// Called with each v2 command before it is applied.
     var onApply: ((Command) -> Void)?
@@ -51,12 +51,12 @@ final class FakeReplica: ReplicaDoor {
     private var watched = WatchedPaths()
     private var watchers: [UInt64: Watcher] = [:]
     private var lastWatcher: UInt64 = 0
-    private var kept: [Listing: ByteBuffer] = [:]
-    private let historyMax = 1000
+    private var cachedListings: [Listing: ByteBuffer] = [:]
+    private let maxHistory = 1000
 
     var watcherCount: Int { watchers.count }
 
-    var origin: AnswerOrigin { status.origin }
+    var origin: ResponseOrigin { status.origin }
 
     var status: ReplicaStatus {
         var status = ReplicaStatus()
@@ -65,7 +65,7 @@ final class FakeReplica: ReplicaDoor {
         status.name = "default"
         status.leader = leader
         status.isLeader = leader == status.memberID
-        status.hindrance = isDiskFull ? .diskFull : nil
+        status.writeStall = isDiskFull ? .diskFull : nil
         status.startTime = 1_533_219_900_000_000_000
         status.leaderSince = 1_533_219_901_500_000_000
         status.term = 2
@@ -78,46 +78,46 @@ final class FakeReplica: ReplicaDoor {
     }
 
     @discardableResult
-    func propose(_ command: Command, client: [UInt8], answer: @escaping (ProposalResult) -> Void) -> RequestToken {
+    func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
         clients.append(client)
         if let unavailable {
-            answer(.unavailable(unavailable))
-            return .answered
+            completion(.unavailable(unavailable))
+            return .completed
         }
         guard held != nil else {
-            apply(command, answer)
-            return .answered
+            apply(command, completion)
+            return .completed
         }
         let token = RequestToken.proposal(UInt64(clients.count))
-        held?.append { [self] in if !withdrawn.contains(token) { apply(command, answer) } }
+        held?.append { [self] in if !withdrawn.contains(token) { apply(command, completion) } }
         return token
     }
 
     func withdraw(_ token: RequestToken) { withdrawn.insert(token) }
 
-    func answerHeld() {
+    func applyHeld() {
         let waiting = held ?? []
         held = nil
-        for answer in waiting { answer() }
+        for work in waiting { work() }
     }
 
-    private func apply(_ command: Command, _ answer: (ProposalResult) -> Void) {
+    private func apply(_ command: Command, _ completion: (ProposalResult) -> Void) {
         onApply?(command)
         raftIndex += 1
-        kept = [:]
+        cachedListings = [:]
         switch tree.apply(command, at: statusNow(), watched: watched) {
         case .success(let event):
-            answer(.applied(event))
+            completion(.applied(event))
             publish([event])
-        case .failure(let refusal): answer(.refused(refusal, index: tree.index))
+        case .failure(let error): completion(.refused(error, index: tree.index))
         }
     }
 
-    /// What the leader does twice a second.
+    /// Expires keys, as the leader does twice a second.
     func expire() {
         guard !tree.table.due(at: statusNow()).isEmpty else { return }
         raftIndex += 1
-        kept = [:]
+        cachedListings = [:]
         let events = tree.expire(at: statusNow(), watched: watched)
         storeStatistics.expires += UInt64(events.count)
         publish(events)
@@ -127,7 +127,7 @@ final class FakeReplica: ReplicaDoor {
         for event in events {
             let shared = SharedEvent(event)
             history.append(shared)
-            if history.count > historyMax { history.removeFirst(history.count - historyMax) }
+            if history.count > maxHistory { history.removeFirst(history.count - maxHistory) }
             for (id, isTwice) in index.watchers(of: event) {
                 guard let watcher = watchers[id], event.index >= watcher.since else { continue }
                 watcher.sink.push(shared, twice: isTwice)
@@ -137,34 +137,34 @@ final class FakeReplica: ReplicaDoor {
         }
     }
 
-    func cached(_ path: TreePath, recursive: Bool) -> CachedReading? {
-        if let body = kept[Listing(path: path, isRecursive: recursive)] { return .listing(body) }
+    func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
+        if let body = cachedListings[Listing(path: path, isRecursive: recursive)] { return .listing(body) }
         switch tree.get(path, recursive: recursive) {
         case .success(.file(let node)): return .file(node)
         case .success(.directory): return nil
-        case .failure(let refusal): return .refused(refusal)
+        case .failure(let error): return .refused(error)
         }
     }
 
-    /// Larger listings are answered with a file.
-    var listingMax = Int.max
+    /// Listings with more nodes than this are returned as a file.
+    var maxListingNodes = Int.max
 
     @discardableResult
     func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?, answer: @escaping (ReadResult) -> Void
+        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?, completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
         if quorum, let unavailable {
-            answer(ReadResult(.unavailable(unavailable), index: 0))
-            return .answered
+            completion(ReadResult(.unavailable(unavailable), index: 0))
+            return .completed
         }
         switch tree.get(path, recursive: recursive) {
-        case .success(.directory(let node, let lines)) where lines.count > listingMax:
+        case .success(.directory(let node, let lines)) where lines.count > maxListingNodes:
             let outcome = encoder.map { ReadResult.Outcome.listed(file(node, at: path, lines, $0)) } ?? .refused(.notAFile(path))
-            answer(ReadResult(outcome, index: tree.index))
-        case .success(let reading): answer(ReadResult(.found(reading), index: tree.index))
-        case .failure(let refusal): answer(ReadResult(.refused(refusal), index: tree.index))
+            completion(ReadResult(outcome, index: tree.index))
+        case .success(let reading): completion(ReadResult(.found(reading), index: tree.index))
+        case .failure(let error): completion(ReadResult(.refused(error), index: tree.index))
         }
-        return .answered
+        return .completed
     }
 
     private func file(
@@ -178,15 +178,15 @@ final class FakeReplica: ReplicaDoor {
         let descriptor = mkstemp(&name)
         unlink(name)
         let count = body.withUnsafeReadableBytes { write(descriptor, $0.baseAddress, $0.count) }
-        precondition(count == body.readableBytes, "cannot write a file of a test")
+        precondition(count == body.readableBytes, "cannot write the listing file")
         return ListingFile(descriptor: descriptor, size: UInt64(count)) { [released] in released.count.add(1, ordering: .relaxed) }
     }
 
-    let released = Released()
+    let released = ReleaseCounter()
 
-    func keep(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
-        keptCount += 1
-        kept[Listing(path: path, isRecursive: recursive)] = body
+    func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
+        cachedListingCount += 1
+        cachedListings[Listing(path: path, isRecursive: recursive)] = body
     }
 
     func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink) -> WatchToken {
@@ -224,52 +224,52 @@ final class FakeReplica: ReplicaDoor {
 
     private(set) var startingMembers = 0
 
-    /// Knows its members, and changes only learners.
-    func change(_ change: MemberChange, answer: @escaping (MemberChangeResult) -> Void) {
+    /// Validates member changes, but applies them only to learners.
+    func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
         if case .add(_, true) = change { startingMembers += 1 }
         switch change {
-        case .add(let urls, _) where members.contains(where: { !Set($0.peerURLs).isDisjoint(with: urls) }): answer(.urlExists)
-        case .add: answer(.refused("etcdserver: this version does not support member changes"))
+        case .add(let urls, _) where members.contains(where: { !Set($0.peerURLs).isDisjoint(with: urls) }): completion(.urlExists)
+        case .add: completion(.refused("etcdserver: this version does not support member changes"))
         case .remove(let id), .update(let id, _):
-            guard let member = members.first(where: { $0.id == id }) else { return answer(.unknown) }
+            guard let member = members.first(where: { $0.id == id }) else { return completion(.unknown) }
             if member.isLearner {
                 members.removeAll { $0.id == id }
                 if case .update(_, let urls) = change { members.append(MemberRecord(id: id, name: "", peerURLs: urls, clientURLs: [], isLearner: true)) }
-                return answer(.done(nil))
+                return completion(.done(nil))
             }
-            if case .update(_, member.peerURLs) = change { return answer(.done(nil)) }
-            answer(.refused("etcdserver: this version does not support member changes"))
+            if case .update(_, member.peerURLs) = change { return completion(.done(nil)) }
+            completion(.refused("etcdserver: this version does not support member changes"))
         }
     }
 
-    var access = AccessState() { didSet { accessVersion += 1 } }
-    private(set) var accessVersion: UInt64 = 0
-    var isAccessEnabled: Bool { access.isEnabled }
-    var onAccessChange: (() -> Void)?
+    var authStore = V2AuthStore() { didSet { authVersion += 1 } }
+    private(set) var authVersion: UInt64 = 0
+    var isV2AuthEnabled: Bool { authStore.isEnabled }
+    var onAuthChange: (() -> Void)?
 
-    func changeAccess(_ command: AccessCommand, client: [UInt8], answer: @escaping (AccessChangeResult) -> Void) {
+    func changeV2Auth(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void) {
         clients.append(client)
-        switch access.apply(command) {
+        switch authStore.apply(command) {
         case .success(let outcome):
-            onAccessChange?()
-            answer(.done(outcome))
-        case .failure(let refusal): answer(.refused(refusal))
+            onAuthChange?()
+            completion(.done(outcome))
+        case .failure(let error): completion(.refused(error))
         }
     }
 
-    var onRangeAccessChange: (() -> Void)?
-    var tokens: [[UInt8]: AccessName] = [:]
+    var onV3AuthChange: (() -> Void)?
+    var tokens: [[UInt8]: AuthName] = [:]
 
-    func changeRangeAccess(_ command: RangeAccessCommand, client: [UInt8], answer: @escaping (RangeAccessChangeResult) -> Void) {
+    func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
         clients.append(client)
-        if case .logIn = command {} else { guard rangeAccess.isRoot(Requester(client).user) else { return answer(.denied) } }
-        switch access.ranges.apply(command) {
+        if case .logIn = command {} else { guard v3AuthStore.isRoot(Requester(client).user) else { return completion(.denied) } }
+        switch authStore.v3.apply(command) {
         case .success(let outcome):
-            if case .loggedIn(let user, let mark) = outcome { tokens[mark] = user.name }
-            onRangeAccessChange?()
-            onAccessChange?()
-            answer(.done(outcome))
-        case .failure(let refusal): answer(.refused(refusal))
+            if case .loggedIn(let user, let digest) = outcome { tokens[digest] = user.name }
+            onV3AuthChange?()
+            onAuthChange?()
+            completion(.done(outcome))
+        case .failure(let error): completion(.refused(error))
         }
     }
 
@@ -282,20 +282,20 @@ final class FakeReplica: ReplicaDoor {
     }
 
     @discardableResult
-    func backup(answer: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
-        answer(backupResult)
-        return .answered
+    func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
+        completion(backupResult)
+        return .completed
     }
 }
 
-/// How many files of listings are not needed any more.
-final class Released: Sendable {
+/// Counts the listing files that have been released.
+final class ReleaseCounter: Sendable {
     let count = Atomic<Int>(0)
 }
 
-extension FakeReplica: RangeAccessDoor {
-    var rangeAccess: RangeAccess { access.ranges }
-    var isRangeAccessEnabled: Bool { access.ranges.isEnabled }
+extension FakeReplica: AuthBackend {
+    var v3AuthStore: V3AuthStore { authStore.v3 }
+    var isV3AuthEnabled: Bool { authStore.v3.isEnabled }
     var appliedIndex: UInt64 { status.appliedIndex }
-    func user(ofToken mark: [UInt8]) -> AccessName? { tokens[mark].flatMap { access.ranges.user($0)?.name } }
+    func user(ofToken digest: [UInt8]) -> AuthName? { tokens[digest].flatMap { authStore.v3.user($0)?.name } }
 }

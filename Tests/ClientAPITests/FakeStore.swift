@@ -1,35 +1,35 @@
 import Glibc
 import NIOCore
-import ReplicaHost
-import Revisions
+import ReplicaRuntime
+import MVCC
 
-/// The store with revisions of `FakeReplica`: the real rules over the memory table, at once applied. Watches are fed from the history as their
-/// sinks take events, which is what the real one does with slow clients.
+/// The MVCC store of `FakeReplica`: the real store over a memory table, applied synchronously. Watches are fed from history
+/// whenever their sinks accept events, as the real replica does for unsynced watchers.
 final class FakeStore {
     fileprivate final class Stream {
-        let sink: any RevisionWatchSink
-        /// With the first revision that each has not been given.
-        var watches: [(watch: RevisionWatch, next: Int64)] = []
-        var progressWanted = 0
+        let sink: any MVCCWatchSink
+        /// Each watch with the next revision to send to it.
+        var watches: [(watch: MVCCWatch, next: Int64)] = []
+        var pendingProgressRequests = 0
 
-        init(_ sink: any RevisionWatchSink) { self.sink = sink }
+        init(_ sink: any MVCCWatchSink) { self.sink = sink }
     }
 
-    var store = RevisionStore(table: MemoryRevisionTable())
+    var store = MVCCStore(table: MemoryMVCCTable())
     var alarms: [MemberAlarm] = []
-    var bytesMax: UInt64 = 1 << 40
+    var quotaBytes: UInt64 = 1 << 40
     var isLearner = false
     /// Called with each command before it is applied.
-    var onApply: ((RevisionCommand) -> Void)?
-    /// Nil: they are answered at once.
+    var onApply: ((MVCCCommand) -> Void)?
+    /// If not nil, catch-up requests queue here instead of completing at once.
     var heldCatchUps: [(Unavailable?) -> Void]?
     var unavailable: Unavailable?
     fileprivate var streams: [UInt64: Stream] = [:]
     fileprivate var lastStream: UInt64 = 0
     fileprivate var dueTimes: [Int64: Double] = [:]
 
-    /// Revisions that go to a watch at a time.
-    private static let sliceMax: Int64 = 100
+    /// The maximum number of revisions sent to a watch at a time.
+    private static let maxRevisionsPerBatch: Int64 = 100
 
     static var seconds: Double {
         var now = timespec()
@@ -37,7 +37,7 @@ final class FakeStore {
         return Double(now.tv_sec) + Double(now.tv_nsec) / 1e9
     }
 
-    func apply(_ command: RevisionCommand) -> RevisionResult<RevisionOutcome> {
+    func apply(_ command: MVCCCommand) -> MVCCResult<MVCCOutcome> {
         if let unavailable { return .unavailable(unavailable) }
         onApply?(command)
         let applied = store.apply(command)
@@ -50,11 +50,11 @@ final class FakeStore {
         if !applied.events.isEmpty { feedAll() }
         switch applied.outcome {
         case .success(let outcome): return .done(outcome, revision: revision)
-        case .failure(let refusal): return .refused(refusal, revision: revision)
+        case .failure(let error): return .refused(error, revision: revision)
         }
     }
 
-    /// What the leader does.
+    /// Expires leases, as the leader does.
     func expireLeases() {
         let now = Self.seconds
         for lease in dueTimes.filter({ $0.value <= now }).keys.sorted() { _ = apply(.revoke(leases: [lease], isExpiry: true)) }
@@ -64,98 +64,98 @@ final class FakeStore {
 
     fileprivate func feed(_ number: UInt64) {
         while let stream = streams[number] {
-            guard let place = stream.watches.firstIndex(where: { $0.next <= store.current }) else { break }
-            guard stream.sink.takesEvents else { return stream.sink.flush() }
-            let (watch, first) = stream.watches[place]
-            let last = min(store.current, first + Self.sliceMax - 1)
-            stream.watches[place].next = last + 1
+            guard let index = stream.watches.firstIndex(where: { $0.next <= store.current }) else { break }
+            guard stream.sink.acceptsEvents else { return stream.sink.flush() }
+            let (watch, first) = stream.watches[index]
+            let last = min(store.current, first + Self.maxRevisionsPerBatch - 1)
+            stream.watches[index].next = last + 1
             let events = store.table.changes(from: first, upTo: last, in: watch.range, wantsPrevious: watch.wantsPrevious)
                 .filter { $0.isDeletion ? !watch.withoutDeletions : !watch.withoutPuts }
-            if !events.isEmpty { stream.sink.events(events.map(SharedRevisionEvent.init), watch: watch.id, revision: store.current) }
+            if !events.isEmpty { stream.sink.events(events.map(SharedMVCCEvent.init), watch: watch.id, revision: store.current) }
         }
         guard let stream = streams[number] else { return }
-        while stream.progressWanted > 0 {
-            stream.progressWanted -= 1
+        while stream.pendingProgressRequests > 0 {
+            stream.pendingProgressRequests -= 1
             stream.sink.progress(watch: nil, revision: store.current)
         }
         stream.sink.flush()
     }
 }
 
-extension FakeReplica: RevisionDoor {
+extension FakeReplica: KVBackend {
     var revisions: (current: Int64, compacted: Int64) { (store.store.current, store.store.compacted) }
 
     @discardableResult
-    func propose(_ command: RevisionCommand, client: [UInt8], answer: @escaping (RevisionResult<RevisionOutcome>) -> Void) -> RequestToken {
+    func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void) -> RequestToken {
         clients.append(client)
-        answer(store.apply(command))
-        return .answered
+        completion(store.apply(command))
+        return .completed
     }
 
     @discardableResult
-    func read(_ operation: Operation, isSerializable: Bool, answer: @escaping (RevisionResult<OperationResult>) -> Void) -> RequestToken {
+    func read(_ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void) -> RequestToken {
         if !isSerializable, let unavailable = store.unavailable {
-            answer(.unavailable(unavailable))
+            completion(.unavailable(unavailable))
         } else {
             switch store.store.read(operation) {
-            case .success(let result): answer(.done(result, revision: store.store.current))
-            case .failure(let refusal): answer(.refused(refusal, revision: store.store.current))
+            case .success(let result): completion(.done(result, revision: store.store.current))
+            case .failure(let error): completion(.refused(error, revision: store.store.current))
             }
         }
-        return .answered
+        return .completed
     }
 
-    func catchUp(answer: @escaping (Unavailable?) -> Void) -> RequestToken {
-        if store.heldCatchUps != nil { store.heldCatchUps?.append(answer) } else { answer(store.unavailable) }
-        return .answered
+    func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
+        if store.heldCatchUps != nil { store.heldCatchUps?.append(completion) } else { completion(store.unavailable) }
+        return .completed
     }
 
     var leases: [Int64] { store.store.table.leases.map(\.id) }
 
-    func keepAlive(lease: Int64, answer: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        if let seconds = store.store.table.seconds(ofLease: lease) { store.dueTimes[lease] = FakeStore.seconds + Double(seconds) }
-        timeToLive(lease: lease, withKeys: false, answer: answer)
+    func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+        if let seconds = store.store.table.grantedTTL(ofLease: lease) { store.dueTimes[lease] = FakeStore.seconds + Double(seconds) }
+        timeToLive(lease: lease, withKeys: false, completion: completion)
     }
 
-    func timeToLive(lease: Int64, withKeys: Bool, answer: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        guard let seconds = store.store.table.seconds(ofLease: lease), let due = store.dueTimes[lease] else { return answer(.success(nil)) }
-        var time = LeaseTime(grantedSeconds: seconds, leftSeconds: Int64(due - FakeStore.seconds))
+    func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+        guard let seconds = store.store.table.grantedTTL(ofLease: lease), let due = store.dueTimes[lease] else { return completion(.success(nil)) }
+        var time = LeaseTime(grantedSeconds: seconds, remainingSeconds: Int64(due - FakeStore.seconds))
         if withKeys { time.keys = store.store.table.keys(ofLease: lease) }
-        answer(.success(time))
+        completion(.success(time))
     }
 
-    func keptAnswer(to request: RangeRequest) -> ByteBuffer? { nil }
+    func cachedResponse(to request: RangeRequest) -> ByteBuffer? { nil }
 
-    func keep(_ answer: ByteBuffer, to request: RangeRequest, revision: Int64) {}
+    func cacheResponse(_ response: ByteBuffer, to request: RangeRequest, revision: Int64) {}
 
-    func openWatches(_ sink: any RevisionWatchSink) -> WatchStreamToken {
+    func openWatches(_ sink: any MVCCWatchSink) -> WatchStreamToken {
         store.lastStream += 1
         store.streams[store.lastStream] = FakeStore.Stream(sink)
         return WatchStreamToken(store.lastStream)
     }
 
-    func add(_ watch: RevisionWatch, to stream: WatchStreamToken) {
-        guard let known = store.streams[stream.number] else { return }
+    func add(_ watch: MVCCWatch, to stream: WatchStreamToken) {
+        guard let existing = store.streams[stream.number] else { return }
         let current = store.store.current
-        known.sink.created(watch: watch.id, revision: current)
+        existing.sink.created(watch: watch.id, revision: current)
         if watch.since > 0, watch.since < store.store.compacted {
-            known.sink.cancelled(watch: watch.id, compacted: store.store.compacted, revision: current)
-            return known.sink.flush()
+            existing.sink.cancelled(watch: watch.id, compacted: store.store.compacted, revision: current)
+            return existing.sink.flush()
         }
-        known.watches.append((watch, watch.since > 0 ? watch.since : current + 1))
-        // Feeding looks at all watches of the stream, and one without a past needs none.
-        if watch.since > 0 { store.feed(stream.number) } else { known.sink.flush() }
+        existing.watches.append((watch, watch.since > 0 ? watch.since : current + 1))
+        // Feeding scans all watches of the stream, and a watch without a start revision has no history to replay.
+        if watch.since > 0 { store.feed(stream.number) } else { existing.sink.flush() }
     }
 
     func cancel(watch: Int64, of stream: WatchStreamToken) {
-        guard let known = store.streams[stream.number], let place = known.watches.firstIndex(where: { $0.watch.id == watch }) else { return }
-        known.watches.remove(at: place)
-        known.sink.cancelled(watch: watch, compacted: nil, revision: store.store.current)
-        known.sink.flush()
+        guard let existing = store.streams[stream.number], let index = existing.watches.firstIndex(where: { $0.watch.id == watch }) else { return }
+        existing.watches.remove(at: index)
+        existing.sink.cancelled(watch: watch, compacted: nil, revision: store.store.current)
+        existing.sink.flush()
     }
 
     func requestProgress(of stream: WatchStreamToken) {
-        store.streams[stream.number]?.progressWanted += 1
+        store.streams[stream.number]?.pendingProgressRequests += 1
         store.feed(stream.number)
     }
 
@@ -166,7 +166,7 @@ extension FakeReplica: RevisionDoor {
     var openStreams: Int { store.streams.count }
 }
 
-extension FakeReplica: OperatorDoor {
+extension FakeReplica: MaintenanceBackend {
     private var states: [KeyValue] {
         store.store.table.changes(from: 1, upTo: store.store.current, in: KeyRange([0], .open), wantsPrevious: false).map(\.state)
     }
@@ -176,41 +176,41 @@ extension FakeReplica: OperatorDoor {
         return (UInt64(bytes), UInt64(bytes))
     }
 
-    var storeBytesMax: UInt64 { store.bytesMax }
-    func mayGrow(by bytes: Int) -> Bool { storeBytes.inUse + UInt64(bytes) <= store.bytesMax }
+    var maxStoreBytes: UInt64 { store.quotaBytes }
+    func mayGrow(by bytes: Int) -> Bool { storeBytes.inUse + UInt64(bytes) <= store.quotaBytes }
 
     var alarms: [MemberAlarm] { store.alarms }
     var isLearner: Bool { store.isLearner }
 
-    func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, answer: @escaping (Unavailable?) -> Void) {
+    func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
         store.alarms.removeAll { $0 == alarm }
         if isRaised { store.alarms.append(alarm) }
-        answer(nil)
+        completion(nil)
     }
 
-    func addLearner(peerURLs: [String], answer: @escaping (MemberChangeResult) -> Void) {
-        if members.contains(where: { !$0.peerURLs.filter(peerURLs.contains).isEmpty }) { return answer(.urlExists) }
+    func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
+        if members.contains(where: { !$0.peerURLs.filter(peerURLs.contains).isEmpty }) { return completion(.urlExists) }
         let member = MemberRecord(id: UInt64(members.count) * 7919, name: "", peerURLs: peerURLs, clientURLs: [], isLearner: true)
         members.append(member)
-        answer(.done(member))
+        completion(.done(member))
     }
 
-    func promote(member: UInt64, answer: @escaping (PromotionResult) -> Void) {
-        guard let known = members.first(where: { $0.id == member }) else { return answer(.unknown) }
-        answer(known.isLearner ? .notInSync : .notALearner)
+    func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void) {
+        guard let existing = members.first(where: { $0.id == member }) else { return completion(.unknown) }
+        completion(existing.isLearner ? .notInSync : .notALearner)
     }
 
-    func moveLeadership(to member: UInt64, answer: @escaping (LeadershipResult) -> Void) { answer(.done) }
+    func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void) { completion(.done) }
 
-    func giveBackSpace(answer: @escaping (Unavailable?) -> Void) { answer(nil) }
+    func reclaimSpace(completion: @escaping (Unavailable?) -> Void) { completion(nil) }
 
-    func hash(revision: Int64, answer: @escaping (RevisionResult<RevisionHash>) -> Void) {
+    func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         let (current, compacted) = revisions
-        if revision > current { return answer(.refused(.futureRevision, revision: current)) }
+        if revision > current { return completion(.refused(.futureRevision, revision: current)) }
         var hash: UInt32 = 2_166_136_261
         for state in states where revision == 0 || state.modified <= revision {
             for byte in state.key + state.value { hash = (hash ^ UInt32(byte)) &* 16_777_619 }
         }
-        answer(.done(RevisionHash(hash: hash, compacted: compacted, revision: revision == 0 ? current : revision), revision: current))
+        completion(.done(MVCCHash(hash: hash, compacted: compacted, revision: revision == 0 ? current : revision), revision: current))
     }
 }

@@ -1,11 +1,11 @@
 import HTTPTransport
-import Keyspace
+import V2Store
 import NIOCore
 import Testing
 
 @testable import ClientAPI
 
-@Suite("From parameters to the operation (v2-keys.md §3, 4)")
+@Suite("v2 keys request parsing")
 struct KeysQueryTests {
     private func operation(_ verb: HTTPVerb, _ text: String) throws -> KeysOperation {
         var parameters = KeysParameters()
@@ -20,19 +20,19 @@ struct KeysQueryTests {
     }
 
     @Test(
-        "prevExist and conditions choose the operation of PUT",
+        "prevExist and the conditions select the operation of a PUT",
         arguments: [
             ("", Command.Operation.set), ("prevExist=false", .create), ("prevExist=true", .update),
             ("prevValue=x", .compareAndSwap), ("prevIndex=3", .compareAndSwap), ("prevIndex=0", .set),
             ("prevExist=true&prevValue=x", .compareAndSwap), ("prevExist=false&prevValue=x", .create),
             ("prevExist=true&prevIndex=0", .update),
         ])
-    func put(text: String, expected: Command.Operation) throws {
+    func putOperationFollowsPrevExistAndConditions(text: String, expected: Command.Operation) throws {
         #expect(try command(.put, text).operation == expected)
     }
 
-    @Test("Conditions are carried where they count, and nowhere else")
-    func conditions() throws {
+    @Test("Conditions are passed only to the operations that use them")
+    func conditionsApplyOnlyToCompareOperations() throws {
         let swap = try command(.put, "prevValue=x&prevIndex=7&value=y")
         #expect(swap.previousValue == Array("x".utf8))
         #expect(swap.previousIndex == 7)
@@ -45,12 +45,12 @@ struct KeysQueryTests {
         #expect(try command(.delete, "prevExist=false&prevValue=x").operation == .compareAndDelete)
     }
 
-    @Test("dir makes directories, and only where something is made")
-    func directories() throws {
+    @Test("dir creates a directory only in operations that can create a node")
+    func dirAppliesOnlyToCreatingOperations() throws {
         for (verb, text) in [(HTTPVerb.put, "dir=1&value=x"), (.put, "dir=1&prevExist=false"), (.post, "dir=1&value=x")] {
-            let made = try command(verb, text)
-            #expect(made.isDirectory)
-            #expect(made.value.isEmpty)
+            let created = try command(verb, text)
+            #expect(created.isDirectory)
+            #expect(created.value.isEmpty)
         }
         for text in ["dir=1&prevExist=true&value=x", "dir=1&prevValue=y&value=x"] {
             let changed = try command(.put, text)
@@ -62,18 +62,18 @@ struct KeysQueryTests {
     }
 
     @Test(
-        "A TTL becomes a time, and one that does not fit becomes never",
+        "A TTL becomes an expiration time; one that overflows means no expiry",
         arguments: [
             ("ttl=0", Int64?.some(1_000_000_000)), ("ttl=5", 6_000_000_000), ("ttl=005", 6_000_000_000), ("ttl=", nil),
             ("", nil), ("ttl=9223372035", 9_223_372_036_000_000_000), ("ttl=9223372036", nil),
             ("ttl=18446744073709551615", nil),
         ])
-    func ttl(text: String, expected: Int64?) throws {
+    func ttlBecomesExpirationUnlessItOverflows(text: String, expected: Int64?) throws {
         #expect(try command(.put, text).expiration == expected)
     }
 
-    @Test("refresh counts where something is there to refresh")
-    func refresh() throws {
+    @Test("refresh is ignored for operations that only create")
+    func refreshIsIgnoredForCreates() throws {
         #expect(try command(.put, "refresh=true&ttl=1").isRefresh)
         #expect(try command(.put, "refresh=true&ttl=1&prevExist=true").isRefresh)
         #expect(try command(.put, "refresh=true&ttl=1&prevIndex=3").isRefresh)
@@ -81,8 +81,8 @@ struct KeysQueryTests {
         #expect(!(try command(.post, "refresh=true&ttl=1")).isRefresh)
     }
 
-    @Test("Reads and watches")
-    func reads() throws {
+    @Test("The parameters of a GET select a read or a watch")
+    func getSelectsReadOrWatch() throws {
         #expect(try operation(.get, "") == .read(recursive: false, quorum: false))
         #expect(try operation(.get, "recursive=1&quorum=1") == .read(recursive: true, quorum: true))
         #expect(try operation(.head, "quorum=true") == .read(recursive: false, quorum: false))
@@ -92,8 +92,8 @@ struct KeysQueryTests {
         #expect(try operation(.get, "wait=true&stream=true&waitIndex=3&recursive=true") == watch)
     }
 
-    @Test("Every spelling of a bool, and nothing else")
-    func bools() throws {
+    @Test("Booleans accept exactly the strings that Go accepts")
+    func booleansAcceptExactlyGoSyntax() throws {
         for text in ["1", "t", "T", "TRUE", "true", "True"] {
             #expect(try operation(.get, "recursive=\(text)") == .read(recursive: true, quorum: false))
         }
@@ -105,8 +105,8 @@ struct KeysQueryTests {
         }
     }
 
-    @Test("Durations as Go prints them")
-    func durations() {
+    @Test("Durations are formatted as in Go")
+    func durationsAreFormattedLikeGo() {
         for (nanoseconds, text) in [
             (Int64(0), "0s"), (7, "7ns"), (1_500, "1.5µs"), (12_300_000, "12.3ms"), (59_100_000_000, "59.1s"),
             (60_000_000_000, "1m0s"), (17_365_913_009_175, "4h49m25.913009175s"), (3_600_000_000_001, "1h0m0.000000001s"),
@@ -117,8 +117,8 @@ struct KeysQueryTests {
         }
     }
 
-    @Test("Paths are cleaned as Go cleans them")
-    func paths() {
+    @Test("Paths are cleaned as in Go")
+    func pathsAreCleanedLikeGo() {
         for (path, clean) in [
             ("", "/"), ("/", "/"), ("//", "/"), ("/a//b/", "/a/b/"), ("/a/./b/..", "/a"), ("/../..", "/"),
             ("/a/../", "/"), ("/.../..a/", "/.../..a/"), ("a", "/a"),

@@ -1,10 +1,10 @@
 import ClientAPI
 import HTTPTransport
-import Keyspace
+import V2Store
 import TestSupport
 import Testing
 
-@Suite("Before the member may serve")
+@Suite("Requests before the member is ready")
 struct NotReadyTests {
     private static let form = "value=1&prevExist=false&ttl=60"
 
@@ -14,74 +14,74 @@ struct NotReadyTests {
         return try APIServer(configuration, isReady: false)
     }
 
-    @Test("Probes are answered, health with the reason")
-    func probes() throws {
+    @Test("Probes are served, and /health reports the reason")
+    func probesAreServedBeforeReady() throws {
         let server = try server()
-        #expect(try server.ask("GET", "/health").body == "{\"health\":\"false\",\"reason\":\"NOT READY, STARTING\"}\n")
-        #expect(try server.ask("GET", "/health").status == 503)
-        #expect(try server.ask("GET", "/version").body.contains("not_decided"))
-        #expect(try server.ask("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
-        #expect(try server.ask("GET", "/nothing").status == 404)
-        #expect(try server.ask("OPTIONS", "/v2/keys/a").status == 200)
-        try server.atDoor { door, replica in
+        #expect(try server.send("GET", "/health").body == "{\"health\":\"false\",\"reason\":\"NOT READY, STARTING\"}\n")
+        #expect(try server.send("GET", "/health").status == 503)
+        #expect(try server.send("GET", "/version").body.contains("not_decided"))
+        #expect(try server.send("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
+        #expect(try server.send("GET", "/nothing").status == 404)
+        #expect(try server.send("OPTIONS", "/v2/keys/a").status == 200)
+        try server.withRouter { router, replica in
             replica.leader = 0
-            door.show(replica)
+            router.attach(replica)
         }
-        #expect(try server.ask("GET", "/health").body.contains("NOT READY, NO LEADER"))
-        #expect(try server.ask("GET", "/debug/vars").status == 200)
-        #expect(try server.ask("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
+        #expect(try server.send("GET", "/health").body.contains("NOT READY, NO LEADER"))
+        #expect(try server.send("GET", "/debug/vars").status == 200)
+        #expect(try server.send("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
     }
 
-    @Test("Requests wait, and are served in the order of their arrival")
-    func waiting() throws {
+    @Test("Queued requests are served in arrival order")
+    func queuedRequestsAreServedInArrivalOrder() throws {
         let server = try server()
         let clients = try (1...3).map { _ in try server.client() }
         for (number, client) in clients.enumerated() {
             client.send(APIServer.request("PUT", "/v2/keys/a", form: "value=\(number)"))
-            // Each arrives before the next.
-            #expect(try server.ask("GET", "/version").status == 200)
+            // Ensures that each request arrives before the next.
+            #expect(try server.send("GET", "/version").status == 200)
         }
-        try server.atDoor { door, replica in door.open(replica) }
-        for client in clients { #expect(try client.answer().status < 300) }
-        #expect(try server.ask("GET", "/v2/keys/a").contains("\"value\":\"2\""))
+        try server.withRouter { router, replica in router.startServing(replica) }
+        for client in clients { #expect(try client.receiveResponse().status < 300) }
+        #expect(try server.send("GET", "/v2/keys/a").contains("\"value\":\"2\""))
     }
 
-    @Test("For as long as a request may take, counted from their arrival", arguments: ["/v2/keys/a", "/v2/members"])
-    func timeout(path: String) throws {
+    @Test("A queued request times out, counted from its arrival", arguments: ["/v2/keys/a", "/v2/members"])
+    func queuedRequestTimesOut(path: String) throws {
         let server = try server(milliseconds: 200)
-        let answer = try server.ask("GET", path)
-        #expect(answer.contains("etcdserver: request timed out"))
-        #expect(answer.status == (path == "/v2/members" ? 503 : 500))
-        try server.atDoor { door, replica in door.open(replica) }
-        #expect(try server.ask("GET", "/v2/keys").status == 200)
+        let response = try server.send("GET", path)
+        #expect(response.contains("etcdserver: request timed out"))
+        #expect(response.status == (path == "/v2/members" ? 503 : 500))
+        try server.withRouter { router, replica in router.startServing(replica) }
+        #expect(try server.send("GET", "/v2/keys").status == 200)
     }
 
-    @Test("Nothing is done for a client that has left", arguments: [true, false])
-    func gone(isHalf: Bool) throws {
+    @Test("The request of a disconnected client is not applied", arguments: [true, false])
+    func disconnectedClientsRequestIsNotApplied(isHalfClose: Bool) throws {
         let server = try server()
         for number in 1...20 {
             let client = try server.client()
             client.send(APIServer.request("PUT", "/v2/keys/lock\(number)", form: Self.form))
-            #expect(try server.ask("GET", "/version").status == 200)
-            guard isHalf else { continue }
+            #expect(try server.send("GET", "/version").status == 200)
+            guard isHalfClose else { continue }
             client.endOutput()
-            #expect(try client.takeAll().contains("\"errorCode\":300"))
+            #expect(try client.receiveAll().contains("\"errorCode\":300"))
         }
         let last = try server.client()
         last.send(APIServer.request("PUT", "/v2/keys/here", form: Self.form))
-        // All that was closed before has been seen by then.
-        #expect(try server.ask("GET", "/version").status == 200)
-        try server.atDoor { door, replica in door.open(replica) }
-        #expect(try last.answer().status == 201)
-        let listing = try server.ask("GET", "/v2/keys")
+        // After this round trip, the server has seen all earlier disconnects.
+        #expect(try server.send("GET", "/version").status == 200)
+        try server.withRouter { router, replica in router.startServing(replica) }
+        #expect(try last.receiveResponse().status == 201)
+        let listing = try server.send("GET", "/v2/keys")
         #expect(listing.contains("\"/here\""))
         #expect(!listing.contains("lock"), "\(listing)")
     }
 
-    @Test("No more wait than there is room for; the next is told at once")
-    func crowd() throws {
+    @Test("A request is rejected immediately when the queue is full")
+    func fullQueueRejectsImmediately() throws {
         var configuration = ClientAPIConfiguration()
-        configuration.heldRequestsMax = 8
+        configuration.maxQueuedRequests = 8
         let server = try APIServer(configuration, isReady: false)
         let clients = try (0..<8).map { _ in
             let client = try server.client()
@@ -89,19 +89,19 @@ struct NotReadyTests {
             return client
         }
         #expect(try server.eventuallyAtListener { $0.requestsTotal == 8 })
-        #expect(try server.ask("GET", "/v2/keys/a").contains("too many requests"))
-        try server.atDoor { door, replica in door.open(replica) }
-        for client in clients { #expect(try client.answer().status == 404) }
+        #expect(try server.send("GET", "/v2/keys/a").contains("too many requests"))
+        try server.withRouter { router, replica in router.startServing(replica) }
+        for client in clients { #expect(try client.receiveResponse().status == 404) }
     }
 
-    @Test("Nor more bytes")
-    func bytes() throws {
+    @Test("The queue also limits its total size in bytes")
+    func queueLimitsTotalBytes() throws {
         let server = try server()
         let form = "value=" + String(repeating: "a", count: 9_000_000)
         let first = try server.client()
         first.send(APIServer.request("PUT", "/v2/keys/a", form: form))
         #expect(try server.eventuallyAtListener { $0.requestsTotal == 1 })
-        #expect(try server.ask("PUT", "/v2/keys/b", form: form).contains("too many requests"))
-        #expect(try server.ask("GET", "/version").status == 200)
+        #expect(try server.send("PUT", "/v2/keys/b", form: form).contains("too many requests"))
+        #expect(try server.send("GET", "/version").status == 200)
     }
 }

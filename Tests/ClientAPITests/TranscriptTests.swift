@@ -2,26 +2,26 @@ import Foundation
 import TestSupport
 import Testing
 
-/// `Transcripts/*.http`: requests and the bytes of their answers, section by section of v2-keys.md.
+/// Replays `Transcripts/*.http`: v2 API requests and the exact bytes of their responses.
 ///
-/// A file starts with an empty store. A step begins with `###`, then comes the request (host, lengths and the content
-/// type of a form are added), `<<<`, and the answer without `Date` and CORS lines; a body that does not end in a newline
-/// ends in a backslash. Lines with `!` before the request set the scene. `REWRITE=1` writes the answers anew: read the
-/// difference before you keep it.
+/// Each file starts with an empty store. A step starts with `###`, followed by the request (the host, lengths and a form's
+/// content type are added), `<<<`, and the response without its `Date` and CORS headers. A body that does not end in a newline
+/// ends in a backslash. Lines starting with `!` before the request set up the server. `REWRITE=1` regenerates the responses;
+/// review the diff before committing it.
 @Suite("Transcripts")
 struct TranscriptTests {
-    private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+    private static let directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         .appendingPathComponent("Transcripts")
 
-    static let names = ((try? FileManager.default.contentsOfDirectory(atPath: folder.path)) ?? [])
+    static let names = ((try? FileManager.default.contentsOfDirectory(atPath: directory.path)) ?? [])
         .filter { $0.hasSuffix(".http") }.sorted()
 
-    @Test("There are transcripts")
-    func exist() { #expect(Self.names.count >= 9) }
+    @Test("The transcript files are found")
+    func transcriptsAreFound() { #expect(Self.names.count >= 9) }
 
-    @Test("Answers are what the transcript says", arguments: names)
-    func transcript(name: String) throws {
-        let file = Self.folder.appendingPathComponent(name)
+    @Test("Responses match the transcript", arguments: names)
+    func responsesMatchTranscript(name: String) throws {
+        let file = Self.directory.appendingPathComponent(name)
         let text = try String(contentsOf: file, encoding: .utf8)
         let server = try APIServer()
         var written = ""
@@ -31,11 +31,11 @@ struct TranscriptTests {
             let parts = step.components(separatedBy: "\n<<<\n")
             let request = parts[0].trimmingCharacters(in: .newlines)
             let expected = parts.count > 1 ? parts[1].trimmingCharacters(in: .newlines) : ""
-            let answer = try Self.play(request, on: server)
+            let response = try Self.play(request, on: server)
             if ProcessInfo.processInfo.environment["REWRITE"] == nil {
-                #expect(answer == expected, "\(request)")
+                #expect(response == expected, "\(request)")
             }
-            written += "\n### \(request)\n<<<\n\(answer)\n"
+            written += "\n### \(request)\n<<<\n\(response)\n"
         }
         if ProcessInfo.processInfo.environment["REWRITE"] != nil {
             try written.write(to: file, atomically: true, encoding: .utf8)
@@ -59,12 +59,12 @@ struct TranscriptTests {
         let client = try RawClient(port: toPeer ? server.peerPort : server.port)
         let request = APIServer.request(first[0], first[1], form: isForm ? body : nil, fields: fields)
         client.send(isForm ? request : request + body)
-        var answer = try client.answer(isHead: first[0] == "HEAD")
-        let cors = answer.components(separatedBy: "\n").filter { $0.hasPrefix("Access-Control-") }
+        var response = try client.receiveResponse(isHead: first[0] == "HEAD")
+        let cors = response.components(separatedBy: "\n").filter { $0.hasPrefix("Access-Control-") }
         if !toPeer { #expect(cors.count == 3, "\(step)") }
-        for line in cors { answer = answer.replacingOccurrences(of: line + "\n", with: "") }
-        if answer.hasSuffix("\n\n") { return answer.trimmingCharacters(in: .newlines) }
-        return answer.hasSuffix("\n") ? String(answer.dropLast()) : answer + "\\"
+        for line in cors { response = response.replacingOccurrences(of: line + "\n", with: "") }
+        if response.hasSuffix("\n\n") { return response.trimmingCharacters(in: .newlines) }
+        return response.hasSuffix("\n") ? String(response.dropLast()) : response + "\\"
     }
 }
 
@@ -81,7 +81,7 @@ extension APIServer {
         case ("leader", .some(let number)): try onLoop { $0.leader = UInt64(number) }
         case ("full", .some(let number)): try onLoop { $0.isDiskFull = number != 0 }
         case ("timeout", .some(let number)): try onLoop { $0.unavailable = number == 0 ? nil : .timedOut }
-        default: Issue.record("unknown scene: \(words)")
+        default: Issue.record("unknown setup directive: \(words)")
         }
     }
 }

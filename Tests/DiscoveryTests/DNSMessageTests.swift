@@ -2,8 +2,8 @@ import Testing
 
 @testable import Discovery
 
-/// Makes answers byte by byte.
-struct AnswerBytes {
+/// Builds DNS responses byte by byte.
+struct DNSResponseBuilder {
     var bytes: [UInt8]
 
     init(id: UInt16, flags: UInt16 = 0x8180, name: String, answers: UInt16) {
@@ -17,7 +17,7 @@ struct AnswerBytes {
         text.split(separator: ".").flatMap { [UInt8($0.utf8.count)] + Array($0.utf8) } + [0]
     }
 
-    /// - Parameter owner: the bytes of a name; by default a pointer to the question's.
+    /// - Parameter owner: An encoded name; by default a pointer to the name in the question.
     mutating func add(_ type: UInt16, _ data: [UInt8], owner: [UInt8] = [0xc0, 12]) {
         bytes += owner + Self.short(type) + Self.short(1) + [0, 0, 0, 60] + Self.short(UInt16(data.count)) + data
     }
@@ -27,70 +27,70 @@ struct AnswerBytes {
     }
 }
 
-@Suite("Messages of the domain name system (RFC 1035, RFC 2782)")
+@Suite("DNS messages (RFC 1035, RFC 2782)")
 struct DNSMessageTests {
-    @Test("A question is as in the RFC")
-    func question() {
+    @Test("A query is encoded as the RFC specifies")
+    func queryEncodingMatchesRFC() {
         #expect(
-            DNSMessage.question("_a._tcp.b.", id: 0x1234) == [
+            DNSMessage.query("_a._tcp.b.", id: 0x1234) == [
                 0x12, 0x34, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 2, 0x5f, 0x61, 4, 0x5f, 0x74, 0x63, 0x70, 1, 0x62, 0, 0, 33, 0, 1,
             ])
         for name in ["", ".", "a..b", String(repeating: "a", count: 64), Array(repeating: "abcdefg", count: 40).joined(separator: ".")] {
-            #expect(DNSMessage.question(name, id: 1) == nil, "\(name)")
+            #expect(DNSMessage.query(name, id: 1) == nil, "\(name)")
         }
     }
 
-    @Test("An answer with records, aliases and what is of no interest; names compressed and in any case")
-    func answer() throws {
-        var made = AnswerBytes(id: 7, name: "_X._tcp.Example.test", answers: 4)
-        made.add(5, [3] + Array("alt".utf8) + [0xc0, 20])
-        made.add(1, [127, 0, 0, 1])
-        made.addService(2380, "Infra0.example.test", owner: [3] + Array("alt".utf8) + [0xc0, 20])
-        made.add(33, [0, 1, 0, 2, 0, 80] + [0xc0, 20])
-        let message = try #require(DNSMessage(answer: made.bytes))
+    @Test("A response yields its SRV and CNAME records, with compressed and mixed-case names")
+    func responseYieldsSRVAndCNAMERecords() throws {
+        var builder = DNSResponseBuilder(id: 7, name: "_X._tcp.Example.test", answers: 4)
+        builder.add(5, [3] + Array("alt".utf8) + [0xc0, 20])
+        builder.add(1, [127, 0, 0, 1])
+        builder.addService(2380, "Infra0.example.test", owner: [3] + Array("alt".utf8) + [0xc0, 20])
+        builder.add(33, [0, 1, 0, 2, 0, 80] + [0xc0, 20])
+        let message = try #require(DNSMessage(response: builder.bytes))
         #expect(message.id == 7 && message.code == 0 && !message.isTruncated && message.name == "_x._tcp.example.test")
         #expect(message.records.map(\.owner) == ["_x._tcp.example.test", "alt.example.test", "_x._tcp.example.test"])
         #expect(
             message.records.map(\.record) == [
                 .alias(target: "alt.example.test"),
-                .service(ServiceRecord(priority: 1, weight: 2, port: 2380, target: "infra0.example.test")),
-                .service(ServiceRecord(priority: 1, weight: 2, port: 80, target: "example.test")),
+                .service(SRVRecord(priority: 1, weight: 2, port: 2380, target: "infra0.example.test")),
+                .service(SRVRecord(priority: 1, weight: 2, port: 80, target: "example.test")),
             ])
     }
 
-    @Test("Names that lead in circles, forward, beyond the end or are too long are none")
-    func badNames() {
-        func isRead(_ name: [UInt8]) -> Bool {
-            var made = AnswerBytes(id: 1, name: "a.test", answers: 1)
-            made.add(33, [0, 0, 0, 0, 0, 1] + name)
-            return DNSMessage(answer: made.bytes) != nil
+    @Test("Names that loop, point forward, overrun the message or are too long are rejected")
+    func malformedNamesAreRejected() {
+        func isAccepted(_ name: [UInt8]) -> Bool {
+            var builder = DNSResponseBuilder(id: 1, name: "a.test", answers: 1)
+            builder.add(33, [0, 0, 0, 0, 0, 1] + name)
+            return DNSMessage(response: builder.bytes) != nil
         }
-        #expect(isRead([1, 0x62, 0xc0, 12]))
-        // The place of the name itself, one behind it, one beyond the end, a label beyond the end, a kind of label that does not exist.
-        let place = UInt8(AnswerBytes(id: 1, name: "a.test", answers: 1).bytes.count + 12 + 6)
-        #expect(!isRead([0xc0, place]))
-        #expect(!isRead([0xc0, place + 2, 0]))
-        #expect(!isRead([0xff, 0xff]))
-        #expect(!isRead([63, 0x62]))
-        #expect(!isRead([0x80, 0x62, 0]))
-        #expect(!isRead([1, 0x0a, 0]))
-        #expect(!isRead(Array(repeating: [UInt8(3), 0x61, 0x61, 0x61], count: 70).flatMap { $0 } + [0]))
-        // Loops by two pointers.
-        #expect(!isRead([1, 0x62, 0xc0, place]))
+        #expect(isAccepted([1, 0x62, 0xc0, 12]))
+        // Pointers to the name itself, past it and past the end; a label past the end; an unknown label type.
+        let offset = UInt8(DNSResponseBuilder(id: 1, name: "a.test", answers: 1).bytes.count + 12 + 6)
+        #expect(!isAccepted([0xc0, offset]))
+        #expect(!isAccepted([0xc0, offset + 2, 0]))
+        #expect(!isAccepted([0xff, 0xff]))
+        #expect(!isAccepted([63, 0x62]))
+        #expect(!isAccepted([0x80, 0x62, 0]))
+        #expect(!isAccepted([1, 0x0a, 0]))
+        #expect(!isAccepted(Array(repeating: [UInt8(3), 0x61, 0x61, 0x61], count: 70).flatMap { $0 } + [0]))
+        // A loop through a label and a pointer.
+        #expect(!isAccepted([1, 0x62, 0xc0, offset]))
     }
 
-    @Test("Any cut and any flipped byte of an answer is read or refused, and nothing else happens")
-    func fuzz() {
-        var made = AnswerBytes(id: 7, name: "_x._tcp.example.test", answers: 2)
-        made.addService(2380, "infra0.example.test")
-        made.add(33, [0, 1, 0, 2, 0, 80, 0xc0, 20])
-        for end in made.bytes.indices { _ = DNSMessage(answer: Array(made.bytes[..<end])) }
-        #expect(DNSMessage(answer: Array(made.bytes.dropLast())) == nil)
-        for place in made.bytes.indices {
+    @Test("No truncation or single-byte change of a response crashes the decoder")
+    func truncatedOrMutatedResponseDoesNotCrash() {
+        var builder = DNSResponseBuilder(id: 7, name: "_x._tcp.example.test", answers: 2)
+        builder.addService(2380, "infra0.example.test")
+        builder.add(33, [0, 1, 0, 2, 0, 80, 0xc0, 20])
+        for end in builder.bytes.indices { _ = DNSMessage(response: Array(builder.bytes[..<end])) }
+        #expect(DNSMessage(response: Array(builder.bytes.dropLast())) == nil)
+        for offset in builder.bytes.indices {
             for value in UInt8.min ... .max {
-                var bytes = made.bytes
-                bytes[place] = value
-                _ = DNSMessage(answer: bytes)
+                var bytes = builder.bytes
+                bytes[offset] = value
+                _ = DNSMessage(response: bytes)
             }
         }
     }
@@ -98,9 +98,9 @@ struct DNSMessageTests {
 
 @Suite("resolv.conf(5)")
 struct ResolverConfigurationTests {
-    @Test("What it says, what it does not, and what nobody can mean")
-    func parsing() {
-        let told = ResolverConfiguration(
+    @Test("Parsing applies defaults and clamps values that are out of range")
+    func parsingAppliesDefaultsAndLimits() {
+        let parsed = ResolverConfiguration(
             parsing: """
                 # comment
                 domain one.test
@@ -111,15 +111,15 @@ struct ResolverConfigurationTests {
                 nameserver 10.0.0.4
                 options timeout:1 attempts:900 ndots:2 rotate
                 """)
-        #expect(told.servers.map(\.address) == ["10.0.0.1", "::1", "10.0.0.3"])
-        #expect(told.search == ["a.test", "b.test"])
-        #expect(told.timeoutSeconds == 1 && told.attempts == 5 && told.dotsMin == 2)
+        #expect(parsed.servers.map(\.address) == ["10.0.0.1", "::1", "10.0.0.3"])
+        #expect(parsed.search == ["a.test", "b.test"])
+        #expect(parsed.timeoutSeconds == 1 && parsed.attempts == 5 && parsed.minDots == 2)
         let empty = ResolverConfiguration(parsing: "")
         #expect(empty.servers.map(\.address) == ["127.0.0.1"] && empty.timeoutSeconds == 5 && empty.attempts == 2)
     }
 
-    @Test("A name with dots is asked for as it is first, with a dot at the end only so")
-    func candidates() {
+    @Test("A name with dots is tried as is first, and a rooted name only as is")
+    func candidatesFollowNdotsRule() {
         var configuration = ResolverConfiguration()
         configuration.search = ["a.test", "b."]
         #expect(configuration.candidates("x.y") == ["x.y", "x.y.a.test", "x.y.b"])

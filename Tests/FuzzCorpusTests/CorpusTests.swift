@@ -3,7 +3,8 @@ import FuzzTargets
 import TestSupport
 import Testing
 
-/// Replays the inputs of `tools/fuzz` without the sanitizer. A regression ends the process; `fuzzer replay` then names the input.
+/// Replays the inputs of `tools/fuzz` without the sanitizer. A regression crashes the process; `fuzzer replay` then names the
+/// input.
 @Suite("Fuzz corpus")
 struct CorpusTests {
     @Test("Each seed is a valid input", arguments: FuzzTarget.all)
@@ -11,7 +12,7 @@ struct CorpusTests {
         for (number, seed) in try target.seeds().enumerated() { #expect(try target.run(seed), "seed \(number)") }
     }
 
-    @Test("No input of the kept corpus ends the process", arguments: FuzzTarget.all)
+    @Test("No input of the saved corpus crashes the process", arguments: FuzzTarget.all)
     func targetSurvivesItsCorpus(target: FuzzTarget) throws {
         let directory = try TemporaryDirectory()
         let archive = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/corpus.tar.gz"

@@ -1,15 +1,15 @@
 import Foundation
-import Keyspace
+import V2Store
 import Raft
 import Recovery
-import Revisions
+import MVCC
 import SQLite
 import Storage
 
 extension FuzzTarget {
     /// Input: records that each change a valid backup, which is then restored and checked.
     ///
-    /// A record is a kind, two bytes that select a place, and data. Kind 0 overwrites bytes of the file. The other kinds change
+    /// A record is a kind, two bytes that select a position, and data. Kind 0 overwrites bytes of the file. The other kinds change
     /// a cell or delete a row through SQLite, as an attacker would: such a file has correct page checksums.
     static let backup = FuzzTarget(name: "backup") {
         // The cell edits select a row that does not exist, so each seed leaves the backup valid.
@@ -33,7 +33,7 @@ extension FuzzTarget {
     }
 }
 
-/// Returns the findings of `check` in the restored directory, or nil if `restore` refuses the source.
+/// Returns the findings of `check` in the restored directory, or nil if `restore` rejects the source.
 func restoreAndCheck(_ source: String, into directory: String) throws -> [Finding]? {
     guard (try? Restore(name: nil, peerURLs: nil, token: "fuzz").run(source, into: directory)) != nil else { return nil }
     return try Check.run(directory).findings
@@ -49,7 +49,7 @@ private struct ValidBackup: Sendable {
 
     private init(_ path: String) throws {
         let identity = Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz")
-        _ = try BackupFile.make(to: path, identity: identity) { (new: TreeImport) throws(StorageError) in
+        _ = try BackupFile.make(to: path, identity: identity) { (new: StateImport) throws(StorageError) in
             for path in ["/a", "/d/b"] {
                 var command = Command(.set, TreePath(path))
                 (command.value, command.expiration) = ([UInt8](repeating: 0x76, count: path.count * 300), 1 << 62)

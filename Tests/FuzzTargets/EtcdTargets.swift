@@ -1,10 +1,10 @@
-import EtcdFiles
-import EtcdMessages
+import EtcdFormats
+import EtcdProto
 import Foundation
 import Recovery
-import Revisions
+import MVCC
 import SwiftProtobuf
-import Wire
+import Codec
 
 /// The targets for a data directory of etcd. `EtcdDirectory` describes their input.
 extension FuzzTarget {
@@ -13,13 +13,13 @@ extension FuzzTarget {
         try withScratchDirectory { path in
             try EtcdDirectory.write(input, to: path)
             let database: Void? = try? readDatabase(path + "/member/snap/db")
-            let snapshot = try? NewestSnapshot(path + "/member/snap")
+            let snapshot = try? LatestSnapshot(path + "/member/snap")
             let log: Void? = try? readLog(path + "/member/wal", after: snapshot?.index ?? 0)
             return database != nil && snapshot != nil && log != nil
         }
     }
 
-    /// Imports the directory, which is much slower than reading it. Then checks the result, which must not end the process.
+    /// Imports the directory, which is much slower than reading it. Then checks the result, which must not crash.
     static let etcdImport = FuzzTarget(name: "etcd-import", seeds: EtcdDirectory.seeds) { input in
         try withScratchDirectory { path in
             try EtcdDirectory.write(input, to: path + "/etcd")
@@ -31,17 +31,17 @@ extension FuzzTarget {
 private func readDatabase(_ path: String) throws {
     try? SnapshotDigest.verify(path)
     _ = try? SnapshotSummary(path)
-    var keys = try RevisionDatabase(path).keys()
+    var keys = try MVCCDatabase(path).keys()
     while try keys.next() != nil {}
 }
 
 private func readLog(_ path: String, after index: UInt64) throws {
-    let log = try EntryLog(path, after: index)
+    let log = try EtcdWAL(path, after: index)
     var stores = MemoryStores()
-    for place in 0..<log.count {
-        switch try log.effect(of: place).effect {
-        case .keys(let command, let time): stores.apply(command, at: time)
-        case .revisions(let command): stores.apply(command)
+    for position in 0..<log.count {
+        switch try log.effect(of: position).effect {
+        case .v2(let command, let time): stores.apply(command, at: time)
+        case .mvcc(let command): stores.apply(command)
         default: break
         }
     }
@@ -54,8 +54,8 @@ private func readLog(_ path: String, after index: UInt64) throws {
 /// or zero for data that is appended without framing.
 enum EtcdDirectory {
     static func write(_ input: [UInt8], to path: String) throws {
-        for folder in ["snap", "wal"] {
-            try FileManager.default.createDirectory(atPath: "\(path)/member/\(folder)", withIntermediateDirectories: true)
+        for subdirectory in ["snap", "wal"] {
+            try FileManager.default.createDirectory(atPath: "\(path)/member/\(subdirectory)", withIntermediateDirectories: true)
         }
         let records = Records.split(input)
         let files = [
@@ -135,9 +135,9 @@ enum EtcdDirectory {
         (change.nodeID, change.context) = (1, Data(#"{"id":1,"peerURLs":["http://a:2380"],"name":"a"}"#.utf8))
         let bodies =
             try [change.serializedData()] + requests.map { try Etcdfiles_InternalRaftRequest(jsonString: $0).serializedData() }
-        let entries: [[UInt8]] = try bodies.enumerated().map { place, body in
+        let entries: [[UInt8]] = try bodies.enumerated().map { position, body in
             var entry = Etcdfiles_Entry()
-            (entry.type, entry.term, entry.index, entry.data) = (place == 0 ? .confChange : .normal, 1, UInt64(place + 1), body)
+            (entry.type, entry.term, entry.index, entry.data) = (position == 0 ? .confChange : .normal, 1, UInt64(position + 1), body)
             let encoded: [UInt8] = try entry.serializedBytes()
             return [2] + encoded
         }
@@ -163,8 +163,8 @@ enum EtcdDirectory {
         file += end
         file.replaceSubrange(..<beginning.count, with: beginning)
         // The writer has no way to set the index, so the key of the finished compaction is overwritten with it.
-        if let place = file.firstRange(of: bytes("finishedCompactRev"))?.lowerBound {
-            file.replaceSubrange(place..<place + 24, with: bytes("consistent_index") + UInt64(1).inBigEndian)
+        if let offset = file.firstRange(of: bytes("finishedCompactRev"))?.lowerBound {
+            file.replaceSubrange(offset..<offset + 24, with: bytes("consistent_index") + UInt64(1).inBigEndian)
             // The lengths of its key and value.
             file.replace([18, 0, 0, 0, 17, 0, 0, 0], with: [16, 0, 0, 0, 8, 0, 0, 0], maxReplacements: 1)
         }

@@ -1,4 +1,4 @@
-import EtcdMessages
+import EtcdProto
 import SwiftProtobuf
 
 /// A method of the v3 API with a valid request for the store of `FuzzedPort.client`.
@@ -103,7 +103,8 @@ struct ExampleCall: Sendable {
             #"{"role":"root","key":"YQ==","range_end":"Yw=="}"#),
     ]
 
-    /// Positions in `all`: each call behind the calls that create what it refers to. The first call of each list succeeds.
+    /// Sequences of positions in `all`: each call preceded by the calls that create what it refers to. The first call of each
+    /// succeeds.
     static var sequences: [[Int]] {
         func positions(_ paths: String...) -> [Int] { paths.compactMap { path in all.firstIndex { $0.path == path } } }
         return all.indices.map { position in

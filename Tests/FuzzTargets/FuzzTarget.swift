@@ -2,8 +2,8 @@ import Foundation
 
 /// One parser of untrusted bytes, as a function that libFuzzer and the tests can call.
 ///
-/// A finding ends the process: by a trap in the code under test, or by a `precondition` of the target. `tools/fuzz` runs the
-/// targets, and `FuzzCorpusTests` replays their seeds and the kept corpus. Changing an input format invalidates that corpus.
+/// A finding crashes the process, by a trap in the code under test or by a `precondition` of the target. `tools/fuzz` runs the
+/// targets, and `FuzzCorpusTests` replays their seeds and the saved corpus. Changing an input format invalidates that corpus.
 package struct FuzzTarget: Sendable, CustomStringConvertible {
     package let name: String
     /// Valid inputs. A test checks that each is accepted, so a target cannot silently stop reaching its parser.

@@ -2,11 +2,11 @@ import ClientAPI
 import Glibc
 import GRPCTransport
 import HTTPTransport
-import Keyspace
+import V2Store
 import NIOCore
 import NIOPosix
-import Revisions
-import Wire
+import MVCC
+import Codec
 
 /// A listener that serves one connection on a unix socket, with fresh state for each input.
 ///
@@ -18,19 +18,19 @@ final class FuzzedPort {
     private var cleanUp: (() -> Void)?
 
     private static let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
-    /// A request may wait for ever, for a lock for example. The client gives up after this many idle turns of the loop.
-    private static let maxIdleTurns = 5
+    /// A request may wait forever, for a lock for example. The client gives up after this many idle event-loop ticks.
+    private static let maxIdleTicks = 5
 
     init(_ listener: Listener, cleanUp: @escaping () -> Void) { (self.listener, self.cleanUp) = (listener, cleanUp) }
 
-    /// Sends each piece after the server has read the one before, and returns everything that the server sent.
-    static func exchange(_ pieces: [[UInt8]], with make: @escaping Make) throws -> [UInt8] {
+    /// Sends each chunk after the server has read the previous one, and returns everything that the server sent.
+    static func exchange(_ chunks: [[UInt8]], with make: @escaping Make) throws -> [UInt8] {
         try withScratchDirectory { directory in
             let path = directory + "/socket"
             let port = try loop.submit { NIOLoopBound(try make(loop, directory), eventLoop: loop) }.wait()
             let received = Result {
                 _ = try loop.flatSubmit { port.value.listener?.bind(.unix(path: path)) ?? loop.makeSucceededFuture(nil) }.wait()
-                return try talk(pieces, to: path)
+                return try sendAndReceive(chunks, to: path)
             }
             try loop.submit { port.value.close() }.wait()
             return try received.get()
@@ -44,16 +44,16 @@ final class FuzzedPort {
         (listener, cleanUp) = (nil, nil)
     }
 
-    private static func talk(_ pieces: [[UInt8]], to path: String) throws -> [UInt8] {
+    private static func sendAndReceive(_ chunks: [[UInt8]], to path: String) throws -> [UInt8] {
         let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0)
         defer { Glibc.close(descriptor) }
         guard try SocketAddress(unixDomainSocketPath: path).withSockAddr({ connect(descriptor, $0, socklen_t($1)) }) == 0 else {
             throw IOError(errnoCode: errno, reason: "connect to \(path)")
         }
         var received: [UInt8] = []
-        for piece in pieces where !piece.isEmpty {
+        for chunk in chunks where !chunk.isEmpty {
             // The server may have closed the connection; then the rest is not needed.
-            guard send(descriptor, piece, piece.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)) == piece.count else { break }
+            guard send(descriptor, chunk, chunk.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)) == chunk.count else { break }
             try receive(descriptor, into: &received) { unreadBytes(descriptor) == 0 }
             try loop.submit {}.wait()
         }
@@ -65,19 +65,19 @@ final class FuzzedPort {
     /// Reads until `isDone` holds, the server closes the connection, or the server stays idle.
     private static func receive(_ descriptor: Int32, into received: inout [UInt8], until isDone: () -> Bool) throws {
         var buffer = [UInt8](repeating: 0, count: 16 << 10)
-        var idleTurns = 0
-        while idleTurns < maxIdleTurns {
+        var idleTicks = 0
+        while idleTicks < maxIdleTicks {
             try loop.submit {}.wait()
             if isDone() { return }
             var wanted = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
-            guard poll(&wanted, 1, 1 << Int32(idleTurns)) > 0 else {
-                idleTurns += 1
+            guard poll(&wanted, 1, 1 << Int32(idleTicks)) > 0 else {
+                idleTicks += 1
                 continue
             }
             let count = recv(descriptor, &buffer, buffer.count, 0)
             guard count > 0 else { return }
             received += buffer[..<count]
-            idleTurns = 0
+            idleTicks = 0
         }
     }
 
@@ -91,13 +91,13 @@ extension FuzzedPort {
     /// The client port as the server assembles it, over an in-memory replica with a few keys and lease 7.
     static func client(_ loop: any EventLoop, _: String) throws -> FuzzedPort {
         var configuration = ClientAPIConfiguration()
-        configuration.v3.tokenKey = try TokenKey(method: "HS256", publicKey: nil, privateKey: bytes("secret"), secondsToLive: 300)
-        let api = ClientDoor(configuration: configuration, loop: loop)
+        configuration.v3.jwtProvider = try JWTProvider(method: "HS256", publicKey: nil, privateKey: bytes("secret"), ttlSeconds: 300)
+        let api = ClientRouter(configuration: configuration, loop: loop)
         let listener = Listener(responder: api, limits: HTTPServerLimits(), loop: loop)
-        let calls = GRPCServer(responder: api.calls, limits: GRPCLimits(), loop: loop, budget: listener.budget)
-        (api.listener, api.calls.server, listener.secondProtocol) = (listener, calls, calls.secondProtocol)
+        let calls = GRPCServer(responder: api.grpc, limits: GRPCLimits(), loop: loop, budget: listener.budget)
+        (api.listener, api.grpc.server, listener.secondaryProtocol) = (listener, calls, calls.secondaryProtocol)
         let replica = makeReplica()
-        api.open(replica)
+        api.startServing(replica)
         return FuzzedPort(listener) {
             calls.close()
             replica.stop()
@@ -117,17 +117,17 @@ extension FuzzedPort {
             precondition(CommandCodec.decode(payload) == command, "the entry does not decode to \(command)")
         }
         replica.store.onApply = { command in
-            let payload = RevisionCodec.encode(command, time: 0, client: [], request: 0)
-            precondition(RevisionCodec.decode(payload) == command, "the entry does not decode to \(command)")
+            let payload = MVCCCodec.encode(command, time: 0, client: [], request: 0)
+            precondition(MVCCCodec.decode(payload) == command, "the entry does not decode to \(command)")
         }
         return replica
     }
 }
 
 extension [UInt8] {
-    /// Two pieces, cut at a place that depends on the contents, so that parsers also see incomplete input.
-    var cutInTwo: [[UInt8]] {
-        let place = reduce(0) { $0 + Int($1) } % (count + 1)
-        return [Array(self[..<place]), Array(self[place...])]
+    /// Two chunks, split at an offset that depends on the contents, so that parsers also see incomplete input.
+    var splitInTwo: [[UInt8]] {
+        let offset = reduce(0) { $0 + Int($1) } % (count + 1)
+        return [Array(self[..<offset]), Array(self[offset...])]
     }
 }

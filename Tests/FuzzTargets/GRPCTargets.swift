@@ -1,10 +1,10 @@
 /// The targets that speak HTTP/2 to the client port.
 extension FuzzTarget {
-    /// Input: the bytes of a connection behind the preface. Covers frames, HPACK, flow control and gRPC framing.
+    /// Input: the bytes of a connection after the preface. Covers frames, HPACK, flow control and gRPC framing.
     static let http2 = FuzzTarget(name: "http2") {
         try HTTP2.seeds()
     } run: { input in
-        try HTTP2.isAccepted([HTTP2.preface] + input.cutInTwo)
+        try HTTP2.isAccepted([HTTP2.preface] + input.splitInTwo)
     }
 
     /// Input: records of one byte that selects a method, and a message. Records for the same method in a row, with the high bit
@@ -17,21 +17,21 @@ extension FuzzTarget {
         let stream = try [[UInt8(watch)] + calls[watch].protobuf(), progress, cancel]
         return (sequences + [stream]).map(Records.join)
     } run: { input in
-        var pieces = [HTTP2.preface + HTTP2.frame(4, 0, 0, [])]
+        var chunks = [HTTP2.preface + HTTP2.frame(4, 0, 0, [])]
         var stream: UInt32?
         for record in Records.split(input) {
             let (selector, message) = (record.first ?? 0, HTTP2.message(Array(record.dropFirst())))
             if selector >= 0x80, let stream {
-                pieces.append(HTTP2.frame(0, 0, stream, message))
+                chunks.append(HTTP2.frame(0, 0, stream, message))
                 continue
             }
             let next = stream.map { $0 + 2 } ?? 1
             let head = HTTP2.head(ExampleCall.all[Int(selector) % ExampleCall.all.count].method)
             let end = stream.map { HTTP2.frame(0, 1, $0, []) } ?? []
-            pieces.append(end + HTTP2.frame(1, 4, next, head) + HTTP2.frame(0, 0, next, message))
+            chunks.append(end + HTTP2.frame(1, 4, next, head) + HTTP2.frame(0, 0, next, message))
             stream = next
         }
-        return try HTTP2.isAccepted(pieces)
+        return try HTTP2.isAccepted(chunks)
     }
 }
 
@@ -39,12 +39,12 @@ private enum HTTP2 {
     static let preface = bytes("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
 
     /// True if the server sent a DATA frame, which it does only for a call that has a response.
-    static func isAccepted(_ pieces: [[UInt8]]) throws -> Bool {
-        let received = try FuzzedPort.exchange(pieces, with: FuzzedPort.client)
-        var place = 0
-        while place + 9 <= received.count {
-            if received[place + 3] == 0 { return true }
-            place += 9 + received[place..<place + 3].reduce(0) { $0 << 8 | Int($1) }
+    static func isAccepted(_ chunks: [[UInt8]]) throws -> Bool {
+        let received = try FuzzedPort.exchange(chunks, with: FuzzedPort.client)
+        var offset = 0
+        while offset + 9 <= received.count {
+            if received[offset + 3] == 0 { return true }
+            offset += 9 + received[offset..<offset + 3].reduce(0) { $0 << 8 | Int($1) }
         }
         return false
     }

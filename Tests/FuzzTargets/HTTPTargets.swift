@@ -1,7 +1,7 @@
 /// The targets that speak HTTP/1.1 to the client port.
 extension FuzzTarget {
     /// Input: the bytes of a connection. Covers heads, chunked bodies, paths, v2 queries and forms, and credentials.
-    static let http1 = FuzzTarget(name: "http1", seeds: { HTTP1.seeds.map(bytes) }, run: { try HTTP1.isAccepted($0.cutInTwo) })
+    static let http1 = FuzzTarget(name: "http1", seeds: { HTTP1.seeds.map(bytes) }, run: { try HTTP1.isAccepted($0.splitInTwo) })
 
     /// Input: records of one byte that selects a route, and a request body. Covers the v3 gateway and the JSON of the v2 API.
     static let json = FuzzTarget(name: "json") {
@@ -32,13 +32,13 @@ extension FuzzTarget {
     } run: { input in
         let paths = ["watch", "lease/keepalive", "election/observe", "maintenance/snapshot"]
         let upgrade = bytes(HTTP1.upgrade(paths[Int(input.first ?? 0) % paths.count]))
-        return try HTTP1.isAccepted([upgrade] + Array(input.dropFirst()).cutInTwo)
+        return try HTTP1.isAccepted([upgrade] + Array(input.dropFirst()).splitInTwo)
     }
 }
 
 private enum HTTP1 {
-    static func isAccepted(_ pieces: [[UInt8]]) throws -> Bool {
-        let status = try FuzzedPort.exchange(pieces, with: FuzzedPort.client).dropFirst("HTTP/1.1 ".utf8.count).first
+    static func isAccepted(_ chunks: [[UInt8]]) throws -> Bool {
+        let status = try FuzzedPort.exchange(chunks, with: FuzzedPort.client).dropFirst("HTTP/1.1 ".utf8.count).first
         return status == UInt8(ascii: "1") || status == UInt8(ascii: "2")
     }
 

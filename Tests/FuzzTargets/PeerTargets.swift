@@ -1,21 +1,21 @@
-import Access
+import Auth
 import ClientAPI
 import HTTPTransport
-import Keyspace
+import V2Store
 import NIOCore
 import PeerTransport
 import Raft
-import Revisions
-import Wire
+import MVCC
+import Codec
 
 /// The targets for the peer protocol. They stop short of the Raft core, which trusts its peers.
 extension FuzzTarget {
     /// Input: records that are sent to the peer port as frames with a correct length and checksum. A record that begins with
-    /// zero is sent without them. Covers framing, the hello, message parts and the snapshot transfer.
+    /// zero is sent without them. Covers framing, the handshake, message parts and the snapshot transfer.
     static let peerFrames = FuzzTarget(name: "peer-frames") {
         PeerSeeds.connections.map(Records.join)
     } run: { input in
-        var stream = Hello.preface
+        var stream = Handshake.preface
         for var body in Records.split(input) {
             if body.first == PeerSeeds.addressesFrame {
                 // The member would dial these addresses. They are parsed here, and sent in a form that it cannot dial.
@@ -24,8 +24,8 @@ extension FuzzTarget {
             }
             stream += body.first == 0 ? Array(body.dropFirst()) : UInt32(body.count).inLittleEndian + checksum(body) + body
         }
-        let reply = try FuzzedPort.exchange(stream.cutInTwo, with: FuzzedPort.peer)
-        // A reply to the hello, without a refusal.
+        let reply = try FuzzedPort.exchange(stream.splitInTwo, with: FuzzedPort.peer)
+        // Accepted if the reply is a handshake response without a rejection.
         return reply.dropFirst(8).starts(with: [2, 0])
     }
 
@@ -62,13 +62,13 @@ extension FuzzedPort {
     /// The peer port of member 1 of cluster 9, which accepts every peer and every snapshot.
     fileprivate static func peer(_ loop: any EventLoop, _ directory: String) -> FuzzedPort {
         let handlers = PeerHandlers(
-            accept: { _ in nil }, received: { _, _ in }, event: { _ in }, notice: { _ = "\($0)" },
+            accept: { _ in nil }, received: { _, _ in }, event: { _ in }, log: { _ = "\($0)" },
             snapshotOffered: { _, _ in nil }, snapshotReceived: { _, _, _, reply in reply(nil) })
         let identity = PeerIdentity(cluster: MemberID(9), member: MemberID(1), serverVersion: "3.5.0", minimumVersion: "3.0.0")
         let links = PeerLinks(loop: loop, identity: identity, transferDirectory: directory, handlers: handlers)
-        let responder = PeerDoor(replica: FakeReplica(), configuration: ClientAPIConfiguration())
+        let responder = PeerHandler(replica: FakeReplica(), configuration: ClientAPIConfiguration())
         let listener = Listener(responder: responder, limits: HTTPServerLimits(), loop: loop)
-        listener.secondProtocol = links.secondProtocol
+        listener.secondaryProtocol = links.secondaryProtocol
         return FuzzedPort(listener) { links.close() }
     }
 }
@@ -76,9 +76,9 @@ extension FuzzedPort {
 /// The state machines that entries are applied to, without storage.
 struct MemoryStores {
     private var tree = KeyTree(table: MemoryNodeTable(), index: 0)
-    private var keys = RevisionStore(table: MemoryRevisionTable())
-    private var access = AccessState()
-    private var rangeAccess = RangeAccess()
+    private var keys = MVCCStore(table: MemoryMVCCTable())
+    private var access = V2AuthStore()
+    private var rangeAccess = V3AuthStore()
     private var members = [Member(id: MemberID(1), peerURLs: ["http://a:2380"])]
 
     mutating func apply(_ payload: EntryPayload) {
@@ -86,15 +86,15 @@ struct MemoryStores {
             precondition(CommandCodec.decode(CommandCodec.encode(command, time: 0, client: [], request: 0)) == command)
             _ = CommandCodec.shifted(payload, to: 1 << 60)
             apply(command, at: payload.time)
-        } else if let command = RevisionCodec.decode(payload) {
-            precondition(RevisionCodec.decode(RevisionCodec.encode(command, time: 0, client: [], request: 0)) == command)
+        } else if let command = MVCCCodec.decode(payload) {
+            precondition(MVCCCodec.decode(MVCCCodec.encode(command, time: 0, client: [], request: 0)) == command)
             apply(command)
-        } else if let command = AccessCodec.decode(payload) {
+        } else if let command = V2AuthCodec.decode(payload) {
             _ = access.apply(command)
-        } else if let command = RangeAccessCodec.decode(payload) {
+        } else if let command = V3AuthCodec.decode(payload) {
             _ = rangeAccess.apply(command)
-        } else if let change = MembershipCodec.decode(payload), MembershipRules.refusal(of: change, in: members) == nil {
-            _ = MembershipRules.refusalOfSpelling(change, in: members)
+        } else if let change = MembershipCodec.decode(payload), MembershipRules.rejection(of: change, in: members) == nil {
+            _ = MembershipRules.canonicalURLConflict(change, in: members)
             members = MembershipRules.applying(change, to: members)
         }
     }
@@ -107,7 +107,7 @@ struct MemoryStores {
         }
     }
 
-    mutating func apply(_ command: RevisionCommand) { _ = keys.apply(command, wantsPrevious: true) }
+    mutating func apply(_ command: MVCCCommand) { _ = keys.apply(command, wantsPrevious: true) }
 }
 
 private enum PeerSeeds {
@@ -145,14 +145,14 @@ private enum PeerSeeds {
         let outcomes: [RequestOutcome] = [Command.Operation.set, .set, .create].map { operation in
             switch tree.apply(Command(operation, TreePath("/a")), at: 1, watched: WatchedPaths()) {
             case .success(let event): .event(event)
-            case .failure(let refusal): .refused(refusal, index: 2)
+            case .failure(let refusal): .rejected(refusal, index: 2)
             }
         }
         let others: [PeerMessage] = [
             raft(.vote(last: position, isTransfer: true)), raft(.appendRefused(previous: 3, hint: position)),
             raft(.readIndexReply(context: 1, index: 4)), raft(.append(previous: position, entries: [entry], commit: 4), [.empty]),
-            .tell(from: from, to: to, term: 2, requests: [1]),
-            .leaseAnswer(from: from, to: to, term: 2, number: 1, .lives(granted: 9, left: 3)),
+            .outcomeRequest(from: from, to: to, term: 2, requests: [1]),
+            .leaseResponse(from: from, to: to, term: 2, number: 1, .alive(granted: 9, remaining: 3)),
         ]
         return others + outcomes.map { .outcome(from: from, to: to, term: 2, request: 1, $0) }
             + entries.map { .forward(from: from, to: to, term: 2, number: 1, payloads: $0) }
@@ -168,18 +168,18 @@ private enum PeerSeeds {
         let txn = Txn(
             compares: [Compare(range, .greater, .version(0))], success: [.range(RangeRequest(range))],
             failure: [.txn(Txn(success: [.delete(DeleteRequest(range))]))])
-        let revisions: [RevisionCommand] = [
+        let revisions: [MVCCCommand] = [
             .grant(lease: 7, seconds: 9), .operation(.put(put)), .operation(.txn(txn)), .compact(revision: 2),
             .revoke(leases: [7], isExpiry: true),
         ]
-        let access: [AccessCommand] = [
+        let access: [V2AuthCommand] = [
             .createUser(User(name: name, password: name)), .createRole(Role(name: [1], permissions: .everything)),
             .updateUser(name: name, password: nil, grant: [[1]], revoke: []),
             .updateRole(name: [1], grant: nil, revoke: .everything), .enable,
         ]
-        let rangeAccess: [RangeAccessCommand] = [
+        let rangeAccess: [V3AuthCommand] = [
             .addUser(name, password: name), .addRole(name), .grantRole(name, to: name),
-            .grantRange(RangeGrant(.readWrite, range), to: name), .enable, .logIn(name, revision: 5, mark: [1]),
+            .grantRange(RangePermission(.readWrite, range), to: name), .enable, .logIn(name, revision: 5, digest: [1]),
         ]
         let members: [MembershipChange] = [
             .add(Member(id: from, peerURLs: ["http://[::1]:2380"], isLearner: true)),
@@ -188,9 +188,9 @@ private enum PeerSeeds {
         ]
         return [
             keys.map { CommandCodec.encode($0, time: 9, client: [], request: 1) },
-            revisions.map { RevisionCodec.encode($0, time: 9, client: [], request: 1) },
-            access.map { AccessCodec.encode($0, time: 9, client: [], request: 1) },
-            rangeAccess.map { RangeAccessCodec.encode($0, time: 9, client: [], request: 1) },
+            revisions.map { MVCCCodec.encode($0, time: 9, client: [], request: 1) },
+            access.map { V2AuthCodec.encode($0, time: 9, client: [], request: 1) },
+            rangeAccess.map { V3AuthCodec.encode($0, time: 9, client: [], request: 1) },
             members.map { MembershipCodec.encode($0, time: 9, request: 1) },
         ]
     }

@@ -1,9 +1,9 @@
 import ClientAPI
-import EtcdMessages
+import EtcdProto
 import NIOCore
-import Revisions
+import MVCC
 import SwiftProtobuf
-import Wire
+import Codec
 
 extension FuzzTarget {
     /// Input: a `TxnRequest`, which can contain every request of the KV service.
@@ -11,9 +11,9 @@ extension FuzzTarget {
     /// An accepted request must survive the entry codec, and is applied. The hand-written decoder must also agree with the
     /// generated one on the canonical encoding. Other encodings may differ: ours does not merge a field that is repeated.
     static let transaction = FuzzTarget(name: "txn") {
-        try ExampleCall.all.prefix(4).enumerated().map { place, call in
-            let field = ["request_range", "request_put", "request_delete_range", "request_txn"][place]
-            let json = place == 3 ? call.json : #"{"success":[{"\#(field)":\#(call.json)}]}"#
+        try ExampleCall.all.prefix(4).enumerated().map { index, call in
+            let field = ["request_range", "request_put", "request_delete_range", "request_txn"][index]
+            let json = index == 3 ? call.json : #"{"success":[{"\#(field)":\#(call.json)}]}"#
             return try Etcdserverpb_TxnRequest(jsonString: json).serializedBytes()
         }
     } run: { input in
@@ -26,9 +26,9 @@ extension FuzzTarget {
             }
         }
         guard let txn = Txn(protobuf: ByteBuffer(bytes: input)) else { return false }
-        let payload = RevisionCodec.encode(.operation(.txn(txn)), time: 0, client: [], request: 0)
-        precondition(RevisionCodec.decode(payload) == .operation(.txn(txn)), "the entry does not decode to \(txn)")
-        var store = RevisionStore(table: MemoryRevisionTable())
+        let payload = MVCCCodec.encode(.operation(.txn(txn)), time: 0, client: [], request: 0)
+        precondition(MVCCCodec.decode(payload) == .operation(.txn(txn)), "the entry does not decode to \(txn)")
+        var store = MVCCStore(table: MemoryMVCCTable())
         _ = store.apply(.grant(lease: 7, seconds: 60))
         for key in ["a", "b", "a"] { _ = store.apply(.operation(.put(PutRequest(key: bytes(key), value: bytes("v"))))) }
         _ = store.apply(.operation(.txn(txn)))
@@ -55,7 +55,7 @@ private func matches(_ compare: Compare, _ message: Etcdserverpb_Compare) -> Boo
         && compare.range == KeyRange(key: Array(message.key), rangeEnd: Array(message.rangeEnd))
 }
 
-private func matches(_ operation: Revisions.Operation, _ message: Etcdserverpb_RequestOp) -> Bool {
+private func matches(_ operation: MVCC.Operation, _ message: Etcdserverpb_RequestOp) -> Bool {
     switch (operation, message.request) {
     case (.range(let ours), .requestRange(let theirs)?):
         ours.range == KeyRange(key: Array(theirs.key), rangeEnd: Array(theirs.rangeEnd))

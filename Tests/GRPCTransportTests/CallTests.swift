@@ -6,37 +6,37 @@ import Testing
 
 @testable import GRPCTransport
 
-@Suite("Calls")
+@Suite("gRPC calls")
 struct CallTests {
-    @Test("A unary call: head, message, trailers; from the second one on the heads are three bytes")
-    func unary() throws {
+    @Test("A unary response is headers, message and trailers; from the second one the header blocks take three bytes")
+    func unaryCallUsesIndexedHeadersFromSecondResponse() throws {
         let client = try TestClient()
         try client.call("/t/Echo", "hello", stream: 1)
         let first = try client.frames()
         #expect(first.map(\.type) == [1, 0, 1] && first.map(\.stream) == [1, 1, 1] && first.last?.flags == 5)
-        #expect(TestClient.answer(first, stream: 1) == ("hello", "@\u{0b}grpc-status\u{01}0"))
+        #expect(TestClient.response(first, stream: 1) == ("hello", "@\u{0b}grpc-status\u{01}0"))
         try client.call("/t/Echo", "again", stream: 3)
         let second = try client.frames()
         #expect(second.first?.payload == [0x88, 0xbf] && second.last?.payload == [0xbe])
-        #expect(client.server.heldBytes == 0)
+        #expect(client.server.bufferedBytes == 0)
     }
 
-    @Test("A client without a table of its own gets its heads in full, after it was told so")
-    func noTable() throws {
-        let client = try TestClient(says: [0, 1, 0, 0, 0, 0])
+    @Test("A client without a dynamic table gets a table size update and literal headers")
+    func clientWithoutDynamicTableGetsLiteralHeaders() throws {
+        let client = try TestClient(initialSettings: [0, 1, 0, 0, 0, 0])
         for stream: UInt32 in [1, 3] {
             try client.call("/t/Echo", "x", stream: stream)
             let frames = try client.frames()
             #expect(frames.first?.payload.starts(with: stream == 1 ? [0x20, 0x88, 0x0f] : [0x88, 0x0f]) == true)
-            #expect(TestClient.answer(frames, stream: stream) == ("x", "\0\u{0b}grpc-status\u{01}0"))
+            #expect(TestClient.response(frames, stream: stream) == ("x", "\0\u{0b}grpc-status\u{01}0"))
         }
     }
 
-    @Test("Many calls that are answered together leave in one write")
-    func together() throws {
+    @Test("Responses that complete together are sent in one write")
+    func simultaneousResponsesShareOneWrite() throws {
         let client = try TestClient()
         _ = try client.frames()
-        for stream in 0..<64 { try client.send(1, 4, UInt32(2 * stream + 1), TestClient.head("/t/Hold")) }
+        for stream in 0..<64 { try client.send(1, 4, UInt32(2 * stream + 1), TestClient.headerBlock("/t/Hold")) }
         _ = try client.frames()
         for call in client.responder.held {
             call.send(ByteBuffer(string: "x"))
@@ -48,87 +48,87 @@ struct CallTests {
         #expect(try client.channel.readOutbound(as: ByteBuffer.self) == nil)
     }
 
-    @Test("An error alone: status and message in one frame, with what is no plain text escaped")
-    func error() throws {
+    @Test("An error is a Trailers-Only response with a percent-encoded message")
+    func errorIsTrailersOnlyWithPercentEncodedMessage() throws {
         let client = try TestClient()
         try client.call("/t/Fail", "", stream: 1)
         let frames = try client.frames()
         #expect(frames.first?.type == 1 && frames.first?.flags == 5)
         let status = "grpc-status\u{01}5\0\u{0c}grpc-message\u{34}etcdserver: requested lease not found: 100%25 %C3%BC"
-        #expect(TestClient.answer(frames, stream: 1).trailers.hasSuffix(status))
+        #expect(TestClient.response(frames, stream: 1).trailers.hasSuffix(status))
     }
 
-    @Test("Messages in pieces, several in a frame, and frames with padding")
-    func pieces() throws {
+    @Test("Fragmented messages, several messages per frame and padded frames are decoded")
+    func fragmentedCoalescedAndPaddedMessagesAreDecoded() throws {
         let client = try TestClient()
         let messages = TestClient.message([0x61]) + TestClient.message(Array(repeating: 0x62, count: 300)) + TestClient.message([]) + TestClient.message([0x63])
-        var whole = TestClient.frame(1, 4, 1, TestClient.head("/t/EchoAll"))
-        for byte in messages { whole += TestClient.frame(0, 8, 1, [2, byte, 0, 0]) }
-        whole += TestClient.frame(0, 1, 1, [])
-        for byte in whole { try client.send(raw: [byte]) }
+        var bytes = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/EchoAll"))
+        for byte in messages { bytes += TestClient.frame(0, 8, 1, [2, byte, 0, 0]) }
+        bytes += TestClient.frame(0, 1, 1, [])
+        for byte in bytes { try client.send(raw: [byte]) }
         let frames = try client.frames()
         #expect(frames.filter { $0.type == 0 }.flatMap(\.payload) == messages)
         #expect(frames.last?.flags == 5)
-        try client.send(raw: TestClient.frame(1, 4, 3, TestClient.head("/t/EchoAll")) + TestClient.frame(0, 1, 3, messages))
+        try client.send(raw: TestClient.frame(1, 4, 3, TestClient.headerBlock("/t/EchoAll")) + TestClient.frame(0, 1, 3, messages))
         #expect(try client.frames().filter { $0.type == 0 }.flatMap(\.payload) == messages)
     }
 
-    @Test("Metadata that services ask for")
-    func metadata() throws {
+    @Test("Metadata and the client's common name reach the responder")
+    func metadataAndCommonNameReachResponder() throws {
         let client = try TestClient()
         try client.call("/t/Metadata", "", stream: 1, [("token", "abc.9"), ("hasleader", "true"), ("client-api-version", "3.5.9")])
-        #expect(TestClient.answer(try client.frames(), stream: 1).text == "abc.9 true -")
+        #expect(TestClient.response(try client.frames(), stream: 1).text == "abc.9 true -")
         try client.call("/t/Name", "", stream: 3)
-        #expect(TestClient.answer(try client.frames(), stream: 3).text == "ann")
+        #expect(TestClient.response(try client.frames(), stream: 3).text == "ann")
     }
 
-    @Test("A message that is too large, or compressed, is refused, and the client told to stop")
-    func refused() throws {
+    @Test("An oversized or compressed message is rejected and its open stream is reset")
+    func oversizedOrCompressedMessageIsRejected() throws {
         var limits = GRPCLimits()
-        limits.messageBytesMax = 100
+        limits.maxMessageBytes = 100
         let client = try TestClient(limits)
-        try client.send(1, 4, 1, TestClient.head("/t/Echo"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Echo"))
         try client.send(0, 0, 1, [0, 0, 0, 0, 101])
         var frames = try client.frames()
-        #expect(TestClient.answer(frames, stream: 1).trailers.contains("grpc: received message larger than max (101 vs. 100)"))
+        #expect(TestClient.response(frames, stream: 1).trailers.contains("grpc: received message larger than max (101 vs. 100)"))
         #expect(frames.last == TestFrame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 0]))
-        try client.send(1, 4, 3, TestClient.head("/t/Echo", [("grpc-encoding", "gzip")]))
+        try client.send(1, 4, 3, TestClient.headerBlock("/t/Echo", [("grpc-encoding", "gzip")]))
         try client.send(0, 1, 3, [1, 0, 0, 0, 1, 9])
         frames = try client.frames()
-        #expect(TestClient.answer(frames, stream: 3).trailers.contains("grpc-status\u{02}12"))
-        #expect(TestClient.answer(frames, stream: 3).trailers.hasSuffix("Decompressor is not installed for grpc-encoding \"gzip\""))
+        #expect(TestClient.response(frames, stream: 3).trailers.contains("grpc-status\u{02}12"))
+        #expect(TestClient.response(frames, stream: 3).trailers.hasSuffix("Decompressor is not installed for grpc-encoding \"gzip\""))
     }
 
-    @Test("What is no call gets a plain answer, and the connection goes on")
-    func noCall() throws {
+    @Test("A non-gRPC request gets 415 and the connection stays usable")
+    func nonGRPCRequestGets415AndConnectionSurvives() throws {
         let client = try TestClient()
         try client.send(1, 5, 1, [0x82, 0x86, 0x84])
         #expect(try client.frames().first?.payload.starts(with: [0x08, 3] + Array("415".utf8)) == true)
         try client.call("/t/Echo", "x", stream: 3)
-        #expect(TestClient.answer(try client.frames(), stream: 3).text == "x")
+        #expect(TestClient.response(try client.frames(), stream: 3).text == "x")
     }
 
-    @Test("A cancelled call is told once, later, and its answer goes nowhere")
-    func cancelled() throws {
+    @Test("A cancelled call fires onEnd once and its response is discarded")
+    func cancelledCallNotifiesOnceAndDiscardsResponse() throws {
         let client = try TestClient()
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         try client.send(0, 0, 1, TestClient.message(Array("m".utf8)))
         try client.send(3, 0, 1, [0, 0, 0, 8])
-        #expect(client.responder.ended == 1 && client.responder.heard == ["/t/Hold", "m"])
+        #expect(client.responder.endedCount == 1 && client.responder.events == ["/t/Hold", "m"])
         let call = try #require(client.responder.held.first)
         call.send(ByteBuffer(string: "late"))
         call.finish(0, "")
         #expect(try client.frames().isEmpty)
         client.channel.close(promise: nil)
         client.channel.embeddedEventLoop.run()
-        #expect(client.responder.ended == 1)
+        #expect(client.responder.endedCount == 1)
     }
 
-    @Test("The server itself ends each call whose grpc-timeout is over, and no other")
-    func deadline() throws {
+    @Test("The server ends exactly the calls whose grpc-timeout has expired")
+    func serverEndsOnlyCallsPastTheirDeadline() throws {
         let (channel, responder) = (EmbeddedChannel(), TestResponder())
         let loop = channel.embeddedEventLoop
-        // Deadlines are by the real clock: the loop's must be there before the server counts seconds on it.
+        // Deadlines use the real clock, so the embedded loop must be advanced to it before the server starts its timer.
         loop.advanceTime(to: .now())
         let server = GRPCServer(responder: responder, limits: GRPCLimits(), loop: loop)
         defer {
@@ -137,65 +137,65 @@ struct CallTests {
             loop.run()
         }
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        try server.adopt(channel, Guest(isEncrypted: false, commonName: []) {})
-        var bytes = TestClient.frame(4, 0, 0, []) + TestClient.frame(1, 4, 1, TestClient.head("/t/Hold"))
+        try server.adopt(channel, AcceptedSocket(isEncrypted: false, commonName: []) {})
+        var bytes = TestClient.frame(4, 0, 0, []) + TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         for (stream, time) in [(3, "1H"), (5, "1m"), (7, "100m")] {
-            bytes += TestClient.frame(1, 4, UInt32(stream), TestClient.head("/t/Hold", [("grpc-timeout", time)]))
+            bytes += TestClient.frame(1, 4, UInt32(stream), TestClient.headerBlock("/t/Hold", [("grpc-timeout", time)]))
         }
         try channel.writeInbound(ByteBuffer(bytes: bytes))
-        for _ in 0..<1000 where responder.ended < 2 {
+        for _ in 0..<1000 where responder.endedCount < 2 {
             usleep(10_000)
             loop.advanceTime(to: .now())
         }
-        #expect(responder.ended == 2)
-        #expect(responder.held.map(\.isOver) == [false, false, true, true])
+        #expect(responder.endedCount == 2)
+        #expect(responder.held.map(\.isClosed) == [false, false, true, true])
         var written = ""
         while let buffer = try channel.readOutbound(as: ByteBuffer.self) { written += String(buffer: buffer) }
         let status = "grpc-status\u{01}4\0\u{0c}grpc-message\u{19}context deadline exceeded"
         #expect(written.ranges(of: status).count == 2)
     }
 
-    @Test("A grpc-timeout that is no time is refused before any service hears of the call")
-    func malformedTimeout() throws {
+    @Test("A malformed grpc-timeout is rejected before the call reaches the responder")
+    func malformedTimeoutIsRejectedBeforeResponder() throws {
         let client = try TestClient()
-        try client.send(1, 5, 1, TestClient.head("/t/Hold", [("grpc-timeout", "soon")]))
-        #expect(TestClient.answer(try client.frames(), stream: 1).trailers.hasSuffix("malformed grpc-timeout"))
-        #expect(client.responder.heard.isEmpty)
+        try client.send(1, 5, 1, TestClient.headerBlock("/t/Hold", [("grpc-timeout", "soon")]))
+        #expect(TestClient.response(try client.frames(), stream: 1).trailers.hasSuffix("malformed grpc-timeout"))
+        #expect(client.responder.events.isEmpty)
     }
 
-    @Test("All calls hear of the end of their connection")
-    func connectionLost() throws {
+    @Test("Closing the connection fires onEnd for all its calls")
+    func connectionCloseEndsAllCalls() throws {
         let client = try TestClient()
-        for stream: UInt32 in [1, 3, 5] { try client.send(1, 4, stream, TestClient.head("/t/Hold")) }
+        for stream: UInt32 in [1, 3, 5] { try client.send(1, 4, stream, TestClient.headerBlock("/t/Hold")) }
         client.channel.close(promise: nil)
         client.channel.embeddedEventLoop.run()
-        #expect(client.responder.ended == 3 && client.server.connectionCount == 0)
+        #expect(client.responder.endedCount == 3 && client.server.connectionCount == 0)
     }
 
-    @Test("Who stops waits for the open calls and takes no new ones")
-    func drain() throws {
+    @Test("Draining waits for open calls and accepts no new ones")
+    func drainWaitsForOpenCallsAndIgnoresNewOnes() throws {
         let client = try TestClient()
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         client.server.drain()
         #expect(try client.frames() == [TestFrame(type: 7, flags: 0, stream: 0, payload: [0, 0, 0, 1, 0, 0, 0, 0])])
         try client.call("/t/Echo", "x", stream: 3)
-        #expect(client.channel.isActive && client.responder.heard == ["/t/Hold"])
+        #expect(client.channel.isActive && client.responder.events == ["/t/Hold"])
         client.responder.held.first?.finish(0, "")
         #expect(try client.frames().last?.stream == 1)
         #expect(!client.channel.isActive)
     }
 
-    @Test("A message that came before somebody listened is given then")
-    func early() throws {
+    @Test("A message that arrives before onMessage is set is delivered when it is set")
+    func earlyMessageIsDeliveredWhenHandlerIsSet() throws {
         let client = try TestClient()
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         let call = try #require(client.responder.held.first)
         call.onMessage = nil
         call.onInputEnd = nil
         try client.send(0, 1, 1, TestClient.message(Array("early".utf8)))
-        var heard: [String] = []
-        call.onInputEnd = { heard.append("end") }
-        call.onMessage = { heard.append(String(buffer: $0)) }
-        #expect(heard == ["early", "end"])
+        var events: [String] = []
+        call.onInputEnd = { events.append("end") }
+        call.onMessage = { events.append(String(buffer: $0)) }
+        #expect(events == ["early", "end"])
     }
 }

@@ -9,9 +9,9 @@ import Testing
 
 @testable import GRPCTransport
 
-/// A listener on a port of its own for HTTP/1.1 and gRPC.
+/// A listener that serves HTTP/1.1 and gRPC on its own port.
 private final class TestPort: Sendable {
-    private final class Plain: HTTPResponder {
+    private final class PlainResponder: HTTPResponder {
         func respond(to request: HTTPRequest, on exchange: HTTPExchange) { exchange.respond(.ok, .text, body: ByteBuffer(string: "plain")) }
     }
 
@@ -19,21 +19,21 @@ private final class TestPort: Sendable {
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private let parts: NIOLoopBound<(Listener, GRPCServer)>
 
-    init(_ security: PortSecurity = .clear) throws {
+    init(_ security: PortSecurity = .plaintext) throws {
         let loop = group.next()
-        let made = try loop.submit {
-            let listener = Listener(responder: Plain(), limits: HTTPServerLimits(), loop: loop)
+        let bound = try loop.submit {
+            let listener = Listener(responder: PlainResponder(), limits: HTTPServerLimits(), loop: loop)
             let server = GRPCServer(responder: TestResponder(), limits: GRPCLimits(), loop: loop)
-            listener.secondProtocol = server.secondProtocol
+            listener.secondaryProtocol = server.secondaryProtocol
             return NIOLoopBound((listener, server), eventLoop: loop)
         }.wait()
-        parts = made
-        port = try loop.flatSubmit { made.value.0.bind(.tcp(host: "127.0.0.1", port: 0), security) }.wait() ?? 0
+        parts = bound
+        port = try loop.flatSubmit { bound.value.0.bind(.tcp(host: "127.0.0.1", port: 0), security) }.wait() ?? 0
     }
 
     func counts() throws -> (connections: Int, guests: Int, held: Int) {
         let parts = parts
-        return try group.next().submit { (parts.value.0.connectionCount, parts.value.1.connectionCount, parts.value.1.heldBytes) }.wait()
+        return try group.next().submit { (parts.value.0.connectionCount, parts.value.1.connectionCount, parts.value.1.bufferedBytes) }.wait()
     }
 
     deinit {
@@ -46,8 +46,8 @@ private final class TestPort: Sendable {
     }
 }
 
-/// gRPC's own library, by Debian's package for Python.
-@Suite("Real clients")
+/// Tests against the reference gRPC library, through Debian's Python package.
+@Suite("Real gRPC clients")
 struct ClientTests {
     private static let python = "/usr/bin/python3"
     private static var hasLibrary: Bool { (try? run("import grpc"))?.status == 0 }
@@ -66,10 +66,10 @@ struct ClientTests {
 
     private static let program = """
         import grpc, sys, threading
-        port, folder = sys.argv[1], sys.argv[2]
+        port, directory = sys.argv[1], sys.argv[2]
         options = [("grpc.max_receive_message_length", -1), ("grpc.keepalive_time_ms", 1000)]
-        if folder:
-            read = lambda name: open(folder + "/" + name, "rb").read()
+        if directory:
+            read = lambda name: open(directory + "/" + name, "rb").read()
             keys = grpc.ssl_channel_credentials(read("ca.pem"), read("client-key.pem"), read("client.pem"))
             channel = grpc.secure_channel("127.0.0.1:" + port, keys, options)
         else:
@@ -101,29 +101,29 @@ struct ClientTests {
         print("name", channel.unary_unary("/t/Name")(b"", timeout=10).decode())
         """
 
-    @Test("The C core, in clear", .enabled(if: hasLibrary, "needs python3-grpcio"))
-    func clear() throws {
+    @Test("The gRPC C core works in plaintext", .enabled(if: hasLibrary, "needs python3-grpcio"))
+    func cCoreClientWorksInPlaintext() throws {
         let port = try TestPort()
         let (status, text) = try Self.run(Self.program, ["\(port.port)", ""])
         #expect(status == 0 && text.hasSuffix("name \n"), "\(text)")
         let plain = try RawClient(port: port.port)
         plain.send(Array("GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".utf8))
-        #expect(try plain.takeAll().hasSuffix("plain"))
+        #expect(try plain.receiveAll().hasSuffix("plain"))
         #expect(try port.counts().held == 0)
     }
 
-    @Test("The C core, encrypted: the service learns whose certificate it is", .enabled(if: hasLibrary, "needs python3-grpcio"))
-    func encrypted() throws {
-        let folder = try TemporaryDirectory()
+    @Test("The gRPC C core works over TLS, and the responder sees the client's common name", .enabled(if: hasLibrary, "needs python3-grpcio"))
+    func cCoreClientWorksOverTLSWithCommonName() throws {
+        let directory = try TemporaryDirectory()
         let authority = try TestAuthority()
-        try authority.certificate.write(toFile: folder.path + "/ca.pem", atomically: true, encoding: .utf8)
-        try authority.issue("server", hosts: ["localhost", "127.0.0.1"]).write(to: folder.path, as: "server")
-        try authority.issue("client").write(to: folder.path, as: "client")
+        try authority.certificate.write(toFile: directory.path + "/ca.pem", atomically: true, encoding: .utf8)
+        try authority.issue("server", hosts: ["localhost", "127.0.0.1"]).write(to: directory.path, as: "server")
+        try authority.issue("client").write(to: directory.path, as: "client")
         var settings = TLSSettings()
-        (settings.certificateFile, settings.keyFile) = (folder.path + "/server.pem", folder.path + "/server-key.pem")
-        (settings.trustedCAFile, settings.requiresCertificate) = (folder.path + "/ca.pem", true)
+        (settings.certificateFile, settings.keyFile) = (directory.path + "/server.pem", directory.path + "/server-key.pem")
+        (settings.trustedCAFile, settings.requiresCertificate) = (directory.path + "/ca.pem", true)
         let port = try TestPort(.encrypted(TLSPolicy(settings)))
-        let (status, text) = try Self.run(Self.program, ["\(port.port)", folder.path])
+        let (status, text) = try Self.run(Self.program, ["\(port.port)", directory.path])
         #expect(status == 0 && text.hasSuffix("name client\n"), "\(text)")
     }
 }

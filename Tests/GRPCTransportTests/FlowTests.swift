@@ -4,29 +4,29 @@ import Testing
 
 @testable import GRPCTransport
 
-@Suite("Windows and floods")
+@Suite("Flow control and floods")
 struct FlowTests {
-    @Test("Nobody gets more than asked for; others go on meanwhile")
-    func windows() throws {
+    @Test("A call sends no more than its window, and other calls continue")
+    func exhaustedStreamWindowBlocksOnlyThatCall() throws {
         let client = try TestClient()
-        // The connection's window is large, that of each call is not.
+        // Enlarge the connection's window, but not that of the streams.
         try client.send(8, 0, 0, [0, 0x20, 0, 0])
         try client.call("/t/Large", "100000", stream: 1)
         var frames = try client.frames()
         #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 65_535)
         #expect(frames.allSatisfy { $0.payload.count <= 16_384 })
         try client.call("/t/Echo", "other", stream: 3)
-        #expect(TestClient.answer(try client.frames(), stream: 3).text == "other")
+        #expect(TestClient.response(try client.frames(), stream: 3).text == "other")
         try client.send(8, 0, 1, [0, 1, 0, 0])
         frames = try client.frames()
         #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 100_005 - 65_535)
-        #expect(frames.last?.flags == 5 && client.server.heldBytes == 0)
+        #expect(frames.last?.flags == 5 && client.server.bufferedBytes == 0)
     }
 
-    @Test("The window of open calls changes with the settings, below zero too")
-    func settings() throws {
+    @Test("SETTINGS adjusts the windows of open streams, even below zero")
+    func settingsAdjustOpenStreamWindowsEvenBelowZero() throws {
         let client = try TestClient()
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         let call = try #require(client.responder.held.first)
         call.send(ByteBuffer(repeating: 1, count: 995))
         try client.send(4, 0, 0, [0, 4, 0, 0, 0, 100])
@@ -38,43 +38,43 @@ struct FlowTests {
         #expect(try client.frames().map(\.payload.count) == [100])
     }
 
-    @Test("A call with much unsent is not writable, and hears when it is")
-    func writable() throws {
+    @Test("A call with many unsent bytes is not writable, and is notified when it is again")
+    func callAboveHighWatermarkIsNotifiedWhenWritable() throws {
         let client = try TestClient()
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         let call = try #require(client.responder.held.first)
-        var told = 0
-        call.onWritable = { told += 1 }
+        var notifications = 0
+        call.onWritable = { notifications += 1 }
         while call.isWritable { call.send(ByteBuffer(repeating: 1, count: 10_000)) }
-        #expect(call.unsentBytes > GRPCLimits.unsentBytesMax)
+        #expect(call.unsentBytes > GRPCLimits.writeHighWatermark)
         try client.send(8, 0, 0, [0, 0x20, 0, 0])
-        #expect(told == 0)
+        #expect(notifications == 0)
         try client.send(8, 0, 1, [0, 0x20, 0, 0])
-        #expect(told == 1 && call.isWritable && call.unsentBytes == 0)
+        #expect(notifications == 1 && call.isWritable && call.unsentBytes == 0)
     }
 
-    @Test("Large answers that nobody takes keep others from being made; small ones hold up nobody")
-    func unread() throws {
+    @Test("Unread large responses make later calls wait; small responses do not")
+    func unreadLargeResponsesQueueLaterCalls() throws {
         let client = try TestClient()
-        func begun() -> Int { client.responder.heard.count { $0 == "begun" } }
-        // Nothing can be sent behind the first 65,535 bytes.
+        func begun() -> Int { client.responder.events.count { $0 == "begun" } }
+        // Nothing can be sent after the first 65,535 bytes.
         for number in 0..<200 { try client.call("/t/LargeInTurn", "1000000", stream: UInt32(1 + 2 * number)) }
-        #expect((4...17).contains(begun()) && client.server.heldBytes < 18 << 20, "\(begun())")
-        // The client takes everything: then all come.
+        #expect((4...17).contains(begun()) && client.server.bufferedBytes < 18 << 20, "\(begun())")
+        // Once the client reads everything, all calls are served.
         for frame: [UInt8] in [[0x7f, 0, 0, 0]] { try client.send(8, 0, 0, frame) }
         for number in 0..<200 {
             try client.send(8, 0, UInt32(1 + 2 * number), [0, 0x20, 0, 0])
             _ = try client.frames()
         }
-        #expect(begun() == 200 && client.server.heldBytes == 0)
+        #expect(begun() == 200 && client.server.bufferedBytes == 0)
         for number in 200..<1200 { try client.call("/t/LargeInTurn", "5", stream: UInt32(1 + 2 * number)) }
         #expect(begun() == 1200)
     }
 
-    @Test("A client that always has as much as its socket takes is no client that takes nothing")
-    func steady() throws {
+    @Test("A client whose socket is full at every tick but drains in between does not time out")
+    func intermittentlyWritableClientDoesNotTimeOut() throws {
         var limits = GRPCLimits()
-        limits.writeSecondsMax = 3
+        limits.writeTimeoutSeconds = 3
         let client = try TestClient(limits)
         let channel = client.channel
         func set(_ isWritable: Bool) {
@@ -83,36 +83,36 @@ struct FlowTests {
             channel.embeddedEventLoop.run()
         }
         for _ in 0..<10 {
-            // For a moment between two looks.
+            // Writable for a moment between two ticks.
             set(true)
             set(false)
             channel.embeddedEventLoop.advanceTime(by: .seconds(1))
         }
-        #expect(!client.isCut)
+        #expect(!client.wasClosedByServer)
         channel.embeddedEventLoop.advanceTime(by: .seconds(6))
-        #expect(client.isCut)
+        #expect(client.wasClosedByServer)
     }
 
-    @Test("Messages longer than the window come through: the client is told to go on")
-    func largeRequest() throws {
+    @Test("A message larger than the window arrives, because the server sends WINDOW_UPDATE")
+    func messageLargerThanWindowGetsWindowUpdates() throws {
         let client = try TestClient()
         let message = TestClient.message((0..<1_500_000).map { UInt8(truncatingIfNeeded: $0) })
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
-        var (room, place) = (GRPCLimits.callWindow, 0)
-        while place < message.count {
-            let count = min(16_384, message.count - place, room)
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
+        var (window, offset) = (GRPCLimits.streamWindow, 0)
+        while offset < message.count {
+            let count = min(16_384, message.count - offset, window)
             try #require(count > 0)
-            try client.send(0, 0, 1, Array(message[place..<place + count]))
-            (place, room) = (place + count, room - count)
+            try client.send(0, 0, 1, Array(message[offset..<offset + count]))
+            (offset, window) = (offset + count, window - count)
             for frame in try client.frames(all: true) where frame.type == 8 && frame.stream == 1 {
-                room += frame.payload.reduce(0) { $0 << 8 | Int($1) }
+                window += frame.payload.reduce(0) { $0 << 8 | Int($1) }
             }
         }
-        #expect(client.responder.heard.count == 2 && client.server.heldBytes == 0)
+        #expect(client.responder.events.count == 2 && client.server.bufferedBytes == 0)
     }
 
-    @Test("A ping behind a short answer is acknowledged with the next one, with the next ping, or after a moment")
-    func pingInCompany() throws {
+    @Test("A PING after a small response is acknowledged with the next response, the next PING or after a short delay")
+    func pingAckIsDelayedUntilNextResponsePingOrTimer() throws {
         let client = try TestClient()
         func ping(_ byte: UInt8) throws { try client.send(6, 0, 0, [byte, 0, 0, 0, 0, 0, 0, 9]) }
         func acknowledged() throws -> [UInt8] { try client.frames(all: true).filter { $0.type == 6 }.map { $0.payload[0] } }
@@ -126,13 +126,13 @@ struct FlowTests {
         for stream: UInt32 in [7, 9] {
             try client.call("/t/Short", "a", stream: stream)
             try ping(4)
-            client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(GRPCLimits.pingMillisecondsMax))
+            client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(GRPCLimits.maxPingAckDelayMilliseconds))
             #expect(try acknowledged() == [4])
         }
     }
 
-    @Test("A silent client is pinged, and closed unless it answers", arguments: [true, false])
-    func keepAlive(answers: Bool) throws {
+    @Test("An idle client is pinged, and closed unless it acknowledges", arguments: [true, false])
+    func idleClientIsClosedUnlessItAcknowledgesPing(acknowledges: Bool) throws {
         var limits = GRPCLimits()
         (limits.keepAliveSeconds, limits.keepAliveTimeoutSeconds) = (5, 2)
         let client = try TestClient(limits)
@@ -142,14 +142,14 @@ struct FlowTests {
         }
         #expect(try pings(after: 5).isEmpty)
         let ping = try #require(try pings(after: 2).first)
-        #expect(!client.isCut)
-        if answers { try client.send(6, 1, 0, ping.payload) }
+        #expect(!client.wasClosedByServer)
+        if acknowledges { try client.send(6, 1, 0, ping.payload) }
         client.channel.embeddedEventLoop.advanceTime(by: .seconds(1))
-        #expect(client.isCut == !answers)
+        #expect(client.wasClosedByServer == !acknowledges)
     }
 
-    @Test("Pings are answered; a flood of them, or of cancelled calls, ends the connection")
-    func floods() throws {
+    @Test("PINGs are acknowledged, but a flood of PINGs or stream resets closes the connection")
+    func pingOrResetFloodClosesConnection() throws {
         var client = try TestClient()
         try client.send(6, 0, 0, [1, 2, 3, 4, 5, 6, 7, 8])
         #expect(try client.frames(all: true).last == TestFrame(type: 6, flags: 1, stream: 0, payload: [1, 2, 3, 4, 5, 6, 7, 8]))
@@ -159,34 +159,34 @@ struct FlowTests {
 
         client = try TestClient()
         for stream in 0..<3_000 where client.channel.isActive {
-            try client.send(1, 4, UInt32(2 * stream + 1), TestClient.head("/t/Hold"))
+            try client.send(1, 4, UInt32(2 * stream + 1), TestClient.headerBlock("/t/Hold"))
             try client.send(3, 0, UInt32(2 * stream + 1), [0, 0, 0, 8])
         }
-        #expect(!client.channel.isActive && client.responder.ended == client.responder.held.count)
+        #expect(!client.channel.isActive && client.responder.endedCount == client.responder.held.count)
     }
 
-    @Test("A cancelled call counts as long as somebody works on it")
-    func bounded() throws {
+    @Test("A cancelled call counts against the limit while the responder holds it")
+    func cancelledCallCountsWhileResponderHoldsIt() throws {
         var limits = GRPCLimits()
-        limits.callsMax = 3
+        limits.maxCalls = 3
         let client = try TestClient(limits)
         for stream: UInt32 in [1, 3, 5] {
-            try client.send(1, 4, stream, TestClient.head("/t/Hold"))
+            try client.send(1, 4, stream, TestClient.headerBlock("/t/Hold"))
             try client.send(3, 0, stream, [0, 0, 0, 8])
         }
         try client.call("/t/Echo", "x", stream: 7)
         #expect(try client.frames() == [TestFrame(type: 3, flags: 0, stream: 7, payload: [0, 0, 0, 7])])
         client.responder.held = []
         try client.call("/t/Echo", "x", stream: 9)
-        #expect(TestClient.answer(try client.frames(), stream: 9).text == "x")
+        #expect(TestClient.response(try client.frames(), stream: 9).text == "x")
     }
 
-    /// The seed is part of the test's name: a failure says how to repeat it.
-    @Test("No bytes end the process, and none of what they held remains", arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
-    func fuzz(seed: UInt64) throws {
+    /// The seed appears in the test's name, so a failure can be reproduced.
+    @Test("Random frames neither crash the server nor leak memory", arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
+    func randomFramesNeitherCrashNorLeak(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         for _ in 0..<600 {
-            let client = try TestClient(says: random.once(in: 20) ? nil : [])
+            let client = try TestClient(initialSettings: random.once(in: 20) ? nil : [])
             var stream: UInt32 = 1
             for _ in 0..<1 + random.below(12) where client.channel.isActive {
                 var bytes: [UInt8]
@@ -196,10 +196,10 @@ struct FlowTests {
                     bytes = TestClient.frame(type, flags, UInt32(random.below(8)), random.bytes(random.below(20)))
                 case 1: bytes = TestClient.frame(8, 0, UInt32(random.below(6)), [random.pick([0, 0x7f]), 0xff, 0xff, random.pick([0, 255])])
                 case 2: bytes = TestClient.frame(4, 0, 0, [0, UInt8(random.below(7))] + random.bytes(4))
-                case 3: bytes = TestClient.frame(1, 0, stream, TestClient.head("/t/Echo")) + TestClient.frame(9, 4, stream, random.bytes(random.below(5)))
+                case 3: bytes = TestClient.frame(1, 0, stream, TestClient.headerBlock("/t/Echo")) + TestClient.frame(9, 4, stream, random.bytes(random.below(5)))
                 default:
                     let path = random.pick(["/t/Echo", "/t/EchoAll", "/t/Large", "/t/Hold", "/t/Fail", "/t/None"])
-                    bytes = TestClient.frame(1, 4, stream, TestClient.head(path, [("grpc-timeout", "1S")]))
+                    bytes = TestClient.frame(1, 4, stream, TestClient.headerBlock(path, [("grpc-timeout", "1S")]))
                     bytes += TestClient.frame(0, random.pick([0, 1, 8]), stream, TestClient.message(Array("70000".utf8)))
                     stream += 2
                 }
@@ -211,7 +211,7 @@ struct FlowTests {
             _ = try client.frames()
             if client.channel.isActive { client.channel.close(promise: nil) }
             client.channel.embeddedEventLoop.run()
-            #expect(client.server.heldBytes == 0 && client.server.connectionCount == 0)
+            #expect(client.server.bufferedBytes == 0 && client.server.connectionCount == 0)
         }
     }
 }

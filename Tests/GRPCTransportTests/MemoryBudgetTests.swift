@@ -18,32 +18,32 @@ struct MemoryBudgetTests {
         return account
     }
 
-    /// Lets the budget's timers run out.
+    /// Closes the accounts and lets the budget's timers expire.
     private func finish(_ loop: EmbeddedEventLoop, _ accounts: MemoryAccount...) {
         for account in accounts { account.close() }
         loop.advanceTime(by: .seconds(2))
     }
 
     @Test func requestsWaitWhileResponsesAreUnread() throws {
-        let client = try TestClient(says: Self.zeroWindow)
-        try client.send(1, 4, 1, TestClient.head("/t/EchoAll"))
+        let client = try TestClient(initialSettings: Self.zeroWindow)
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/EchoAll"))
         let requests = Array([[UInt8]](repeating: TestClient.message([1, 2]), count: 2000).joined())
         for _ in 0..<10 { try client.send(0, 0, 1, requests) }
         try client.send(0, 1, 1, [])
-        #expect(client.server.received < 20_000, "no more than one call's limit of unsent bytes is answered")
-        #expect((140_000..<300_000).contains(client.server.heldBytes))
+        #expect(client.server.receivedBytes < 20_000, "responses stop at one call's limit on unsent bytes")
+        #expect((140_000..<300_000).contains(client.server.bufferedBytes))
         for stream: UInt32 in [0, 1] { try client.send(8, 0, stream, [0, 0x20, 0, 0]) }
         let frames = try client.frames()
         #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 140_000 && frames.last?.flags == 5)
         #expect(client.server.budget.usedBytes == 0)
     }
 
-    @Test func responderHearsOfCallThatTransportEnds() throws {
+    @Test func responderIsNotifiedWhenTransportAbortsCall() throws {
         let client = try TestClient()
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         #expect(client.server.budget.stateBytes > 0)
         try client.send(0, 0, 1, [0, 0x7f, 0, 0, 0])
-        #expect(client.responder.ended == 1 && client.server.budget.usedBytes == 0)
+        #expect(client.responder.endedCount == 1 && client.server.budget.usedBytes == 0)
     }
 
     @Test func smallCallIsServedWhileBudgetIsExhausted() throws {
@@ -53,10 +53,10 @@ struct MemoryBudgetTests {
         other.addBuffered(2 << 20)
         let client = try TestClient(budget: budget)
         let message = TestClient.message(Array("split".utf8))
-        try client.send(1, 4, 1, TestClient.head("/t/Echo"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Echo"))
         try client.send(0, 0, 1, Array(message[..<7]))
         try client.send(0, 1, 1, Array(message[7...]))
-        #expect(TestClient.answer(try client.frames(), stream: 1).text == "split")
+        #expect(TestClient.response(try client.frames(), stream: 1).text == "split")
         finish(loop, other)
     }
 
@@ -65,7 +65,7 @@ struct MemoryBudgetTests {
         let budget = MemoryBudget(maxBytes: 1 << 20, loop: loop)
         let other = account(budget)
         let client = try TestClient(budget: budget)
-        try client.send(1, 4, 1, TestClient.head("/t/Hold"))
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         let call = try #require(client.responder.held.first)
         var resumed = 0
         call.onWritable = { resumed += 1 }

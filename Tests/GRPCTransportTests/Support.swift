@@ -4,21 +4,21 @@ import NIOEmbedded
 
 @testable import GRPCTransport
 
-/// Answers as the path says, and remembers what it heard.
+/// Responds as the path selects, and records paths, messages and input ends.
 final class TestResponder: GRPCResponder {
-    var heard: [String] = []
+    var events: [String] = []
     var held: [GRPCCall] = []
-    var ended = 0
+    var endedCount = 0
 
     func begin(_ call: GRPCCall) {
-        heard.append(call.path)
+        events.append(call.path)
         switch call.path {
         case "/t/Echo":
             call.onMessage = { message in
                 call.send(message)
                 call.finish(0, "")
             }
-        case "/t/Short": call.onMessage = { call.answer($0) }
+        case "/t/Short": call.onMessage = { call.respond($0) }
         case "/t/EchoAll":
             call.onMessage = { call.send($0) }
             call.onInputEnd = { call.finish(0, "") }
@@ -35,24 +35,24 @@ final class TestResponder: GRPCResponder {
             }
         case "/t/Fail": call.finish(5, "etcdserver: requested lease not found: 100% ü")
         case "/t/Large":
-            // As many bytes as the message says.
+            // The request message is the size of the response in bytes.
             call.onMessage = { message in
                 call.send(ByteBuffer(repeating: 0x61, count: Int(String(buffer: message)) ?? 0))
                 call.finish(0, "")
             }
         case "/t/LargeInTurn":
             call.onMessage = { message in
-                call.whenThereIsRoom(for: message, .long) { [self] message in
-                    heard.append("begun")
+                call.whenAdmitted(for: message, .largeResponse) { [self] message in
+                    events.append("begun")
                     call.send(ByteBuffer(repeating: 0x61, count: Int(String(buffer: message)) ?? 0))
                     call.finish(0, "")
                 }
             }
         case "/t/Hold":
             held.append(call)
-            call.onMessage = { [self] in heard.append(String(buffer: $0)) }
-            call.onInputEnd = { [self] in heard.append("input end") }
-            call.onEnd = { [self] in ended += 1 }
+            call.onMessage = { [self] in events.append(String(buffer: $0)) }
+            call.onInputEnd = { [self] in events.append("input end") }
+            call.onEnd = { [self] in endedCount += 1 }
         default: call.finish(12, "unknown method")
         }
     }
@@ -65,43 +65,43 @@ struct TestFrame: Equatable {
     var payload: [UInt8]
 }
 
-/// A client of HTTP/2 that says frames one by one, without a socket.
+/// An HTTP/2 client that sends individual frames through an `EmbeddedChannel`.
 final class TestClient {
     let channel = EmbeddedChannel()
     let responder = TestResponder()
     let server: GRPCServer
-    private(set) var isCut = false
+    private(set) var wasClosedByServer = false
     private var received: [UInt8] = []
 
-    init(_ limits: GRPCLimits = GRPCLimits(), says settings: [UInt8]? = [], budget: MemoryBudget? = nil) throws {
+    init(_ limits: GRPCLimits = GRPCLimits(), initialSettings settings: [UInt8]? = [], budget: MemoryBudget? = nil) throws {
         server = GRPCServer(responder: responder, limits: limits, loop: channel.embeddedEventLoop, budget: budget)
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        let guest = Guest(isEncrypted: false, commonName: Array("ann".utf8)) { [weak self] in
-            self?.isCut = true
+        let socket = AcceptedSocket(isEncrypted: false, commonName: Array("ann".utf8)) { [weak self] in
+            self?.wasClosedByServer = true
             self?.channel.close(promise: nil)
         }
-        try server.adopt(channel, guest)
+        try server.adopt(channel, socket)
         if let settings { try send(4, 0, 0, settings) }
     }
 
     deinit {
         channel.close(promise: nil)
-        // Its timers hold the loop.
+        // The server's timers retain the event loop.
         server.close()
         channel.embeddedEventLoop.run()
     }
 
     static func frame(_ type: UInt8, _ flags: UInt8, _ stream: UInt32, _ payload: [UInt8]) -> [UInt8] {
         let length = payload.count
-        let head = [UInt8(truncatingIfNeeded: length >> 16), UInt8(truncatingIfNeeded: length >> 8), UInt8(truncatingIfNeeded: length), type, flags]
-        return head + (0..<4).map { UInt8(truncatingIfNeeded: stream >> (24 - 8 * $0)) } + payload
+        let header = [UInt8(truncatingIfNeeded: length >> 16), UInt8(truncatingIfNeeded: length >> 8), UInt8(truncatingIfNeeded: length), type, flags]
+        return header + (0..<4).map { UInt8(truncatingIfNeeded: stream >> (24 - 8 * $0)) } + payload
     }
 
     static func field(_ name: String, _ value: String) -> [UInt8] {
         [0x40, UInt8(name.utf8.count)] + Array(name.utf8) + [UInt8(value.utf8.count)] + Array(value.utf8)
     }
 
-    static func head(_ path: String, _ fields: [(String, String)] = []) -> [UInt8] {
+    static func headerBlock(_ path: String, _ fields: [(String, String)] = []) -> [UInt8] {
         [0x83, 0x86] + field(":path", path) + field("content-type", "application/grpc") + fields.flatMap { field($0.0, $0.1) }
     }
 
@@ -116,11 +116,11 @@ final class TestClient {
     func send(_ type: UInt8, _ flags: UInt8, _ stream: UInt32, _ payload: [UInt8]) throws { try send(raw: Self.frame(type, flags, stream, payload)) }
 
     func call(_ path: String, _ text: String, stream: UInt32, _ fields: [(String, String)] = []) throws {
-        try send(1, 4, stream, Self.head(path, fields))
+        try send(1, 4, stream, Self.headerBlock(path, fields))
         try send(0, 1, stream, Self.message(Array(text.utf8)))
     }
 
-    /// What has come since the last time, but for settings, window updates and pings.
+    /// The frames received since the last call, without SETTINGS, WINDOW_UPDATE and PING unless `all` is set.
     func frames(all: Bool = false) throws -> [TestFrame] {
         channel.embeddedEventLoop.run()
         while let buffer = try channel.readOutbound(as: ByteBuffer.self) { received += Array(buffer.readableBytesView) }
@@ -135,8 +135,8 @@ final class TestClient {
         return all ? frames : frames.filter { ![4, 6, 8].contains($0.type) }
     }
 
-    /// The text of all messages of a call, and what its trailers hold as text.
-    static func answer(_ frames: [TestFrame], stream: UInt32) -> (text: String, trailers: String) {
+    /// A call's DATA after the first length prefix, and its raw trailer block, both as text.
+    static func response(_ frames: [TestFrame], stream: UInt32) -> (text: String, trailers: String) {
         let data = frames.filter { $0.type == 0 && $0.stream == stream }.flatMap(\.payload)
         let last = frames.last { $0.type == 1 && $0.stream == stream && $0.flags & 1 == 1 }
         return (String(decoding: data.dropFirst(5), as: UTF8.self), String(decoding: last?.payload ?? [], as: UTF8.self))

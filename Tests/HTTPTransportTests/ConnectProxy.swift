@@ -2,23 +2,22 @@ import NIOCore
 import NIOConcurrencyHelpers
 import NIOPosix
 
-/// An HTTP proxy that knows CONNECT and nothing else.
+/// An HTTP proxy that supports only CONNECT.
 final class ConnectProxy: Sendable {
     let port: Int
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private let lines = NIOLockedValueBox<[String]>([])
 
-    /// Request lines.
-    var asked: [String] { lines.withLockedValue { $0 } }
+    var requestLines: [String] { lines.withLockedValue { $0 } }
 
-    /// - Parameter refusal: a whole answer to everything; nil: the tunnel is opened, to where the client says.
-    init(refusal: String? = nil) throws {
+    /// - Parameter rejection: A complete response to send to every request; nil opens the requested tunnel.
+    init(rejection: String? = nil) throws {
         let (loop, lines) = (group.next(), lines)
         let channel = try ServerBootstrap(group: loop, childGroup: loop)
-            .childChannelInitializer { near in
-                near.eventLoop.makeCompletedFuture {
-                    try near.pipeline.syncOperations.addHandler(
-                        Greeting(refusal) { line in lines.withLockedValue { $0.append(line) } })
+            .childChannelInitializer { downstream in
+                downstream.eventLoop.makeCompletedFuture {
+                    try downstream.pipeline.syncOperations.addHandler(
+                        ConnectHandler(rejection) { line in lines.withLockedValue { $0.append(line) } })
                 }
             }
             .bind(host: "127.0.0.1", port: 0).wait()
@@ -27,44 +26,44 @@ final class ConnectProxy: Sendable {
 
     deinit { group.shutdownGracefully { _ in } }
 
-    private final class Greeting: ChannelInboundHandler, RemovableChannelHandler {
+    private final class ConnectHandler: ChannelInboundHandler, RemovableChannelHandler {
         typealias InboundIn = ByteBuffer
         typealias OutboundOut = ByteBuffer
 
-        private let refusal: String?
-        private let said: (String) -> Void
+        private let rejection: String?
+        private let onRequestLine: (String) -> Void
         private var head = ByteBuffer()
 
-        init(_ refusal: String?, _ said: @escaping (String) -> Void) {
-            self.refusal = refusal
-            self.said = said
+        init(_ rejection: String?, _ onRequestLine: @escaping (String) -> Void) {
+            self.rejection = rejection
+            self.onRequestLine = onRequestLine
         }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            var more = unwrapInboundIn(data)
-            head.writeBuffer(&more)
+            var received = unwrapInboundIn(data)
+            head.writeBuffer(&received)
             let text = String(buffer: head)
             guard text.hasSuffix("\r\n\r\n") else { return }
-            said(String(text.prefix { $0 != "\r\n" }))
-            if let refusal {
-                context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: refusal)), promise: nil)
+            onRequestLine(String(text.prefix { $0 != "\r\n" }))
+            if let rejection {
+                context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: rejection)), promise: nil)
                 return context.close(promise: nil)
             }
             let target = text.split(separator: " ")[1].split(separator: ":")
             let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
             ClientBootstrap(group: context.eventLoop).connect(host: String(target[0]), port: Int(target[1]) ?? 0).whenComplete { result in
-                let (greeting, context) = bound.value
-                guard let far = try? result.get() else { return context.close(promise: nil) }
-                let (here, there) = (TunnelEnd(), TunnelEnd())
-                (here.other, there.other) = (there, here)
+                let (handler, context) = bound.value
+                guard let upstream = try? result.get() else { return context.close(promise: nil) }
+                let (downstreamEnd, upstreamEnd) = (TunnelEnd(), TunnelEnd())
+                (downstreamEnd.other, upstreamEnd.other) = (upstreamEnd, downstreamEnd)
                 do {
-                    try context.pipeline.syncOperations.addHandler(here)
-                    try far.pipeline.syncOperations.addHandler(there)
+                    try context.pipeline.syncOperations.addHandler(downstreamEnd)
+                    try upstream.pipeline.syncOperations.addHandler(upstreamEnd)
                 } catch {
                     return context.close(promise: nil)
                 }
-                context.writeAndFlush(greeting.wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 200 Connection established\r\n\r\n")), promise: nil)
-                context.pipeline.syncOperations.removeHandler(greeting, promise: nil)
+                context.writeAndFlush(handler.wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 200 Connection established\r\n\r\n")), promise: nil)
+                context.pipeline.syncOperations.removeHandler(handler, promise: nil)
             }
         }
     }

@@ -3,7 +3,7 @@ import NIOCore
 import TestSupport
 import Testing
 
-/// A large request costs several times its size, so they take turns.
+/// A large request costs several times its size in memory, so large bodies queue for a reservation.
 @Suite("Large bodies")
 struct LargeBodyTests {
     private static let body = String(repeating: "b", count: 150_000)
@@ -12,53 +12,53 @@ struct LargeBodyTests {
         "PUT \(target) HTTP/1.1\r\nHost: x\r\n\(fields)\r\n"
     }
 
-    /// One at a time.
+    /// Limits that admit one large body at a time.
     private static var limits: HTTPServerLimits {
         var limits = HTTPServerLimits()
-        limits.largeBodiesBytesMax = 200_000
+        limits.maxTotalLargeBodyBytes = 200_000
         return limits
     }
 
-    @Test("One waits, unread, until the one before it is answered")
-    func turns() throws {
+    @Test("A large body stays unread until the previous one has its response")
+    func largeBodyStaysUnreadUntilPreviousResponse() throws {
         let server = try TestServer(Self.limits)
         let (first, second) = (try server.client(), try server.client())
         first.send(Self.put("/hold") + Self.body)
         #expect(try server.eventually { _, responder in responder.held.count == 1 })
-        let sender = Sender(second, Self.put("/b") + Self.body)
+        let sender = BackgroundSender(second, Self.put("/b") + Self.body)
         for _ in 0..<20 {
             pause(milliseconds: 10)
-            // What one read brings, at the most.
-            #expect(try server.onLoop { listener, _ in listener.heldBytes } <= 70_000)
+            // At most one socket read is buffered.
+            #expect(try server.onLoop { listener, _ in listener.bufferedBytes } <= 70_000)
         }
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } == 1)
-        // Small ones are not concerned.
+        // Small requests are not affected.
         let third = try server.client()
         third.send("GET /release HTTP/1.1\r\nHost: x\r\n\r\n")
-        #expect(try third.answer().hasSuffix("released 1"))
-        #expect(try first.answer().hasSuffix("held"))
-        #expect(try second.answer().hasSuffix("put /b complete 150000"))
+        #expect(try third.receiveResponse().hasSuffix("released 1"))
+        #expect(try first.receiveResponse().hasSuffix("held"))
+        #expect(try second.receiveResponse().hasSuffix("put /b complete 150000"))
         sender.join()
     }
 
-    @Test("Ordinary values do not wait for very long bodies that never end")
-    func stuck() throws {
+    @Test("An ordinary body does not wait for huge bodies that never finish")
+    func ordinaryBodyDoesNotWaitForStalledHugeBodies() throws {
         var limits = Self.limits
-        (limits.largeBodySecondsMax, limits.bodyBytesMax) = (1000, 8 << 20)
+        (limits.largeBodyTimeoutSeconds, limits.maxBodyBytes) = (1000, 8 << 20)
         let server = try TestServer(limits)
         let stuck = try (0..<10).map { _ in try server.client() }
         for client in stuck { client.send(Self.put("/a", "Content-Length: 4000000\r\n") + "some") }
-        #expect(try server.eventually { listener, _ in listener.heldBytes > 0 })
+        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 0 })
         let other = try server.client()
         other.send(Self.put("/b") + Self.body)
-        #expect(try other.answer().hasSuffix("put /b complete 150000"))
-        // All are there still: nobody had to go for it.
+        #expect(try other.receiveResponse().hasSuffix("put /b complete 150000"))
+        // No connection was evicted.
         #expect(try server.onLoop { listener, _ in listener.connectionCount } == 11)
         withExtendedLifetime(stuck) {}
     }
 
-    @Test("Who leaves makes place, whether it was served or waited")
-    func leaves() throws {
+    @Test("A client that disconnects releases its reservation or its position in the queue")
+    func disconnectReleasesReservationOrQueueSlot() throws {
         let server = try TestServer(Self.limits)
         var first: RawClient? = try server.client()
         first?.send(Self.put("/a") + "some")
@@ -68,91 +68,91 @@ struct LargeBodyTests {
         second?.send(Self.put("/b") + "some")
         pause(milliseconds: 50)
         let third = try server.client()
-        let sender = Sender(third, Self.put("/c", "Transfer-Encoding: chunked\r\n") + "249f0\r\n" + Self.body + "\r\n0\r\n\r\n")
+        let sender = BackgroundSender(third, Self.put("/c", "Transfer-Encoding: chunked\r\n") + "249f0\r\n" + Self.body + "\r\n0\r\n\r\n")
         pause(milliseconds: 50)
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } == 0)
         second = nil
         first = nil
-        #expect(try third.answer().hasSuffix("put /c complete 150000"))
+        #expect(try third.receiveResponse().hasSuffix("put /c complete 150000"))
         sender.join()
         withExtendedLifetime((first, second)) {}
     }
 
-    @Test("Who asks leave to send a large body is told to go on at once, and takes nobody's place before it does")
-    func silent() throws {
+    @Test("Expect: 100-continue is granted at once and reserves nothing until the body arrives")
+    func expectContinueReservesNothingUntilBodyArrives() throws {
         var limits = Self.limits
-        limits.largeBodySecondsMax = 1000
+        limits.largeBodyTimeoutSeconds = 1000
         let server = try TestServer(limits)
         let silent = try (0..<20).map { _ in try server.client() }
         for client in silent {
             client.send(Self.put("/a", "Content-Length: 150000\r\nExpect: 100-continue\r\n"))
-            #expect(try client.take(through: "\r\n\r\n").hasPrefix("HTTP/1.1 100 "))
+            #expect(try client.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 100 "))
         }
         let other = try server.client()
-        let sender = Sender(other, Self.put("/b") + Self.body)
-        #expect(try other.answer().hasSuffix("put /b complete 150000"))
+        let sender = BackgroundSender(other, Self.put("/b") + Self.body)
+        #expect(try other.receiveResponse().hasSuffix("put /b complete 150000"))
         sender.join()
-        // Nobody had to go for it.
+        // No connection was evicted.
         for client in silent {
             client.send(Self.body)
-            #expect(try client.answer().hasSuffix("put /a complete 150000"))
+            #expect(try client.receiveResponse().hasSuffix("put /a complete 150000"))
         }
     }
 
-    @Test("A client that falls silent in the middle of a large body loses its place when others want it")
-    func stalled() throws {
+    @Test("A client that stalls in a large body is closed when others are waiting")
+    func stalledBodyIsClosedWhenOthersWait() throws {
         var limits = Self.limits
-        limits.largeBodySecondsMax = 1000
+        limits.largeBodyTimeoutSeconds = 1000
         let server = try TestServer(limits)
         let stalled = try server.client()
         stalled.send(Self.put("/a") + "some")
-        #expect(try server.eventually { listener, _ in listener.heldBytes > 0 })
+        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 0 })
         let other = try server.client()
-        let sender = Sender(other, Self.put("/b") + Self.body)
-        #expect(try other.answer().hasSuffix("put /b complete 150000"))
-        #expect(try stalled.takeAll().isEmpty)
+        let sender = BackgroundSender(other, Self.put("/b") + Self.body)
+        #expect(try other.receiveResponse().hasSuffix("put /b complete 150000"))
+        #expect(try stalled.receiveAll().isEmpty)
         sender.join()
     }
 
-    @Test("A body that does not arrive is no reason for others to wait")
-    func drips() throws {
+    @Test("A body that arrives too slowly times out when others are waiting")
+    func slowBodyTimesOutWhenOthersWait() throws {
         var limits = Self.limits
-        limits.largeBodySecondsMax = 1
+        limits.largeBodyTimeoutSeconds = 1
         let server = try TestServer(limits)
         let slow = try server.client()
         slow.send(Self.put("/a") + "some")
-        #expect(try server.eventually { listener, _ in listener.heldBytes > 0 })
+        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 0 })
         let next = try server.client()
-        let sender = Sender(next, Self.put("/b") + Self.body)
-        #expect(try next.answer().hasSuffix("put /b complete 150000"))
-        #expect(try slow.takeAll().isEmpty)
+        let sender = BackgroundSender(next, Self.put("/b") + Self.body)
+        #expect(try next.receiveResponse().hasSuffix("put /b complete 150000"))
+        #expect(try slow.receiveAll().isEmpty)
         sender.join()
     }
 
-    @Test("Nobody waits for ever")
-    func waits() throws {
+    @Test("Waiting for a reservation times out with 503")
+    func waitForReservationTimesOutWith503() throws {
         var limits = Self.limits
-        limits.largeBodyWaitSecondsMax = 1
+        limits.largeBodyWaitTimeoutSeconds = 1
         let server = try TestServer(limits)
         let (first, second) = (try server.client(), try server.client())
         first.send(Self.put("/hold") + Self.body)
         #expect(try server.eventually { _, responder in responder.held.count == 1 })
-        let sender = Sender(second, Self.put("/b") + Self.body)
-        #expect(try second.takeAll().hasPrefix("HTTP/1.1 503 "))
+        let sender = BackgroundSender(second, Self.put("/b") + Self.body)
+        #expect(try second.receiveAll().hasPrefix("HTTP/1.1 503 "))
         sender.join()
         withExtendedLifetime(first) {}
     }
 
-    @Test("What may be answered after hours has no place meanwhile", arguments: ["GET /hold", "POST /watch", "POST /hold"])
-    func watches(request: String) throws {
+    @Test("A long-running request does not keep its reservation", arguments: ["GET /hold", "POST /watch", "POST /hold"])
+    func longRunningRequestGivesUpReservation(request: String) throws {
         var limits = Self.limits
-        limits.largeBodySecondsMax = 1
+        limits.largeBodyTimeoutSeconds = 1
         let server = try TestServer(limits)
         let (watcher, second) = (try server.client(), try server.client())
         watcher.send("\(request) HTTP/1.1\r\nHost: x\r\nContent-Length: 150000\r\n\r\n" + Self.body)
         #expect(try server.eventually { listener, _ in listener.requestsTotal == 1 })
         second.send(Self.put("/b") + Self.body)
-        #expect(try second.answer().hasSuffix("put /b complete 150000"))
+        #expect(try second.receiveResponse().hasSuffix("put /b complete 150000"))
         withExtendedLifetime(watcher) {}
     }
 }

@@ -6,17 +6,17 @@ import NIOPosix
 import TLS
 import TestSupport
 
-/// Answers with what it was asked, or as the target says.
+/// Responds with a summary of the request, or with the behavior that the target selects.
 final class EchoResponder: HTTPResponder {
     var held: [HTTPExchange] = []
     var closedCount = 0
     var inputClosedCount = 0
-    /// True when a client's end was told while something was pushed to it.
+    /// Whether `onClose` was called from within `push`.
     var wasInterrupted = false
     private var isPushing = false
     var ticks = 0
-    var turns = 0
-    private var isTurnNoted = false
+    var loopTicks = 0
+    private var isLoopTickPending = false
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         let target = request.withTarget { span in
@@ -31,13 +31,13 @@ final class EchoResponder: HTTPResponder {
             for exchange in held { exchange.respond(.ok, .text, body: ByteBuffer(string: "held")) }
             held = []
         case "/turn":
-            // What was planned for the end of the loop's turn comes before the next request only if others have one.
-            if !isTurnNoted {
-                isTurnNoted = true
+            // Counts event-loop ticks: the task runs before the next request only if the connection yields.
+            if !isLoopTickPending {
+                isLoopTickPending = true
                 let responder = NIOLoopBound(self, eventLoop: exchange.eventLoop)
                 exchange.eventLoop.execute {
-                    responder.value.isTurnNoted = false
-                    responder.value.turns += 1
+                    responder.value.isLoopTickPending = false
+                    responder.value.loopTicks += 1
                 }
             }
             pause(milliseconds: 1)
@@ -48,7 +48,7 @@ final class EchoResponder: HTTPResponder {
             exchange.push(StreamChunk(ByteBuffer(string: "two\n"), allocator: ByteBufferAllocator()))
             exchange.endStream()
         case "/file":
-            // In two pieces, the second when the client's end is known.
+            // Sent in two parts, the second after the client's half-close has arrived.
             exchange.startStream(.ok, .json, contentLength: 3_000_007)
             exchange.send(ByteBuffer(repeating: 0x61, count: 3_000_000)) { _ in }
             let rest = NIOLoopBound(exchange, eventLoop: exchange.eventLoop)
@@ -60,7 +60,7 @@ final class EchoResponder: HTTPResponder {
             exchange.startStream(.ok, .json)
             held.append(exchange)
         case "/tick", "/large-tick":
-            // One chunk and one flush for each stream, as for an event that many watch.
+            // One chunk and one flush per stream, as for an event with many watchers.
             ticks += 1
             let size = target == "/tick" ? 10 : 100_000
             let chunk = StreamChunk(
@@ -71,7 +71,7 @@ final class EchoResponder: HTTPResponder {
             }
             exchange.respond(.ok, .text, body: ByteBuffer(string: "tick"))
         case "/flood":
-            // Until the transport cuts: what a client leaves unread must be bounded.
+            // Pushes until the transport closes the connection, which bounds the unread bytes.
             exchange.onClose { [self] in if isPushing { wasInterrupted = true } }
             isPushing = true
             defer { isPushing = false }
@@ -85,14 +85,14 @@ final class EchoResponder: HTTPResponder {
         case "/huge":
             exchange.respond(.ok, .text, body: ByteBuffer(repeating: 0x61, count: 40_000_000))
         case "/page":
-            // As long as an answer may be that leaves in one piece, and each with another letter.
+            // Nearly the largest response that is sent in one write, with a different letter each time.
             ticks += 1
             exchange.respond(.ok, .text, body: ByteBuffer(repeating: UInt8(ascii: "a") + UInt8(ticks % 26), count: 15_000))
         case "/nothing":
             exchange.respond(.noContent, nil)
         default:
-            let verb = "\(request.verb) \(target) \(request.bodyState) \(request.body.readableBytes)"
-            exchange.respond(.ok, .text, body: ByteBuffer(string: verb)) { fields in
+            let summary = "\(request.verb) \(target) \(request.bodyState) \(request.body.readableBytes)"
+            exchange.respond(.ok, .text, body: ByteBuffer(string: summary)) { fields in
                 if let type = request.bytes(of: .contentType) {
                     fields.writeString("X-Type: ")
                     fields.writeBytes(type)
@@ -103,19 +103,19 @@ final class EchoResponder: HTTPResponder {
     }
 }
 
-/// A listener on a port of its own, on a thread of its own.
+/// A listener with its own port and thread.
 final class TestServer: Sendable {
     let port: Int
     private let group: MultiThreadedEventLoopGroup
     private let state: NIOLoopBound<(Listener, EchoResponder)>
-    /// When the port is encrypted for clients that know nothing of it.
-    private let tunnel: Tunnel?
-    private let files: TestFiles?
+    /// Set if the port uses TLS while the test's clients use plaintext.
+    private let tunnel: TLSTunnel?
+    private let files: TestCertificateFiles?
 
-    /// - Parameter isEncrypted: with a tunnel before it, so that `port` still takes plain sockets.
+    /// - Parameter isEncrypted: Uses TLS behind a tunnel, so that `port` still accepts plain sockets.
     convenience init(_ limits: HTTPServerLimits = HTTPServerLimits(), host: String = "127.0.0.1", isEncrypted: Bool = false) throws {
-        let files = isEncrypted ? try TestFiles() : nil
-        let security: PortSecurity = try files.map { .encrypted(try $0.policy("server", trustsOwn: false)) } ?? .clear
+        let files = isEncrypted ? try TestCertificateFiles() : nil
+        let security: PortSecurity = try files.map { .encrypted(try $0.policy("server", trustsTestCA: false)) } ?? .plaintext
         try self.init(limits, host: host, security, files)
     }
 
@@ -123,7 +123,7 @@ final class TestServer: Sendable {
         try self.init(limits, host: "127.0.0.1", security, nil)
     }
 
-    private init(_ limits: HTTPServerLimits, host: String, _ security: PortSecurity, _ files: TestFiles?) throws {
+    private init(_ limits: HTTPServerLimits, host: String, _ security: PortSecurity, _ files: TestCertificateFiles?) throws {
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let (state, port) = try loop.flatSubmit { () -> EventLoopFuture<(NIOLoopBound<(Listener, EchoResponder)>, Int)> in
@@ -134,7 +134,7 @@ final class TestServer: Sendable {
         }.wait()
         self.state = state
         self.files = files
-        tunnel = try files.map { try Tunnel(to: port, $0.policy(nil)) }
+        tunnel = try files.map { try TLSTunnel(to: port, $0.policy(nil)) }
         self.port = tunnel?.port ?? port
     }
 
@@ -149,26 +149,26 @@ final class TestServer: Sendable {
         return try state.eventLoop.submit { body(state.value.0, state.value.1) }.wait()
     }
 
-    /// What arrives meanwhile is found by the loop in one turn.
-    func whileLoopStands<Value>(_ body: () throws -> Value) throws -> Value {
-        let mayGoOn = ConditionLock(value: false)
-        let stands = ConditionLock(value: false)
+    /// Blocks the event loop during `body`, so that it sees everything that arrives meanwhile in one tick.
+    func whileLoopIsBlocked<Value>(_ body: () throws -> Value) throws -> Value {
+        let mayResume = ConditionLock(value: false)
+        let isBlocked = ConditionLock(value: false)
         state.eventLoop.execute {
-            stands.lock()
-            stands.unlock(withValue: true)
-            mayGoOn.lock(whenValue: true)
-            mayGoOn.unlock()
+            isBlocked.lock()
+            isBlocked.unlock(withValue: true)
+            mayResume.lock(whenValue: true)
+            mayResume.unlock()
         }
-        stands.lock(whenValue: true)
-        stands.unlock()
+        isBlocked.lock(whenValue: true)
+        isBlocked.unlock()
         defer {
-            mayGoOn.lock()
-            mayGoOn.unlock(withValue: true)
+            mayResume.lock()
+            mayResume.unlock(withValue: true)
         }
         return try body()
     }
 
-    /// Waits until `condition` holds, fifteen seconds at most.
+    /// Waits up to 15 seconds for `condition`.
     func eventually(_ condition: @escaping @Sendable (Listener, EchoResponder) -> Bool) throws -> Bool {
         for _ in 0..<1500 {
             if try onLoop(condition) { return true }
@@ -182,8 +182,8 @@ final class TestServer: Sendable {
 
 func pause(milliseconds: UInt32) { usleep(milliseconds * 1000) }
 
-/// Sends on a thread of its own, for texts that do not fit into the buffers of two sockets.
-final class Sender {
+/// Sends on its own thread, for data that does not fit into the buffers of the two sockets.
+final class BackgroundSender {
     private var thread = pthread_t()
 
     init(_ client: RawClient, _ text: String) {

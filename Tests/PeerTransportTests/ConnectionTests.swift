@@ -1,18 +1,18 @@
 import NIOCore
 import Raft
 import Testing
-import Wire
+import Codec
 
 @testable import PeerTransport
 
-@Suite("Connections that come and go")
+@Suite("Peer connection life cycle")
 struct ConnectionTests {
-    @Test("A peer that dies is seen at once, said to be down once, and found again when it is back")
-    func reconnect() throws {
+    @Test("A dead peer is detected at once, reported down once, and reconnected when it returns")
+    func deadPeerIsReportedDownOnceAndReconnects() throws {
         let one = try TestMember(1)
         let two = try TestMember(2)
-        try one.know(two)
-        try two.know(one)
+        try one.setPeers(two)
+        try two.setPeers(one)
         #expect(try one.isConnected(two) && two.isConnected(one))
         #expect(try one.eventually { $0.links.statistics[0].hasIncoming })
         let id = two.id
@@ -25,7 +25,7 @@ struct ConnectionTests {
         #expect(Set(events.map { "\($0)" }).count == 4, "\(events)")
 
         let again = try TestMember(2, port: two.port)
-        try again.know(one)
+        try again.setPeers(one)
         #expect(try one.isConnected(again) && again.isConnected(one))
         #expect(try one.onLoop { $0.record.events.count { $0 == .memberDown(id) } } == 1)
         #expect(try one.onLoop { $0.record.events.last } == .linkUp(id))
@@ -35,88 +35,88 @@ struct ConnectionTests {
         #expect(try one.onLoop { $0.links.statistics[0].connectsTotal } == 2)
     }
 
-    @Test("A peer tells that it has room again")
-    func room() throws {
+    @Test("A peer announces that it has free disk space again")
+    func peerAnnouncesFreeDiskSpace() throws {
         let (one, two) = (try TestMember(1), try TestMember(2))
-        try two.know(one)
+        try two.setPeers(one)
         #expect(try two.isConnected(one))
-        try two.onLoop { $0.links.tellOfRoom() }
+        try two.onLoop { $0.links.broadcastDiskSpaceAvailable() }
         let id = two.id
-        #expect(try one.eventually { $0.record.events.contains(.hasRoom(id)) })
+        #expect(try one.eventually { $0.record.events.contains(.diskSpaceAvailable(id)) })
     }
 
-    @Test("A peer that has moved tells where it is: when it connects, and when it learns that itself")
-    func moved() throws {
-        let nowhere = try TestMember(9)
-        try nowhere.stop()
-        for tellsAtOnce in [true, false] {
+    @Test("A peer that has moved announces its address on connecting, or as soon as it learns it")
+    func movedPeerAnnouncesItsAddress() throws {
+        let stopped = try TestMember(9)
+        try stopped.stop()
+        for announcesAtOnce in [true, false] {
             let (one, two) = (try TestMember(1), try TestMember(2))
-            try one.know([(two.id, [nowhere.url])])
-            if tellsAtOnce {
-                try two.know([(one.id, [one.url]), (two.id, [two.url])])
+            try one.setPeers([(two.id, [stopped.url])])
+            if announcesAtOnce {
+                try two.setPeers([(one.id, [one.url]), (two.id, [two.url])])
             } else {
-                try two.know(one)
+                try two.setPeers(one)
                 #expect(try two.isConnected(one))
                 pause(milliseconds: 100)
                 let id = two.id
-                let isThere = try one.onLoop { $0.links.isConnected(id) }
-                #expect(!isThere)
-                try two.know([(one.id, [one.url]), (two.id, [two.url])])
+                let isConnected = try one.onLoop { $0.links.isConnected(id) }
+                #expect(!isConnected)
+                try two.setPeers([(one.id, [one.url]), (two.id, [two.url])])
             }
-            #expect(try one.isConnected(two), "at once: \(tellsAtOnce)")
+            #expect(try one.isConnected(two), "at once: \(announcesAtOnce)")
             let message = heartbeat(1, from: one, to: two)
             try one.send(message)
             #expect(try two.eventually { $0.record.messages == [message] })
-            // The word of the membership counts for no less.
-            try one.know([(two.id, [two.url])])
+            // The same URL from the membership works as well.
+            try one.setPeers([(two.id, [two.url])])
             #expect(try one.isConnected(two))
         }
     }
 
-    @Test("Who is not known here is answered as long as it speaks; once it is known, like all others")
-    func stranger() throws {
+    @Test("An unknown peer gets responses while it is connected, and is an ordinary peer once it is added")
+    func unknownPeerGetsResponsesWhileConnected() throws {
         let (one, two) = (try TestMember(1), try TestMember(2))
-        try two.know([(one.id, [one.url]), (two.id, [two.url])])
+        try two.setPeers([(one.id, [one.url]), (two.id, [two.url])])
         #expect(try two.isConnected(one) && one.isConnected(two))
         let message = heartbeat(1, from: one, to: two)
         try one.send(message)
         #expect(try two.eventually { $0.record.messages == [message] })
-        // News of others do not touch it.
-        try one.know([(MemberID(7), [])])
+        // A membership change for other members does not affect it.
+        try one.setPeers([(MemberID(7), [])])
         try one.send(message)
         #expect(try two.eventually { $0.record.messages.count == 2 })
         try two.stop()
         #expect(try one.eventually { $0.links.statistics.map(\.member) == [MemberID(7)] })
 
         let again = try TestMember(2)
-        try again.know([(one.id, [one.url]), (again.id, [again.url])])
+        try again.setPeers([(one.id, [one.url]), (again.id, [again.url])])
         #expect(try one.isConnected(again))
-        try one.know(again)
-        try one.know([])
-        // It is let go of. (Soon it will have dialled again, as a stranger.)
+        try one.setPeers(again)
+        try one.setPeers([])
+        // It is disconnected. (It will soon dial again, as an unknown peer.)
         let gone = PeerEvent.linkLost(one.id, .outgoing)
         #expect(try again.eventually { $0.record.events.contains(gone) })
     }
 
-    @Test("A stranger that turns out to be removed is heard no more")
-    func removedStranger() throws {
+    @Test("An unknown peer that turns out to be a removed member is disconnected")
+    func unknownPeerIsDisconnectedWhenRemoved() throws {
         let (one, two) = (try TestMember(1), try TestMember(2))
-        try two.know([(one.id, [one.url]), (two.id, [two.url])])
+        try two.setPeers([(one.id, [one.url]), (two.id, [two.url])])
         #expect(try one.isConnected(two))
         let id = two.id
         try one.onLoop { state in
-            state.record.refused[id] = HelloRefusal(.senderRemoved, "removed member")
+            state.record.rejections[id] = HandshakeRejection(.senderRemoved, "removed member")
             state.links.setPeers([], removed: [id])
         }
         #expect(try two.eventually { $0.record.events.contains(.removedFromCluster(by: MemberID(1))) })
         #expect(try one.onLoop { $0.links.statistics.isEmpty })
     }
 
-    @Test("An address that is too long to be told costs no connection")
-    func longAddress() throws {
+    @Test("An address too long to announce does not break the connection")
+    func oversizedAddressDoesNotBreakConnection() throws {
         let (one, two) = (try TestMember(1), try TestMember(2))
         let long = "http://" + String(repeating: "x", count: 2000) + ":1"
-        try two.know([(one.id, [one.url]), (two.id, [long, two.url])])
+        try two.setPeers([(one.id, [one.url]), (two.id, [long, two.url])])
         #expect(try one.isConnected(two))
         let message = heartbeat(1, from: two, to: one)
         try two.send(message)
@@ -124,30 +124,30 @@ struct ConnectionTests {
         #expect(try two.onLoop { $0.links.statistics[0].connectsTotal } == 1)
     }
 
-    @Test("A peer that was never there is not down, only not there yet")
-    func neverThere() throws {
+    @Test("A peer that has never connected is not reported down")
+    func peerThatNeverConnectedIsNotReportedDown() throws {
         let one = try TestMember(1)
         let two = try TestMember(2)
         let id = two.id
         try two.stop()
-        try one.know(two)
-        #expect(try one.eventually { !$0.record.notices.isEmpty })
+        try one.setPeers(two)
+        #expect(try one.eventually { !$0.record.logEvents.isEmpty })
         pause(milliseconds: 100)
         #expect(try one.onLoop { $0.record.events } == [])
-        // Each round fails, one line says so.
+        // Every attempt fails, and the failure is logged once.
         #expect(
             try one.onLoop { $0.record.texts } == ["failed to reach peer 2 at \(two.url): Connection refused"])
         #expect(try one.onLoop { !$0.links.isConnected(id) })
     }
 
-    @Test("A connection that is cut while the peer listens is a loss, and the peer is not down")
-    func cut() throws {
+    @Test("Losing the connection to a listening peer reports linkLost, not memberDown")
+    func lostConnectionToListeningPeerIsNotPeerDown() throws {
         let one = try TestMember(1)
         let server = try RawServer()
-        try one.know([(MemberID(2), [server.url])])
+        try one.setPeers([(MemberID(2), [server.url])])
         for _ in 0..<3 {
             let peer = try server.accept()
-            try peer.answerHello(as: MemberID(2))
+            try peer.replyToHandshake(as: MemberID(2))
             #expect(try one.eventually { $0.links.isConnected(MemberID(2)) })
             peer.hangUp()
             #expect(try one.eventually { !$0.links.isConnected(MemberID(2)) })
@@ -157,12 +157,12 @@ struct ConnectionTests {
         #expect(events == [0, 1, 2].flatMap { _ in [.linkUp(MemberID(2)), .linkLost(MemberID(2), .outgoing)] })
     }
 
-    @Test("The peer's connection to us alone is enough to know that it is there, and that it has gone")
-    func incomingOnly() throws {
+    @Test("An inbound connection alone is enough to detect that a peer was up and has died")
+    func inboundConnectionAloneDrivesFailureDetection() throws {
         let one = try TestMember(1)
-        try one.know([(MemberID(2), ["http://127.0.0.1:1"])])
+        try one.setPeers([(MemberID(2), ["http://127.0.0.1:1"])])
         let client = try one.client()
-        #expect(try client.greet(.messages, as: 2, to: one)?.refusal == nil)
+        #expect(try client.performHandshake(.messages, as: 2, to: one)?.rejection == nil)
         #expect(try one.eventually { $0.links.statistics[0].hasIncoming })
         pause(milliseconds: 50)
         #expect(try one.onLoop { $0.record.events } == [])
@@ -171,14 +171,14 @@ struct ConnectionTests {
         #expect(try one.onLoop { $0.record.events } == [.linkLost(MemberID(2), .incoming), .memberDown(MemberID(2))])
     }
 
-    @Test("The newest connection of a peer replaces the one before, which is no loss")
-    func replaced() throws {
+    @Test("A peer's new connection replaces the previous one without reporting linkLost")
+    func newInboundConnectionReplacesOldWithoutLinkLost() throws {
         let one = try TestMember(1)
-        try one.know([(MemberID(2), ["http://127.0.0.1:1"])])
+        try one.setPeers([(MemberID(2), ["http://127.0.0.1:1"])])
         let first = try one.client()
-        _ = try first.greet(.messages, as: 2, to: one)
+        _ = try first.performHandshake(.messages, as: 2, to: one)
         let second = try one.client()
-        _ = try second.greet(.messages, as: 2, to: one)
+        _ = try second.performHandshake(.messages, as: 2, to: one)
         #expect(try first.isClosed())
         let message = heartbeat(1, from: MemberID(2), to: one.id)
         second.send(frame(of: [message]))
@@ -186,72 +186,72 @@ struct ConnectionTests {
         #expect(try one.onLoop { $0.record.events } == [])
     }
 
-    @Test("Several URLs are tried in turn, those that cannot be used are said, names are resolved")
-    func severalURLs() throws {
+    @Test("URLs are tried in turn, invalid ones are logged, and names are resolved")
+    func urlsAreTriedInTurnAndInvalidOnesLogged() throws {
         let one = try TestMember(1)
         let two = try TestMember(2)
-        try one.know([
+        try one.setPeers([
             (two.id, ["https://127.0.0.1:\(two.port)", "nonsense", "http://127.0.0.1:1", "http://localhost:\(two.port)"])
         ])
         #expect(try one.isConnected(two))
-        let unusable = try one.onLoop { $0.record.notices.count { if case .unusableURL = $0 { true } else { false } } }
-        // One line a minute and peer.
+        let unusable = try one.onLoop { $0.record.logEvents.count { if case .unusableURL = $0 { true } else { false } } }
+        // One log line per minute and peer.
         #expect(unusable == 1)
     }
 
-    @Test("The connection stays when the URLs change, the next one goes to the new ones; a peer that is missing is let go")
-    func changedPeers() throws {
+    @Test("A URL change applies only to the next connection, and an unlisted peer is disconnected")
+    func urlChangeKeepsConnectionAndUnlistedPeerIsDropped() throws {
         let one = try TestMember(1)
         let two = try TestMember(2)
         let other = try TestMember(2)
         let id = two.id
-        try one.know(two)
-        try two.know(one)
+        try one.setPeers(two)
+        try two.setPeers(one)
         #expect(try one.isConnected(two) && two.isConnected(one))
-        try one.know([(id, ["http://127.0.0.1:1", two.url])])
+        try one.setPeers([(id, ["http://127.0.0.1:1", two.url])])
         #expect(try one.onLoop { $0.links.isConnected(id) && $0.record.events == [.linkUp(id)] })
-        try one.know(other)
+        try one.setPeers(other)
         #expect(try one.onLoop { $0.links.isConnected(id) && $0.record.events == [.linkUp(id)] })
-        try two.know([])
+        try two.setPeers([])
         #expect(
             try one.eventually { $0.record.events.filter { $0 == .linkUp(id) }.count == 2 && $0.links.isConnected(id) })
-        try two.know(one)
+        try two.setPeers(one)
         #expect(try two.isConnected(one))
         let events = try one.onLoop { $0.record.events.count }
-        try one.know([])
+        try one.setPeers([])
         #expect(try one.onLoop { $0.links.statistics.isEmpty && !$0.links.isConnected(id) })
-        // Its own connection to us is closed as well; it dials again and is let in, for nobody says not to.
+        // Its inbound connection is closed too. It dials again and is admitted, because the owner does not reject it.
         #expect(try two.eventually { $0.record.events.contains(.linkLost(MemberID(1), .outgoing)) })
         #expect(try one.onLoop { $0.record.events.count } == events)
     }
 
-    @Test("Waits between dials: none, then doubled up to the maximum, never far off")
-    func redial() {
-        var redial = Redial(PeerLimits())
-        let waits = (0..<10).map { _ in redial.next { _ in 0 }.nanoseconds / 1_000_000 }
+    @Test("The reconnect delay starts at zero and doubles up to the maximum, with bounded jitter")
+    func reconnectBackoffDoublesUpToMaximumWithJitter() {
+        var backoff = ReconnectBackoff(PeerLimits())
+        let waits = (0..<10).map { _ in backoff.next { _ in 0 }.nanoseconds / 1_000_000 }
         #expect(waits == [0, 10, 20, 40, 80, 160, 320, 500, 500, 500])
-        redial.reset()
-        let first = redial.next()
+        backoff.reset()
+        let first = backoff.next()
         #expect(first == .zero)
         for _ in 0..<100 {
-            redial.slowDown()
-            let wait = redial.next().nanoseconds / 1_000_000
+            backoff.jumpToMaxDelay()
+            let wait = backoff.next().nanoseconds / 1_000_000
             #expect((375...625).contains(wait))
         }
     }
 
-    @Test("A notice about a peer comes once in a while, and made-up ids do not fill memory")
-    func notices() {
-        var gate = NoticeGate()
-        let active = PeerNotice.active(MemberID(1))
-        let other = PeerNotice.active(MemberID(2))
-        let asked = [(active, 0), (active, 59), (other, 1), (.misdirected(MemberID(1)), 1), (active, 60), (active, 61)]
-        #expect(asked.map { gate.lets($0.0, at: $0.1, seconds: 60) } == [true, false, true, true, true, false])
-        gate.forget(MemberID(1))
-        #expect([active, other].map { gate.lets($0, at: 61, seconds: 60) } == [true, true])
-        let passed = (10...2000).count { gate.lets(.active(MemberID($0)), at: 62, seconds: 60) }
-        #expect(passed < PeerLimits.noticePeersMax)
-        let later = gate.lets(.active(MemberID(5000)), at: 200, seconds: 60)
+    @Test("Repeated log events are suppressed, and invented member IDs use bounded memory")
+    func logRateLimiterSuppressesRepeatsInBoundedMemory() {
+        var limiter = LogRateLimiter()
+        let active = PeerLogEvent.active(MemberID(1))
+        let other = PeerLogEvent.active(MemberID(2))
+        let attempts = [(active, 0), (active, 59), (other, 1), (.misdirected(MemberID(1)), 1), (active, 60), (active, 61)]
+        #expect(attempts.map { limiter.shouldLog($0.0, at: $0.1, seconds: 60) } == [true, false, true, true, true, false])
+        limiter.reset(MemberID(1))
+        #expect([active, other].map { limiter.shouldLog($0, at: 61, seconds: 60) } == [true, true])
+        let passed = (10...2000).count { limiter.shouldLog(.active(MemberID($0)), at: 62, seconds: 60) }
+        #expect(passed < PeerLimits.maxLogRateLimiterKeys)
+        let later = limiter.shouldLog(.active(MemberID(5000)), at: 200, seconds: 60)
         #expect(later)
     }
 }

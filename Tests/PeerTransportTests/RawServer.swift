@@ -2,15 +2,15 @@ import Glibc
 import NIOCore
 import Raft
 import TestSupport
-import Wire
+import Codec
 
 @testable import PeerTransport
 
-/// A peer made by hand: accepts, and does what the test says.
+/// A fake peer that accepts connections for the test to drive.
 final class RawServer {
     let port: Int
     private let descriptor: Int32
-    /// A connection lasts as long as the server, unless it is hung up.
+    /// Keeps each connection open for the lifetime of the server, unless the test closes it.
     private var accepted: [RawClient] = []
 
     init() throws {
@@ -21,13 +21,13 @@ final class RawServer {
         address.sin_family = sa_family_t(AF_INET)
         address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
         var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let own = descriptor
+        let listener = descriptor
         let result = withUnsafeMutablePointer(to: &address) {
             $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(own, $0, size) == 0 && listen(own, 16) == 0 && getsockname(own, $0, &size) == 0
+                bind(listener, $0, size) == 0 && listen(listener, 16) == 0 && getsockname(listener, $0, &size) == 0
             }
         }
-        guard result else { throw RawClient.Failure(text: "listen: errno \(errno)") }
+        guard result else { throw RawClient.RawClientError(text: "listen: errno \(errno)") }
         port = Int(in_port_t(bigEndian: address.sin_port))
     }
 
@@ -37,7 +37,7 @@ final class RawServer {
 
     func accept() throws -> RawClient {
         let connection = Glibc.accept(descriptor, nil, nil)
-        guard connection >= 0 else { throw RawClient.Failure(text: "accept: errno \(errno)") }
+        guard connection >= 0 else { throw RawClient.RawClientError(text: "accept: errno \(errno)") }
         let client = RawClient(descriptor: connection)
         accepted.append(client)
         return client
@@ -45,23 +45,23 @@ final class RawServer {
 }
 
 extension RawClient {
-    /// Takes the hello of whoever dialled, and answers.
-    func answerHello(
-        as member: MemberID, cluster: UInt64 = 0xc1, refusal: HelloRefusal? = nil, change: (inout Hello) -> Void = { _ in }
+    /// Reads the dialer's handshake and sends a reply.
+    func replyToHandshake(
+        as member: MemberID, cluster: UInt64 = 0xc1, rejection: HandshakeRejection? = nil, change: (inout Handshake) -> Void = { _ in }
     ) throws {
-        let preface = try take(Hello.preface.count)
-        guard preface == Hello.preface else { throw Failure(text: "no preface: \(preface)") }
+        let preface = try receive(Handshake.preface.count)
+        guard preface == Handshake.preface else { throw RawClientError(text: "no preface: \(preface)") }
         var reader = ByteReader(try frame(), from: 1)
-        guard let hello = Hello(from: &reader) else { throw Failure(text: "no hello") }
+        guard let handshake = Handshake(from: &reader) else { throw RawClientError(text: "expected a handshake") }
         let identity = PeerIdentity(
             cluster: MemberID(cluster), member: member, serverVersion: "3.4.23", minimumVersion: "3.0.0")
-        var answer = Hello(hello.purpose, from: identity, to: hello.from)
-        change(&answer)
-        send(Frame.wrap(HelloReply(hello: answer, refusal: refusal).frame))
+        var reply = Handshake(handshake.purpose, from: identity, to: handshake.from)
+        change(&reply)
+        send(Frame.wrap(HandshakeReply(handshake: reply, rejection: rejection).frame))
     }
 }
 
-/// Messages as one frame.
+/// Encodes messages as one frame.
 func frame(of messages: [PeerMessage]) -> ByteBuffer {
     Frame.wrap(.messages) { for message in messages { PeerMessageCodec.encode(message, into: &$0) } }
 }

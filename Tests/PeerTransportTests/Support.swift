@@ -4,19 +4,19 @@ import NIOCore
 import NIOPosix
 import Raft
 import TestSupport
-import Wire
+import Codec
 
 @testable import PeerTransport
 
-/// Answers HTTP on the peer port.
+/// Serves HTTP on the peer port.
 private final class Responder: HTTPResponder {
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         exchange.respond(.ok, .text, body: ByteBuffer(string: "alive"))
     }
 }
 
-/// What a member has been told. On the loop.
-final class Record {
+/// Records the callbacks that a member receives, and configures its replies. Confined to the event loop.
+final class PeerRecorder {
     struct Snapshot: Sendable {
         var header: SnapshotHeader
         var from: MemberID
@@ -24,36 +24,36 @@ final class Record {
     }
 
     var messages: [PeerMessage] = []
-    /// Messages are counted only.
-    var forgetsMessages = false
+    /// If set, messages are only counted.
+    var discardsMessages = false
     var messageCount = 0
     var events: [PeerEvent] = []
-    var notices: [PeerNotice] = []
+    var logEvents: [PeerLogEvent] = []
     var snapshots: [Snapshot] = []
-    /// Members that are refused, and why.
-    var refused: [MemberID: HelloRefusal] = [:]
-    var offerRefusal: String?
-    var snapshotRefusal: String?
-    /// Replies wait here while true.
+    /// The members whose handshakes are rejected, with the reasons.
+    var rejections: [MemberID: HandshakeRejection] = [:]
+    var offerRejection: String?
+    var snapshotRejection: String?
+    /// While true, snapshot replies are collected in `heldReplies`.
     var holdsReplies = false
     var heldReplies: [(String?) -> Void] = []
     var outcomes: [SnapshotOutcome] = []
-    /// What this member tells the others of the time, and what it is told.
+    /// The cluster time that this member sends, and the times that it has received.
     var time: Int64?
-    var told: [Int64] = []
-    /// What this member does from within what it is told.
+    var receivedTimes: [Int64] = []
+    /// Hooks that run inside the handlers, to test re-entrancy.
     var onReceived: (() -> Void)?
     var onEvent: ((PeerEvent) -> Void)?
 
-    var texts: [String] { notices.map(\.text) }
+    var texts: [String] { logEvents.map(\.text) }
 }
 
-/// One member: listener and links on a loop of its own.
+/// A member with a listener and links on its own event loop.
 final class TestMember: Sendable {
     struct State {
         var listener: Listener
         var links: PeerLinks
-        var record: Record
+        var record: PeerRecorder
     }
 
     let id: MemberID
@@ -72,11 +72,11 @@ final class TestMember: Sendable {
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let (state, port) = try loop.flatSubmit { () -> EventLoopFuture<(NIOLoopBound<State>, Int)> in
-            let record = Record()
+            let record = PeerRecorder()
             let listener = Listener(responder: Responder(), limits: http, loop: loop)
             let links = PeerLinks(
                 loop: loop, identity: identity, transferDirectory: directory, limits: limits, handlers: Self.handlers(record))
-            listener.secondProtocol = links.secondProtocol
+            listener.secondaryProtocol = links.secondaryProtocol
             let state = NIOLoopBound(State(listener: listener, links: links, record: record), eventLoop: loop)
             return listener.bind(.tcp(host: "127.0.0.1", port: port)).map { (state, $0 ?? 0) }
         }.wait()
@@ -93,24 +93,24 @@ final class TestMember: Sendable {
         group.shutdownGracefully { _ in }
     }
 
-    private static func handlers(_ record: Record) -> PeerHandlers {
+    private static func handlers(_ record: PeerRecorder) -> PeerHandlers {
         PeerHandlers(
-            accept: { record.refused[$0.from] },
+            accept: { record.rejections[$0.from] },
             received: { messages, _ in
                 record.messageCount += messages.count
-                if !record.forgetsMessages { record.messages += messages }
+                if !record.discardsMessages { record.messages += messages }
                 record.onReceived?()
             },
             event: {
                 record.events.append($0)
                 record.onEvent?($0)
             },
-            notice: { record.notices.append($0) },
-            clock: { record.time }, clockTold: { time, _ in record.told.append(time) },
-            snapshotOffered: { _, _ in record.offerRefusal },
+            log: { record.logEvents.append($0) },
+            clock: { record.time }, clockReceived: { time, _ in record.receivedTimes.append(time) },
+            snapshotOffered: { _, _ in record.offerRejection },
             snapshotReceived: { header, from, path, reply in
-                record.snapshots.append(Record.Snapshot(header: header, from: from, path: path))
-                if record.holdsReplies { record.heldReplies.append(reply) } else { reply(record.snapshotRefusal) }
+                record.snapshots.append(PeerRecorder.Snapshot(header: header, from: from, path: path))
+                if record.holdsReplies { record.heldReplies.append(reply) } else { reply(record.snapshotRejection) }
             })
     }
 
@@ -122,7 +122,7 @@ final class TestMember: Sendable {
         return try state.eventLoop.submit { body(state.value) }.wait()
     }
 
-    /// Waits until `condition` holds, twenty seconds at most.
+    /// Waits up to 20 seconds for `condition`.
     func eventually(_ condition: @escaping @Sendable (State) -> Bool) throws -> Bool {
         for _ in 0..<4000 {
             if try onLoop(condition) { return true }
@@ -131,11 +131,11 @@ final class TestMember: Sendable {
         return false
     }
 
-    func know(_ others: TestMember...) throws {
-        try know(others.map { ($0.id, [$0.url]) })
+    func setPeers(_ others: TestMember...) throws {
+        try setPeers(others.map { ($0.id, [$0.url]) })
     }
 
-    func know(_ list: [(MemberID, [String])]) throws {
+    func setPeers(_ list: [(MemberID, [String])]) throws {
         try onLoop { $0.links.setPeers(list.map { ($0.0, urls: $0.1) }) }
     }
 
@@ -148,7 +148,7 @@ final class TestMember: Sendable {
         return try eventually { $0.links.isConnected(id) }
     }
 
-    /// As a process that dies: its sockets are closed.
+    /// Closes all sockets, as when the process dies.
     func stop() throws {
         try onLoop { state in
             state.links.close()
@@ -156,10 +156,10 @@ final class TestMember: Sendable {
         }
     }
 
-    func answersHTTP() throws -> Bool {
+    func servesHTTP() throws -> Bool {
         let client = try RawClient(port: port)
         client.send("GET /alive HTTP/1.1\r\nHost: x\r\n\r\n")
-        return try client.answer().hasSuffix("alive")
+        return try client.receiveResponse().hasSuffix("alive")
     }
 
     func client() throws -> RawClient { try RawClient(port: port) }
@@ -167,7 +167,7 @@ final class TestMember: Sendable {
 
 func pause(milliseconds: UInt32) { usleep(milliseconds * 1000) }
 
-/// Small messages that can be told apart by their number.
+/// A small message, identified by its number.
 func heartbeat(_ number: UInt64, from: TestMember, to: TestMember) -> PeerMessage {
     heartbeat(number, from: from.id, to: to.id)
 }
@@ -176,7 +176,7 @@ func heartbeat(_ number: UInt64, from: MemberID, to: MemberID) -> PeerMessage {
     .raft(Message(from: from, to: to, term: 3, body: .heartbeat(round: number, commit: 2)), payloads: [])
 }
 
-/// An append of one entry with a value of so many bytes.
+/// An append of one entry whose value has the given size.
 func append(_ index: UInt64, bytes: Int, from: MemberID, to: MemberID) -> PeerMessage {
     let entry = EntryHeader(position: LogPosition(index: Index(index + 1), term: 3))
     let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: UInt8(truncatingIfNeeded: index), count: bytes))
@@ -185,37 +185,37 @@ func append(_ index: UInt64, bytes: Int, from: MemberID, to: MemberID) -> PeerMe
 }
 
 extension RawClient {
-    /// Says hello as a member would, and takes the answer.
-    func greet(
-        _ purpose: Hello.Purpose, as member: UInt64, to: TestMember, cluster: UInt64 = 0xc1,
-        change: (inout Hello) -> Void = { _ in }
-    ) throws -> HelloReply? {
+    /// Sends a member's handshake and reads the reply.
+    func performHandshake(
+        _ purpose: Handshake.Purpose, as member: UInt64, to: TestMember, cluster: UInt64 = 0xc1,
+        change: (inout Handshake) -> Void = { _ in }
+    ) throws -> HandshakeReply? {
         let identity = PeerIdentity(
             cluster: MemberID(cluster), member: MemberID(member), serverVersion: "3.4.23", minimumVersion: "3.0.0")
-        var hello = Hello(purpose, from: identity, to: to.id)
-        change(&hello)
-        send(Hello.preface + Array(Frame.wrap(.hello) { hello.encode(into: &$0) }.readableBytesView))
-        return HelloReply(try frame())
+        var handshake = Handshake(purpose, from: identity, to: to.id)
+        change(&handshake)
+        send(Handshake.preface + Array(Frame.wrap(.handshake) { handshake.encode(into: &$0) }.readableBytesView))
+        return HandshakeReply(try frame())
     }
 
     /// The body of the next frame, kind included.
     func frame() throws -> [UInt8] {
-        let head = try take(Frame.headBytes)
-        let length = head[..<4].reversed().reduce(0) { $0 << 8 | Int($1) }
-        return try take(length)
+        let header = try receive(Frame.headerBytes)
+        let length = header[..<4].reversed().reduce(0) { $0 << 8 | Int($1) }
+        return try receive(length)
     }
 
     func send(_ frame: ByteBuffer) { send(Array(frame.readableBytesView)) }
 
-    /// True when the other side closes before it says anything more; fails after the socket's time-out.
+    /// Whether the other side closes without sending anything more. Throws after the socket's timeout.
     func isClosed() throws -> Bool {
         while try fill() {}
         return received.isEmpty
     }
 }
 
-/// A folder that is gone with its owner.
-final class TransferFolder: Sendable {
+/// A temporary directory, removed on deinit.
+final class TransferDirectory: Sendable {
     let path: String
 
     init() {
@@ -229,12 +229,12 @@ final class TransferFolder: Sendable {
         rmdir(path)
     }
 
-    /// Sorted.
+    /// The file names, sorted.
     var names: [String] {
-        guard let folder = opendir(path) else { return [] }
-        defer { closedir(folder) }
+        guard let stream = opendir(path) else { return [] }
+        defer { closedir(stream) }
         var names: [String] = []
-        while let entry = readdir(folder) {
+        while let entry = readdir(stream) {
             let name = withUnsafePointer(to: &entry.pointee.d_name) {
                 $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
             }
@@ -255,11 +255,11 @@ final class TransferFolder: Sendable {
         guard let file = fopen(path, "r") else { return [] }
         defer { fclose(file) }
         var bytes: [UInt8] = []
-        var piece = [UInt8](repeating: 0, count: 1 << 16)
+        var buffer = [UInt8](repeating: 0, count: 1 << 16)
         while true {
-            let count = fread(&piece, 1, piece.count, file)
+            let count = fread(&buffer, 1, buffer.count, file)
             if count == 0 { return bytes }
-            bytes += piece[..<count]
+            bytes += buffer[..<count]
         }
     }
 }

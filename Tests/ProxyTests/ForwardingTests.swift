@@ -8,21 +8,21 @@ import Testing
 
 @testable import Proxy
 
-/// A member of a few lines: what it is sent, a closure answers with bytes.
+/// A fake member whose responses come from a closure.
 final class ScriptedMember: Sendable {
-    enum Answer: Sendable {
+    enum Reply: Sendable {
         case bytes(String)
-        /// The connection ends.
+        /// Closes the connection.
         case hangUp
         case silence
     }
 
-    let heard = Mutex<[String]>([])
+    let requests = Mutex<[String]>([])
     let connections = Mutex<Int>(0)
     private let channel = Mutex<(any Channel)?>(nil)
-    private let answer: @Sendable (_ request: String, _ number: Int) -> Answer
+    private let reply: @Sendable (_ request: String, _ number: Int) -> Reply
 
-    init(_ answer: @escaping @Sendable (_ request: String, _ number: Int) -> Answer) { self.answer = answer }
+    init(_ reply: @escaping @Sendable (_ request: String, _ number: Int) -> Reply) { self.reply = reply }
 
     func listen() async throws -> String {
         let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -53,11 +53,11 @@ final class ScriptedMember: Sendable {
             guard input[end.upperBound...].utf8.count >= length else { return }
             let request = input
             input = ""
-            let number = member.heard.withLock { heard in
-                heard.append(request)
-                return heard.count
+            let number = member.requests.withLock { requests in
+                requests.append(request)
+                return requests.count
             }
-            switch member.answer(request, number) {
+            switch member.reply(request, number) {
             case .silence: break
             case .hangUp: context.close(promise: nil)
             case .bytes(let text): context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: text)), promise: nil)
@@ -66,27 +66,27 @@ final class ScriptedMember: Sendable {
     }
 }
 
-/// A proxy with a listener, in the test's process.
+/// An in-process proxy with a listener.
 struct RunningProxy {
     let port: Int
-    let door: NIOLoopBound<ProxyDoor>
+    let handler: NIOLoopBound<ProxyHandler>
 
     static func run(
         _ urls: [String], _ configuration: ProxyConfiguration = ProxyConfiguration(), origins: [String] = [],
         _ body: @escaping @Sendable (RunningProxy) throws -> Void
     ) async throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
-        let made = try await loop.submit {
-            let door = ProxyDoor(
+        let bound = try await loop.submit {
+            let handler = ProxyHandler(
                 configuration, policy: BrowserPolicy(origins: origins, hosts: []), http: HTTPClient(eventLoop: loop),
-                log: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), loop: loop, process: { _ in }, fetch: { urls })
-            return NIOLoopBound((door, Listener(responder: door, limits: HTTPServerLimits(), loop: loop)), eventLoop: loop)
+                log: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), loop: loop, writeProcessMetrics: { _ in }, fetch: { urls })
+            return NIOLoopBound((handler, Listener(responder: handler, limits: HTTPServerLimits(), loop: loop)), eventLoop: loop)
         }.get()
-        let port = try await loop.flatSubmit { made.value.1.bind(.tcp(host: "127.0.0.1", port: 0)) }.get() ?? 0
-        try await loop.submit { made.value.0.start() }.get()
-        let door = try await loop.submit { NIOLoopBound(made.value.0, eventLoop: loop) }.get()
-        let proxy = RunningProxy(port: port, door: door)
-        while try await loop.submit({ made.value.0.endpoints.all.isEmpty }).get() { try await Task.sleep(for: .milliseconds(5)) }
+        let port = try await loop.flatSubmit { bound.value.1.bind(.tcp(host: "127.0.0.1", port: 0)) }.get() ?? 0
+        try await loop.submit { bound.value.0.start() }.get()
+        let handler = try await loop.submit { NIOLoopBound(bound.value.0, eventLoop: loop) }.get()
+        let proxy = RunningProxy(port: port, handler: handler)
+        while try await loop.submit({ bound.value.0.endpoints.all.isEmpty }).get() { try await Task.sleep(for: .milliseconds(5)) }
         let result: Result<Void, any Error>
         do {
             result = .success(try await NIOThreadPool.singleton.runIfActive { try body(proxy) })
@@ -94,18 +94,18 @@ struct RunningProxy {
             result = .failure(error)
         }
         try await loop.submit {
-            made.value.1.close()
-            made.value.0.close()
+            bound.value.1.close()
+            bound.value.0.close()
         }.get()
         try result.get()
     }
 
-    /// The whole answer to a request whose connection ends with it.
-    func ask(_ verb: String, _ target: String, fields: String = "", body: String = "") throws -> String {
+    /// Sends a request with `Connection: close` and returns the whole response.
+    func send(_ verb: String, _ target: String, fields: String = "", body: String = "") throws -> String {
         let client = try RawClient(port: port)
         let length = body.isEmpty ? "" : "Content-Length: \(body.utf8.count)\r\n"
         client.send("\(verb) \(target) HTTP/1.1\r\nHost: store.example\r\nConnection: close\r\n\(fields)\(length)\r\n\(body)")
-        return try client.takeAll()
+        return try client.receiveAll()
     }
 }
 
@@ -113,8 +113,8 @@ struct RunningProxy {
 struct ForwardingTests {
     private static let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Own: 1\r\n\r\nok"
 
-    @Test("Fields of a connection end with it, in both directions; the client's address is added")
-    func fields() async throws {
+    @Test("Hop-by-hop fields are stripped in both directions, and the client's address is added")
+    func hopByHopFieldsAreStripped() async throws {
         let member = ScriptedMember { _, _ in
             .bytes(
                 "HTTP/1.1 299 Strange\r\nConnection: keep-alive, X-Hop\r\nX-Hop: 1\r\nKeep-Alive: 5\r\nX-Etcd-Index: 4\r\nDate: never\r\n"
@@ -122,16 +122,16 @@ struct ForwardingTests {
         }
         let url = try await member.listen()
         try await RunningProxy.run([url], origins: ["http://a.example"]) { proxy in
-            let answer = try proxy.ask(
+            let response = try proxy.send(
                 "PUT", "/v2/keys/a%20b?x=1&y", fields:
                     "X-Forwarded-For: 10.0.0.1\r\nX-Private: 1\r\nConnection: x-private, host\r\nTE: trailers\r\nUpgrade: h2c\r\n"
                     + "Origin: http://a.example\r\nExpect: 100-continue\r\nAuthorization: Basic eDp5\r\n", body: "value=1")
-            #expect(answer.hasPrefix("HTTP/1.1 299 "))
-            #expect(answer.contains("\r\nX-Etcd-Index: 4\r\n") && answer.hasSuffix("\r\n\r\nok"))
-            #expect(!answer.contains("X-Hop") && !answer.contains("Keep-Alive") && !answer.contains("never") && !answer.contains("chunked"))
-            #expect(answer.components("Access-Control-Allow-Origin: ") == 1 && answer.contains("Access-Control-Allow-Origin: http://a.example\r\n"))
+            #expect(response.hasPrefix("HTTP/1.1 299 "))
+            #expect(response.contains("\r\nX-Etcd-Index: 4\r\n") && response.hasSuffix("\r\n\r\nok"))
+            #expect(!response.contains("X-Hop") && !response.contains("Keep-Alive") && !response.contains("never") && !response.contains("chunked"))
+            #expect(response.components("Access-Control-Allow-Origin: ") == 1 && response.contains("Access-Control-Allow-Origin: http://a.example\r\n"))
         }
-        let request = try #require(member.heard.withLock { $0.first })
+        let request = try #require(member.requests.withLock { $0.first })
         #expect(request.hasPrefix("PUT /v2/keys/a%20b?x=1&y HTTP/1.1\r\n") && request.hasSuffix("\r\n\r\nvalue=1"))
         #expect(request.contains("Host: store.example\r\n") && request.contains("Authorization: Basic eDp5\r\n"))
         #expect(request.contains("Content-Length: 7\r\n") && request.contains("X-Forwarded-For: 10.0.0.1, 127.0.0.1\r\n"))
@@ -139,82 +139,82 @@ struct ForwardingTests {
         try await member.close()
     }
 
-    @Test("Bytes that no target has are escaped, and none sets a member aside; what a reader sends along is not kept")
-    func strangeTargets() async throws {
+    @Test("Invalid bytes in a target are escaped without failing a member, and the body of a GET is dropped")
+    func invalidTargetBytesAreEscaped() async throws {
         let member = ScriptedMember { _, _ in .bytes(Self.ok) }
         let url = try await member.listen()
         try await RunningProxy.run([url]) { proxy in
             for target in ["/v2/keys/a|b", "/v2/keys/\u{e4}<>", "/v2/keys/{x}^`\\\"", "/v2/keys/plain"] {
-                let answer = try proxy.ask("GET", target, body: "value=1")
-                #expect(answer.hasSuffix("ok"), "\(target): \(answer)")
+                let response = try proxy.send("GET", target, body: "value=1")
+                #expect(response.hasSuffix("ok"), "\(target): \(response)")
             }
-            let odd = try proxy.ask("GET", "/", fields: "X-Odd: a\u{e4}\tb\r\n")
+            let odd = try proxy.send("GET", "/", fields: "X-Odd: a\u{e4}\tb\r\n")
             #expect(odd.hasSuffix("ok"), "\(odd)")
         }
-        let heard = member.heard.withLock { $0 }
-        #expect(heard.count == 5 && heard.allSatisfy { $0.hasSuffix("\r\n\r\n") })
-        #expect(heard.first?.hasPrefix("GET /v2/keys/a%7Cb HTTP/1.1\r\n") == true, "\(heard)")
-        #expect(heard.dropFirst().first?.hasPrefix("GET /v2/keys/%C3%A4%3C%3E HTTP/1.1\r\n") == true, "\(heard)")
+        let requests = member.requests.withLock { $0 }
+        #expect(requests.count == 5 && requests.allSatisfy { $0.hasSuffix("\r\n\r\n") })
+        #expect(requests.first?.hasPrefix("GET /v2/keys/a%7Cb HTTP/1.1\r\n") == true, "\(requests)")
+        #expect(requests.dropFirst().first?.hasPrefix("GET /v2/keys/%C3%A4%3C%3E HTTP/1.1\r\n") == true, "\(requests)")
         try await member.close()
     }
 
     @Test("One connection serves many requests")
-    func reuse() async throws {
+    func connectionIsReused() async throws {
         let member = ScriptedMember { _, _ in .bytes(Self.ok) }
         let url = try await member.listen()
         try await RunningProxy.run([url]) { proxy in
             for _ in 0..<20 {
-                let answer = try proxy.ask("GET", "/")
-                #expect(answer.hasSuffix("ok"))
+                let response = try proxy.send("GET", "/")
+                #expect(response.hasSuffix("ok"))
             }
         }
-        #expect(member.connections.withLock { $0 } == 1 && member.heard.withLock { $0.count } == 20)
+        #expect(member.connections.withLock { $0 } == 1 && member.requests.withLock { $0.count } == 20)
         try await member.close()
     }
 
-    @Test("Who has gone without an answer is not asked again for a change, and another one is for a read", arguments: ["GET", "PUT", "POST", "DELETE"])
-    func twice(verb: String) async throws {
+    @Test("After a member hangs up, a read is retried on another member but a write is not", arguments: ["GET", "PUT", "POST", "DELETE"])
+    func onlyReadsAreRetriedAfterHangUp(verb: String) async throws {
         let members = (0..<2).map { _ in ScriptedMember { _, number in number == 1 ? .hangUp : .bytes(Self.ok) } }
         let urls = [try await members[0].listen(), try await members[1].listen()]
         try await RunningProxy.run(urls) { proxy in
-            let answer = try proxy.ask(verb, "/v2/keys/a", body: verb == "GET" ? "" : "value=1")
-            #expect(answer.hasPrefix("HTTP/1.1 502 ") && answer.contains("\"httpproxy: unable to get response from"))
+            let response = try proxy.send(verb, "/v2/keys/a", body: verb == "GET" ? "" : "value=1")
+            #expect(response.hasPrefix("HTTP/1.1 502 ") && response.contains("\"httpproxy: unable to get response from"))
         }
-        let heard = members.map { $0.heard.withLock { $0.count } }
-        #expect(heard.reduce(0, +) == (verb == "GET" ? 2 : 1), "\(heard)")
+        let requests = members.map { $0.requests.withLock { $0.count } }
+        #expect(requests.reduce(0, +) == (verb == "GET" ? 2 : 1), "\(requests)")
         for member in members { try await member.close() }
     }
 
-    @Test("A member that is not there is passed over for a change, too, and left out from then on")
-    func absent() async throws {
+    @Test("An unreachable member is skipped, also for writes")
+    func unreachableMemberIsSkippedForWrites() async throws {
         let member = ScriptedMember { _, _ in .bytes(Self.ok) }
         let url = try await member.listen()
         try await RunningProxy.run(["http://127.0.0.1:1", url]) { proxy in
             for _ in 0..<5 {
-                let answer = try proxy.ask("POST", "/v2/keys/a", body: "value=1")
-                #expect(answer.hasSuffix("ok"))
+                let response = try proxy.send("POST", "/v2/keys/a", body: "value=1")
+                #expect(response.hasSuffix("ok"))
             }
         }
-        #expect(member.heard.withLock { $0.count } == 5)
+        #expect(member.requests.withLock { $0.count } == 5)
         try await member.close()
     }
 
-    @Test("A kept connection that ended meanwhile costs nobody an answer, and the member no trust")
-    func stale() async throws {
-        // Each connection serves one request and says nothing of it.
+    @Test("A stale pooled connection neither fails the request nor counts against the member")
+    func stalePooledConnectionIsRetried() async throws {
+        // Each connection serves one request and then closes without notice.
         let member = ScriptedMember { _, number in number % 2 == 1 ? .bytes(Self.ok) : .hangUp }
         let url = try await member.listen()
         try await RunningProxy.run([url]) { proxy in
             for _ in 0..<10 {
-                let answer = try proxy.ask("GET", "/")
-                #expect(answer.hasSuffix("ok"))
+                let response = try proxy.send("GET", "/")
+                #expect(response.hasSuffix("ok"))
             }
         }
         try await member.close()
     }
 
-    @Test("An answer that breaks off ends the client's connection, and nothing is made up")
-    func broken() async throws {
+    @Test("A broken response aborts the client's connection instead of being completed")
+    func brokenResponseAbortsClientConnection() async throws {
         let member = ScriptedMember { request, _ in
             request.contains("/chunked")
                 ? .bytes("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nnonsense\r\n")
@@ -224,26 +224,26 @@ struct ForwardingTests {
         var configuration = ProxyConfiguration()
         configuration.failureWait = .zero
         try await RunningProxy.run([url], configuration) { proxy in
-            let answer = try proxy.ask("GET", "/chunked")
-            #expect(!answer.hasSuffix("0\r\n\r\n"), "\(answer)")
-            #expect(try proxy.ask("PUT", "/", body: "x").hasPrefix("HTTP/1.1 502 "))
+            let response = try proxy.send("GET", "/chunked")
+            #expect(!response.hasSuffix("0\r\n\r\n"), "\(response)")
+            #expect(try proxy.send("PUT", "/", body: "x").hasPrefix("HTTP/1.1 502 "))
         }
         try await member.close()
     }
 
-    @Test("Time limits: for an answer when there is one, and more connections than allowed are refused without blaming the member")
-    func limits() async throws {
+    @Test("The read timeout applies, and excess connections are rejected without blaming the member")
+    func readTimeoutAndConnectionLimitAreEnforced() async throws {
         let member = ScriptedMember { _, _ in .silence }
         let url = try await member.listen()
         var configuration = ProxyConfiguration()
         configuration.readTimeout = .milliseconds(300)
-        configuration.connectionsMax = 1
+        configuration.maxConnections = 1
         try await RunningProxy.run([url], configuration) { proxy in
             let first = try RawClient(port: proxy.port)
             first.send("PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx")
-            let second = try proxy.ask("GET", "/")
+            let second = try proxy.send("GET", "/")
             #expect(second.hasPrefix("HTTP/1.1 503 ") && second.contains("too many connections"), "\(second)")
-            #expect(try first.answer().contains("unable to get response from 1 endpoint(s)"))
+            #expect(try first.receiveResponse().contains("unable to get response from 1 endpoint(s)"))
         }
         try await member.close()
     }

@@ -12,12 +12,12 @@ struct HostileRequestTests {
     func bodyOfAVerbThatHasNoneNeverReachesTheMember(verb: String) async throws {
         let member = ScriptedMember { _, _ in .bytes(Self.ok) }
         try await RunningProxy.run([try await member.listen()]) { proxy in
-            _ = try proxy.ask(verb, "/version", body: "PUT /smuggled HTTP/1.1\r\nHost: x\r\n\r\n")
-            let next = try proxy.ask("GET", "/next")
+            _ = try proxy.send(verb, "/version", body: "PUT /smuggled HTTP/1.1\r\nHost: x\r\n\r\n")
+            let next = try proxy.send("GET", "/next")
             #expect(next.hasSuffix("ok"))
         }
-        let heard = member.heard.withLock { $0 }
-        #expect(heard.count == 2 && !heard.joined().contains("smuggled"), "\(heard)")
+        let requests = member.requests.withLock { $0 }
+        #expect(requests.count == 2 && !requests.joined().contains("smuggled"), "\(requests)")
         try await member.close()
     }
 
@@ -33,24 +33,24 @@ struct HostileRequestTests {
         configuration.failureWait = .hours(1)
         if target == "/silence" { configuration.readTimeout = .seconds(2) }
         try await RunningProxy.run([try await member.listen()], configuration) { proxy in
-            let (attack, next) = (try proxy.ask("GET", target), try proxy.ask("GET", "/version"))
+            let (attack, next) = (try proxy.send("GET", target), try proxy.send("GET", "/version"))
             #expect(attack.hasPrefix("HTTP/1.1 502 ") && next.hasSuffix("ok"), "\(attack) \(next)")
         }
         try await member.close()
     }
 
-    @Test func endpointThatLeadsBackToTheProxyIsPassedOver() async throws {
+    @Test func endpointThatLeadsBackToProxyIsSkipped() async throws {
         let member = ScriptedMember { _, _ in .bytes(Self.ok) }
         let url = try await member.listen()
         try await RunningProxy.run([url]) { proxy in
             for _ in 0..<10 {
-                try proxy.door.eventLoop.submit { proxy.door.value.endpoints.replace(["http://127.0.0.1:\(proxy.port)", url]) }.wait()
-                let answer = try proxy.ask("PUT", "/v2/keys/a", body: "value=1")
-                #expect(answer.hasSuffix("ok"), "\(answer)")
+                try proxy.handler.eventLoop.submit { proxy.handler.value.endpoints.replace(["http://127.0.0.1:\(proxy.port)", url]) }.wait()
+                let response = try proxy.send("PUT", "/v2/keys/a", body: "value=1")
+                #expect(response.hasSuffix("ok"), "\(response)")
             }
         }
-        let heard = member.heard.withLock { $0 }
-        #expect(heard.count == 10 && heard.allSatisfy { $0.ranges(of: "Via: ").count == 1 }, "\(heard)")
+        let requests = member.requests.withLock { $0 }
+        #expect(requests.count == 10 && requests.allSatisfy { $0.ranges(of: "Via: ").count == 1 }, "\(requests)")
         try await member.close()
     }
 }

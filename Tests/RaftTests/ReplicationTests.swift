@@ -2,164 +2,164 @@ import Raft
 import TestSupport
 import Testing
 
-@Suite("Raft thesis §3.5, §10.2.1: the leader's side of replication")
+@Suite("Raft thesis §3.5, §10.2.1: replication on the leader")
 struct LeaderTests {
-    @Test("Named bug: figure 8. An entry of an older term on a majority is not committed by that")
-    func figure8() {
-        // Term 2's entry is on this member alone, as after figure 3.7 (c); then it leads in term 4.
-        var bench = Bench(term: 3, commit: 1, log: log([1, 2]))
-        bench.lead(with: [])
-        bench.receive(2, 3, .preVoteReply(granted: true))
-        bench.persistAll()
-        bench.receive(2, 4, .voteReply(granted: true))
-        #expect(bench.core.role == .leader && bench.core.last == at(3, in: 4))
-        bench.persistAll()
-        bench.receive(2, 4, .appendAccepted(matched: 2))
-        #expect(bench.core.committed == 1, "two of three have 2, but it is of term 2")
-        #expect(bench.receive(2, 4, .appendAccepted(matched: 3)).committed == 3)
+    @Test("Known Raft bug: figure 8. An entry of an earlier term is not committed by counting replicas")
+    func earlierTermEntryIsNotCommittedByCountingReplicas() {
+        // Only this member has the entry of term 2, as after figure 3.7 (c). It then becomes the leader of term 4.
+        var harness = RaftHarness(term: 3, commit: 1, log: log([1, 2]))
+        harness.becomeLeader(with: [])
+        harness.receive(2, 3, .preVoteReply(granted: true))
+        harness.persistAll()
+        harness.receive(2, 4, .voteReply(granted: true))
+        #expect(harness.core.role == .leader && harness.core.last == at(3, in: 4))
+        harness.persistAll()
+        harness.receive(2, 4, .appendAccepted(matched: 2))
+        #expect(harness.core.committed == 1, "two of three have entry 2, but it belongs to term 2")
+        #expect(harness.receive(2, 4, .appendAccepted(matched: 3)).committed == 3)
     }
 
-    @Test("What is proposed in one step goes out as one message per peer, in the same moment as to the disk")
-    func oneMessage() {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        let output = bench.step(.proposed([nil, nil, nil]))
+    @Test("The proposals of one step go out in one append per peer, in parallel with the local write")
+    func proposalsOfOneStepAreSentInOneAppendPerPeer() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        let output = harness.step(.proposed([nil, nil, nil]))
         let expected = Message.Body.append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1, 1]), commit: 1)
         #expect(output.sent(to: 2) == [expected] && output.sent(to: 3) == [expected])
         #expect(output.persist?.entries == entries(from: 2, [1, 1, 1]))
         #expect(output.persist?.durableIsCommitted == false)
     }
 
-    @Test("A leader counts itself only when its own disk has the entry, and applies nothing before")
-    func ownDisk() {
-        var bench = Bench()
-        bench.lead()
-        bench.propose()
-        #expect(bench.receive(2, 1, .appendAccepted(matched: 2)).committed == nil)
-        #expect(bench.persist().committed == 2)
+    @Test("The leader counts towards the quorum only once the entry is durable locally")
+    func leaderCountsItselfOnlyWhenEntryIsDurable() {
+        var harness = RaftHarness()
+        harness.becomeLeader()
+        harness.propose()
+        #expect(harness.receive(2, 1, .appendAccepted(matched: 2)).committed == nil)
+        #expect(harness.persist().committed == 2)
     }
 
-    @Test("Others may be faster: committed without the leader's disk, applied only with it (thesis §10.2.1)")
-    func othersAreFaster() {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        bench.propose()
-        bench.receive(2, 1, .appendAccepted(matched: 2))
-        #expect(bench.receive(3, 1, .appendAccepted(matched: 2)).committed == nil)
-        #expect(bench.core.committed == 1)
-        #expect(bench.persist().committed == 2)
+    @Test("Peers can commit an entry before the leader's write, but the leader applies it only afterwards (thesis §10.2.1)")
+    func entryCommittedByPeersIsAppliedOnlyWhenLocallyDurable() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        harness.propose()
+        harness.receive(2, 1, .appendAccepted(matched: 2))
+        #expect(harness.receive(3, 1, .appendAccepted(matched: 2)).committed == nil)
+        #expect(harness.core.committed == 1)
+        #expect(harness.persist().committed == 2)
     }
 
-    @Test("Within the window a peer is not waited for, beyond it it is")
-    func window() {
-        var bench = Bench(settings: CoreSettings(entriesPerMessageMax: 2, entriesInFlightMax: 4))
-        bench.lead(with: [2, 3])
-        let sizes = bench.step(.proposed(Array(repeating: nil, count: 7))).sent(to: 2).map { body in
+    @Test("Appends are pipelined up to the window")
+    func appendsArePipelinedUpToWindow() {
+        var harness = RaftHarness(settings: CoreSettings(maxEntriesPerMessage: 2, maxInflightEntries: 4))
+        harness.becomeLeader(with: [2, 3])
+        let sizes = harness.step(.proposed(Array(repeating: nil, count: 7))).sent(to: 2).map { body in
             if case .append(_, let entries, _) = body { entries.count } else { 0 }
         }
         #expect(sizes == [2, 2])
-        let more = bench.receive(2, 1, .appendAccepted(matched: 3)).sent(to: 2)
+        let more = harness.receive(2, 1, .appendAccepted(matched: 3)).sent(to: 2)
         #expect(more == [.append(previous: at(5, in: 1), entries: entries(from: 6, [1, 1]), commit: 1)])
     }
 
-    @Test("A peer whose log is unknown gets one message at a time, also if more is proposed")
-    func probe() {
-        var bench = Bench()
-        bench.lead()
-        #expect(bench.step(.proposed([nil])).sent(to: 3).isEmpty)
-        let output = bench.receive(3, 1, .appendAccepted(matched: 1))
+    @Test("A peer in the probe state gets one append at a time, even if more is proposed")
+    func probedPeerGetsOneAppendAtATime() {
+        var harness = RaftHarness()
+        harness.becomeLeader()
+        #expect(harness.step(.proposed([nil])).sent(to: 3).isEmpty)
+        let output = harness.receive(3, 1, .appendAccepted(matched: 1))
         #expect(output.sent(to: 3).first == .append(previous: at(1, in: 1), entries: entries(from: 2, [1]), commit: 1))
     }
 
-    @Test("Conflicts are left behind by whole terms")
-    func backOff() {
-        var bench = Bench(term: 7, commit: 1, log: log([1, 4, 4, 4, 5, 5, 6]))
-        bench.lead(with: [])
-        bench.receive(2, 7, .preVoteReply(granted: true))
-        bench.persistAll()
-        bench.receive(2, 8, .voteReply(granted: true))
-        // The peer has 1 1 1 1 1 1 1 …; nothing of terms 4 to 6.
-        let output = bench.receive(2, 8, .appendRefused(previous: 7, hint: at(7, in: 1)))
+    @Test("A rejection moves the next index back by whole terms")
+    func rejectionBacksUpByWholeTerms() {
+        var harness = RaftHarness(term: 7, commit: 1, log: log([1, 4, 4, 4, 5, 5, 6]))
+        harness.becomeLeader(with: [])
+        harness.receive(2, 7, .preVoteReply(granted: true))
+        harness.persistAll()
+        harness.receive(2, 8, .voteReply(granted: true))
+        // The peer's terms are 1 1 1 1 1 1 1 …, with nothing from terms 4 to 6.
+        let output = harness.receive(2, 8, .appendRefused(previous: 7, hint: at(7, in: 1)))
         #expect(
             output.sent(to: 2)
                 == [.append(previous: at(1, in: 1), entries: entries(from: 2, [4, 4, 4, 5, 5, 6, 8]), commit: 1)])
     }
 
-    @Test("A lost append is found by the next heartbeat that is answered")
-    func lostAppend() {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        bench.propose()
-        bench.sleep()
-        let output = bench.receive(2, 1, .heartbeatReply(round: 1))
+    @Test("A lost append is detected after the next heartbeat reply")
+    func lostAppendIsDetectedByHeartbeatReply() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        harness.propose()
+        harness.sleep()
+        let output = harness.receive(2, 1, .heartbeatReply(round: 1))
         #expect(output.sent(to: 2) == [.append(previous: at(2, in: 1), entries: [], commit: 1)])
-        let again = bench.receive(2, 1, .appendRefused(previous: 2, hint: at(1, in: 1)))
+        let again = harness.receive(2, 1, .appendRefused(previous: 2, hint: at(1, in: 1)))
         #expect(again.sent(to: 2) == [.append(previous: at(1, in: 1), entries: entries(from: 2, [1]), commit: 1)])
     }
 
-    @Test("A busy peer is not asked again and again by the heartbeats of reads")
-    func noRepetition() {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        bench.propose()
-        bench.step(.readRequested(context: 1))
-        #expect(bench.receive(2, 1, .heartbeatReply(round: 1)).sent(to: 2).isEmpty)
+    @Test("Heartbeats for reads do not trigger resends to a busy peer")
+    func readHeartbeatsDoNotTriggerResends() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        harness.propose()
+        harness.step(.readRequested(context: 1))
+        #expect(harness.receive(2, 1, .heartbeatReply(round: 1)).sent(to: 2).isEmpty)
     }
 
-    @Test("After a lost connection the search begins again; once it is answered everything goes out")
-    func linkLost() {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        bench.propose(2)
-        bench.step(.linkLost(2))
-        #expect(bench.step(.proposed([nil])).sent(to: 2).count == 1)
-        #expect(bench.step(.proposed([nil])).sent(to: 2).isEmpty, "one probe at a time")
+    @Test("A lost connection returns the peer to the probe state")
+    func lostLinkReturnsPeerToProbing() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        harness.propose(2)
+        harness.step(.linkLost(2))
+        #expect(harness.step(.proposed([nil])).sent(to: 2).count == 1)
+        #expect(harness.step(.proposed([nil])).sent(to: 2).isEmpty, "one probe at a time")
     }
 
-    @Test("A question that is not answered is repeated without entries, until somebody is there to take them")
-    func repeatedProbe() {
-        var bench = Bench()
-        bench.lead(with: [2])
-        bench.sleep()
-        let repeated = bench.receive(3, 1, .heartbeatReply(round: 1))
+    @Test("An unanswered probe is resent without entries until the peer responds")
+    func unansweredProbeIsResentWithoutEntries() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2])
+        harness.sleep()
+        let repeated = harness.receive(3, 1, .heartbeatReply(round: 1))
         #expect(repeated.sent(to: 3) == [.append(previous: .origin, entries: [], commit: 1)])
-        let answered = bench.receive(3, 1, .appendAccepted(matched: 0))
-        #expect(answered.sent(to: 3).contains(.append(previous: .origin, entries: entries(from: 1, [1]), commit: 1)))
+        let afterResponse = harness.receive(3, 1, .appendAccepted(matched: 0))
+        #expect(afterResponse.sent(to: 3).contains(.append(previous: .origin, entries: entries(from: 1, [1]), commit: 1)))
     }
 
-    @Test("Commits are told at once to who has the entries, and never beyond what a peer is known to have")
-    func commitIsTold() {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        bench.propose(3)
-        bench.persist()
-        let output = bench.receive(2, 1, .appendAccepted(matched: 3))
+    @Test("The commit index is sent immediately to peers that have the entries, and never exceeds their match index")
+    func commitIndexIsSentImmediatelyAndCappedAtMatch() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        harness.propose(3)
+        harness.persist()
+        let output = harness.receive(2, 1, .appendAccepted(matched: 3))
         #expect(output.sent(to: 2) == [.heartbeat(round: 0, commit: 3)])
         #expect(output.sent(to: 3).isEmpty)
-        let heartbeats = bench.sleep()
+        let heartbeats = harness.sleep()
         #expect(heartbeats.sent(to: 2) == [.heartbeat(round: 1, commit: 3)])
         #expect(heartbeats.sent(to: 3) == [.heartbeat(round: 1, commit: 1)])
     }
 
-    @Test("A refusal of what was sent ahead narrows the window to a message; words that it arrived widen it again")
-    func windowAfterRefusal() {
-        var bench = Bench(settings: CoreSettings(entriesPerMessageMax: 1, entriesInFlightMax: 64))
-        bench.lead(with: [2])
-        bench.acknowledge(by: [3])
-        bench.propose(100)
-        bench.persistAll()
-        bench.receive(3, 1, .appendAccepted(matched: 3))
-        // Messages overtook each other: 40 comes before 4. It is asked anew where the logs agree.
-        let question = bench.receive(3, 1, .appendRefused(previous: 40, hint: at(3, in: 1))).sent(to: 3)
-        #expect(question.count == 1)
-        // The other messages that were on their way are refused too, and provoke nothing.
+    @Test("A rejected pipelined append shrinks the window to one message, and acknowledgements grow it again")
+    func windowShrinksOnRejectionAndGrowsWithAcknowledgements() {
+        var harness = RaftHarness(settings: CoreSettings(maxEntriesPerMessage: 1, maxInflightEntries: 64))
+        harness.becomeLeader(with: [2])
+        harness.acknowledge(by: [3])
+        harness.propose(100)
+        harness.persistAll()
+        harness.receive(3, 1, .appendAccepted(matched: 3))
+        // Messages were reordered, so 40 arrives before 4. The leader probes again for the match point.
+        let probes = harness.receive(3, 1, .appendRefused(previous: 40, hint: at(3, in: 1))).sent(to: 3)
+        #expect(probes.count == 1)
+        // The other appends in flight are rejected too, and trigger no resends.
         for stale in 20...60 as ClosedRange<UInt64> {
-            #expect(bench.receive(3, 1, .appendRefused(previous: Index(stale), hint: at(3, in: 1))).sent(to: 3).isEmpty)
+            #expect(harness.receive(3, 1, .appendRefused(previous: Index(stale), hint: at(3, in: 1))).sent(to: 3).isEmpty)
         }
         var matched: UInt64 = 4
         var sent: [Int] = []
         for _ in 0..<5 {
-            let appends = bench.receive(3, 1, .appendAccepted(matched: Index(matched))).sent(to: 3).filter {
+            let appends = harness.receive(3, 1, .appendAccepted(matched: Index(matched))).sent(to: 3).filter {
                 if case .append = $0 { true } else { false }
             }
             sent.append(appends.count)
@@ -168,148 +168,148 @@ struct LeaderTests {
         #expect(sent == [2, 4, 8, 16, 32])
     }
 
-    @Test("Named bug: an amnesiac voter. A follower that refuses what it had acknowledged is searched anew and not counted")
-    func amnesiac() {
-        var bench = Bench(voters: [1, 2, 3, 4, 5])
-        bench.lead(with: [2, 3])
-        bench.propose(4)
-        bench.persistAll()
-        bench.receive(2, 1, .appendAccepted(matched: 5))
-        let output = bench.receive(2, 1, .appendRefused(previous: 5, hint: .origin))
+    @Test("Known Raft bug: an amnesiac voter. A follower that rejects entries it had acknowledged is probed again and not counted")
+    func followerThatLostEntriesIsReprobedAndNotCounted() {
+        var harness = RaftHarness(voters: [1, 2, 3, 4, 5])
+        harness.becomeLeader(with: [2, 3])
+        harness.propose(4)
+        harness.persistAll()
+        harness.receive(2, 1, .appendAccepted(matched: 5))
+        let output = harness.receive(2, 1, .appendRefused(previous: 5, hint: .origin))
         #expect(output.sent(to: 2) == [.append(previous: .origin, entries: entries(from: 1, [1, 1, 1, 1, 1]), commit: 1)])
-        bench.receive(3, 1, .appendAccepted(matched: 5))
-        #expect(bench.core.committed == 1, "2 has nothing, so only two of five have it")
-        bench.receive(4, 1, .appendAccepted(matched: 5))
-        #expect(bench.core.committed == 5)
+        harness.receive(3, 1, .appendAccepted(matched: 5))
+        #expect(harness.core.committed == 1, "member 2 lost its log, so only two of five have the entries")
+        harness.receive(4, 1, .appendAccepted(matched: 5))
+        #expect(harness.core.committed == 5)
     }
 
-    @Test("An acknowledgement beyond the end proves nothing")
-    func beyondTheEnd() {
-        var bench = Bench()
-        bench.lead(with: [2])
-        for matched in [7, UInt64.max] { bench.receive(3, 1, .appendAccepted(matched: Index(matched))) }
-        bench.propose()
-        bench.persist()
-        #expect(bench.core.committed == 1)
+    @Test("An acknowledgement past the last index is ignored")
+    func acknowledgementPastLastIndexIsIgnored() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2])
+        for matched in [7, UInt64.max] { harness.receive(3, 1, .appendAccepted(matched: Index(matched))) }
+        harness.propose()
+        harness.persist()
+        #expect(harness.core.committed == 1)
     }
 
-    @Test("A leader sleeps until its next heartbeat")
-    func heartbeats() {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        let first = bench.core.wakeUp
-        #expect(first == bench.now + 100)
-        bench.sleep()
-        #expect(bench.core.wakeUp == bench.now + 100)
+    @Test("An idle leader wakes up for its next heartbeat")
+    func idleLeaderWakesAtNextHeartbeat() {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        let first = harness.core.wakeUp
+        #expect(first == harness.now + 100)
+        harness.sleep()
+        #expect(harness.core.wakeUp == harness.now + 100)
     }
 }
 
-@Suite("Raft thesis figure 3.1: the follower's side of replication")
+@Suite("Raft thesis figure 3.1: replication on the follower")
 struct FollowerTests {
-    @Test("An acknowledgement leaves only when the entries are on disk, also that of a repetition")
-    func acknowledgement() {
-        var bench = Bench(term: 1)
+    @Test("An append, including a duplicate, is acknowledged only once its entries are durable")
+    func appendIsAcknowledgedOnlyWhenDurable() {
+        var harness = RaftHarness(term: 1)
         let append = Message.Body.append(previous: .origin, entries: entries(from: 1, [1, 1]), commit: 0)
-        let output = bench.receive(2, 1, append)
+        let output = harness.receive(2, 1, append)
         #expect(output.send.isEmpty && output.persist?.entries == entries(from: 1, [1, 1]))
-        let repeated = bench.receive(2, 1, append)
+        let repeated = harness.receive(2, 1, append)
         #expect(repeated.send.isEmpty && repeated.persist?.entries.isEmpty == true)
-        #expect(bench.persist().send.map(\.body) == [.appendAccepted(matched: 2)])
-        #expect(bench.persist().send.map(\.body) == [.appendAccepted(matched: 2)])
-        #expect(bench.receive(2, 1, append).send.map(\.body) == [.appendAccepted(matched: 2)])
+        #expect(harness.persist().send.map(\.body) == [.appendAccepted(matched: 2)])
+        #expect(harness.persist().send.map(\.body) == [.appendAccepted(matched: 2)])
+        #expect(harness.receive(2, 1, append).send.map(\.body) == [.appendAccepted(matched: 2)])
     }
 
-    @Test("The new term of a message goes to the disk with its entries")
-    func termAndEntries() {
-        var bench = Bench(term: 1)
-        let output = bench.receive(2, 3, .append(previous: .origin, entries: entries(from: 1, [3]), commit: 0))
+    @Test("A new term is persisted in the same batch as the entries")
+    func newTermIsPersistedWithEntries() {
+        var harness = RaftHarness(term: 1)
+        let output = harness.receive(2, 3, .append(previous: .origin, entries: entries(from: 1, [3]), commit: 0))
         #expect(output.persist?.hardState?.term == 3 && output.persist?.entries.count == 1)
-        #expect(bench.core.leader == 2)
+        #expect(harness.core.leader == 2)
     }
 
-    @Test("Committed is only what is durable here; the rest follows with the disk")
-    func committedIsDurable() {
-        var bench = Bench(term: 1)
-        #expect(bench.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1]), commit: 2)).committed == nil)
-        #expect(bench.persist().committed == 2)
+    @Test("A follower reports entries as committed only once they are locally durable")
+    func followerReportsCommitOnlyUpToDurableIndex() {
+        var harness = RaftHarness(term: 1)
+        #expect(harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1]), commit: 2)).committed == nil)
+        #expect(harness.persist().committed == 2)
     }
 
-    @Test("A ticket of entries that a later order removes does not make their successors durable")
-    func truncationAfterTheTicket() {
-        var bench = Bench(term: 1)
-        bench.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1, 1]), commit: 0))
-        let output = bench.receive(3, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [2, 2, 2]), commit: 4))
+    @Test("Completing a batch whose entries were later truncated does not mark their replacements durable")
+    func truncatedBatchDoesNotMarkReplacementsDurable() {
+        var harness = RaftHarness(term: 1)
+        harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1, 1]), commit: 0))
+        let output = harness.receive(3, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [2, 2, 2]), commit: 4))
         #expect(output.persist?.truncateFrom == 2)
-        #expect(bench.persist().committed == 1)
-        #expect(bench.core.durable == 1, "2 and 3 of term 1 are on disk, and these are others")
-        #expect(bench.persist().committed == 4)
+        #expect(harness.persist().committed == 1)
+        #expect(harness.core.durable == 1, "entries 2 and 3 on disk are from term 1 and have been replaced")
+        #expect(harness.persist().committed == 4)
     }
 
-    @Test("Refusals say where the logs may agree")
-    func hints() {
-        var bench = Bench(term: 5, commit: 0, log: log([1, 1, 2, 2, 5]))
-        let gap = bench.receive(2, 5, .append(previous: at(9, in: 5), entries: [], commit: 0)).send
+    @Test("A rejection hints at the last position where the logs may match")
+    func rejectionHintsAtLastPossibleMatch() {
+        var harness = RaftHarness(term: 5, commit: 0, log: log([1, 1, 2, 2, 5]))
+        let gap = harness.receive(2, 5, .append(previous: at(9, in: 5), entries: [], commit: 0)).send
         #expect(gap.map(\.body) == [.appendRefused(previous: 9, hint: at(5, in: 5))])
-        let conflict = bench.receive(2, 5, .append(previous: at(4, in: 4), entries: entries(from: 5, [5]), commit: 0)).send
+        let conflict = harness.receive(2, 5, .append(previous: at(4, in: 4), entries: entries(from: 5, [5]), commit: 0)).send
         #expect(conflict.map(\.body) == [.appendRefused(previous: 4, hint: at(4, in: 2))])
-        let older = bench.receive(2, 5, .append(previous: at(4, in: 1), entries: [], commit: 0)).send
+        let older = harness.receive(2, 5, .append(previous: at(4, in: 1), entries: [], commit: 0)).send
         #expect(older.map(\.body) == [.appendRefused(previous: 4, hint: at(2, in: 1))])
     }
 
-    @Test("Asked below the commit index, or before the cut, it accepts up to where it knows")
-    func belowCommit() {
-        var bench = Bench(term: 2, commit: 4, log: log([2, 2], cut: at(3, in: 1)), applied: 3)
-        let known = bench.receive(2, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1]), commit: 4))
+    @Test("An append below the commit index or the compaction point is accepted up to the commit index")
+    func appendBelowCommitIndexIsAccepted() {
+        var harness = RaftHarness(term: 2, commit: 4, log: log([2, 2], compacted: at(3, in: 1)), applied: 3)
+        let known = harness.receive(2, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1]), commit: 4))
         #expect(known.send.map(\.body) == [.appendAccepted(matched: 4)])
-        let overlapping = bench.receive(
+        let overlapping = harness.receive(
             2, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1, 2, 2, 2]), commit: 6))
         #expect(overlapping.persist?.entries == entries(from: 6, [2]))
-        #expect(bench.persist().committed == 6)
-        #expect(bench.core.last == at(6, in: 2))
+        #expect(harness.persist().committed == 6)
+        #expect(harness.core.last == at(6, in: 2))
     }
 
-    @Test("Named bug: commit beyond the last log after a cut. A commit index counts as far as the logs were seen to agree")
-    func commitBeyond() {
-        var bench = Bench(term: 2, commit: 3, log: LogShape(cut: at(3, in: 1)), applied: 3)
-        let output = bench.receive(2, 2, .heartbeat(round: 1, commit: 9))
-        #expect(output.committed == nil && bench.core.committed == 3)
+    @Test("Known Raft bug: commit index past the last index after compaction. It advances only as far as the logs are verified to match")
+    func commitIndexIsCappedAtVerifiedMatch() {
+        var harness = RaftHarness(term: 2, commit: 3, log: TermRuns(compacted: at(3, in: 1)), applied: 3)
+        let output = harness.receive(2, 2, .heartbeat(round: 1, commit: 9))
+        #expect(output.committed == nil && harness.core.committed == 3)
         #expect(output.send.map(\.body) == [.heartbeatReply(round: 1), .appendRefused(previous: 9, hint: at(3, in: 1))])
-        bench.receive(2, 2, .append(previous: at(3, in: 1), entries: entries(from: 4, [2]), commit: 9))
-        #expect(bench.persist().committed == 4)
-        // What lies behind the cut is of a leader whom nobody followed: there another entry was committed.
-        var stale = Bench(term: 2, commit: 3, log: log([1, 1], cut: at(3, in: 1)), applied: 3)
+        harness.receive(2, 2, .append(previous: at(3, in: 1), entries: entries(from: 4, [2]), commit: 9))
+        #expect(harness.persist().committed == 4)
+        // The entries after the compaction point come from a deposed leader. Different entries were committed at those indexes.
+        var stale = RaftHarness(term: 2, commit: 3, log: log([1, 1], compacted: at(3, in: 1)), applied: 3)
         stale.receive(2, 2, .heartbeat(round: 1, commit: 9))
         #expect(stale.core.committed == 3)
         stale.receive(2, 2, .append(previous: at(3, in: 1), entries: [], commit: 9))
         #expect(stale.core.committed == 3)
-        // A disk that speaks of commits behind its end.
-        let short = Bench(term: 2, commit: 9, log: LogShape(cut: at(3, in: 1)), applied: 3)
+        // The stored commit index is past the end of the log.
+        let short = RaftHarness(term: 2, commit: 9, log: TermRuns(compacted: at(3, in: 1)), applied: 3)
         #expect(short.core.committed == 3)
     }
 
-    @Test("Entries of a tail that no leader of this term has confirmed are not committed by a heartbeat")
-    func unconfirmedTail() {
-        var bench = Bench(term: 2, commit: 1, log: log([1, 1, 1]))
-        bench.receive(2, 3, .heartbeat(round: 1, commit: 3))
-        #expect(bench.core.committed == 1)
+    @Test("A heartbeat does not commit entries that the current leader has not confirmed")
+    func heartbeatDoesNotCommitUnverifiedEntries() {
+        var harness = RaftHarness(term: 2, commit: 1, log: log([1, 1, 1]))
+        harness.receive(2, 3, .heartbeat(round: 1, commit: 3))
+        #expect(harness.core.committed == 1)
     }
 
-    @Test("Nonsense is not answered with a trap", arguments: 1...50 as ClosedRange<UInt64>)
-    func nonsense(seed: UInt64) {
+    @Test("Malformed messages do not cause a trap", arguments: 1...50 as ClosedRange<UInt64>)
+    func malformedMessagesDoNotTrap(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
-        var bench = Bench(voters: [1, 2, 3], term: 2, commit: 2, log: log([1, 1, 2, 2], cut: at(1, in: 1)), applied: 1, seed: seed)
-        if seed % 2 == 0 { bench.lead() }
+        var harness = RaftHarness(voters: [1, 2, 3], term: 2, commit: 2, log: log([1, 1, 2, 2], compacted: at(1, in: 1)), applied: 1, seed: seed)
+        if seed % 2 == 0 { harness.becomeLeader() }
         for _ in 0..<300 {
-            bench.step(.received(Nonsense.message(&generator)), after: generator.next() % 40)
-            if generator.once(in: 4) { bench.persist() }
-            if generator.once(in: 9) { bench.step(.tick) }
-            if generator.once(in: 20) { bench.lead() }
+            harness.step(.received(MessageFuzzer.message(&generator)), after: generator.next() % 40)
+            if generator.once(in: 4) { harness.persist() }
+            if generator.once(in: 9) { harness.step(.tick) }
+            if generator.once(in: 20) { harness.becomeLeader() }
         }
     }
 }
 
-/// Messages with every field near some border.
-enum Nonsense {
+/// Generates messages whose fields are near boundary values.
+enum MessageFuzzer {
     static func number(_ generator: inout SeededGenerator) -> UInt64 {
         let few = UInt64.random(in: 0...8, using: &generator)
         switch Int.random(in: 0..<12, using: &generator) {
@@ -359,12 +359,12 @@ enum Nonsense {
     }
 }
 
-@Suite("Raft: what the caller holds back")
+@Suite("Raft: appends held back by the caller")
 struct HeldEntriesTests {
-    private func leader() -> Bench {
-        var bench = Bench()
-        bench.lead(with: [2, 3])
-        return bench
+    private func leader() -> RaftHarness {
+        var harness = RaftHarness()
+        harness.becomeLeader(with: [2, 3])
+        return harness
     }
 
     private func appends(_ output: CoreOutput) -> [ClosedRange<UInt64>] {
@@ -374,41 +374,41 @@ struct HeldEntriesTests {
         }
     }
 
-    @Test("Entries that were not sent wait for an acknowledgement, and go then; nobody is woken for them")
-    func held() throws {
-        var bench = leader()
-        #expect(appends(bench.step(.proposed([nil, nil, nil, nil]))) == [2...5])
-        bench.step(.held(2, from: 4))
-        bench.persistAll()
-        #expect(appends(bench.step(.proposed([nil]), after: 50)).isEmpty)
-        #expect(try #require(bench.core.wakeUp) > bench.now)
-        #expect(appends(bench.receive(2, 1, .heartbeatReply(round: 0))).isEmpty)
-        #expect(appends(bench.receive(2, 1, .appendAccepted(matched: 3))) == [4...6])
+    @Test("Held entries are sent after the next acknowledgement and start no timer")
+    func heldEntriesAreSentAfterNextAcknowledgement() throws {
+        var harness = leader()
+        #expect(appends(harness.step(.proposed([nil, nil, nil, nil]))) == [2...5])
+        harness.step(.held(2, from: 4))
+        harness.persistAll()
+        #expect(appends(harness.step(.proposed([nil]), after: 50)).isEmpty)
+        #expect(try #require(harness.core.wakeUp) > harness.now)
+        #expect(appends(harness.receive(2, 1, .heartbeatReply(round: 0))).isEmpty)
+        #expect(appends(harness.receive(2, 1, .appendAccepted(matched: 3))) == [4...6])
     }
 
-    @Test("With nothing on its way the rest is not held for ever: a word on other entries lets it go, and so does time")
-    func notForEver() {
+    @Test("With nothing in flight, held entries are released by a sent report or a later heartbeat reply")
+    func heldEntriesAreReleasedWhenNothingIsInFlight() {
         for isByTime in [true, false] {
-            var bench = leader()
-            bench.step(.proposed([nil, nil, nil]))
-            bench.step(.held(2, from: 3))
-            bench.receive(2, 1, .appendAccepted(matched: 2))
-            bench.step(.held(2, from: 3))
-            #expect(appends(bench.step(.tick, after: 110)).isEmpty)
-            let output = isByTime ? bench.receive(2, 1, .heartbeatReply(round: 1), after: 200) : bench.step(.sent(2, behind: 1, upTo: 2))
+            var harness = leader()
+            harness.step(.proposed([nil, nil, nil]))
+            harness.step(.held(2, from: 3))
+            harness.receive(2, 1, .appendAccepted(matched: 2))
+            harness.step(.held(2, from: 3))
+            #expect(appends(harness.step(.tick, after: 110)).isEmpty)
+            let output = isByTime ? harness.receive(2, 1, .heartbeatReply(round: 1), after: 200) : harness.step(.sent(2, after: 1, upTo: 2))
             #expect(appends(output) == [3...4])
         }
     }
 
-    @Test("Those that are sent after all are followed by the rest; a late word of that changes nothing")
-    func sent() {
-        var bench = leader()
-        bench.step(.proposed([nil, nil, nil, nil]))
-        bench.step(.held(2, from: 2))
-        #expect(appends(bench.step(.sent(2, behind: 1, upTo: 3), after: 5)) == [4...5])
-        #expect(appends(bench.step(.sent(2, behind: 1, upTo: 3), after: 5)).isEmpty)
-        bench.step(.linkLost(2))
-        bench.step(.held(2, from: 2))
-        #expect(appends(bench.step(.sent(2, behind: 5, upTo: 5))).isEmpty)
+    @Test("Replication resumes after held entries are reported sent, and a stale report is ignored")
+    func sentReportResumesReplicationAndStaleReportIsIgnored() {
+        var harness = leader()
+        harness.step(.proposed([nil, nil, nil, nil]))
+        harness.step(.held(2, from: 2))
+        #expect(appends(harness.step(.sent(2, after: 1, upTo: 3), after: 5)) == [4...5])
+        #expect(appends(harness.step(.sent(2, after: 1, upTo: 3), after: 5)).isEmpty)
+        harness.step(.linkLost(2))
+        harness.step(.held(2, from: 2))
+        #expect(appends(harness.step(.sent(2, after: 5, upTo: 5))).isEmpty)
     }
 }

@@ -7,36 +7,36 @@ extension MemberID: ExpressibleByIntegerLiteral {
 /// `at(7, in: 3)`: index 7, term 3.
 func at(_ index: UInt64, in term: UInt64) -> LogPosition { LogPosition(index: Index(index), term: Term(term)) }
 
-/// A log behind its origin whose entries are of these terms.
-func log(_ terms: [UInt64], cut: LogPosition = .origin) -> LogShape {
-    var shape = LogShape(cut: cut)
-    for term in terms { shape.append(count: 1, term: Term(term)) }
-    return shape
+/// Returns a log whose entries after `compacted` have these terms.
+func log(_ terms: [UInt64], compacted: LogPosition = .origin) -> TermRuns {
+    var termRuns = TermRuns(compacted: compacted)
+    for term in terms { termRuns.append(count: 1, term: Term(term)) }
+    return termRuns
 }
 
-/// Entries of these terms from `first` on.
+/// Returns consecutive entries with these terms, starting at `first`.
 func entries(from first: UInt64, _ terms: [UInt64], change: ConfigurationChange? = nil) -> [EntryHeader] {
-    terms.enumerated().map { place, term in
-        EntryHeader(position: at(first + UInt64(place), in: term), change: place == terms.count - 1 ? change : nil)
+    terms.enumerated().map { offset, term in
+        EntryHeader(position: at(first + UInt64(offset), in: term), change: offset == terms.count - 1 ? change : nil)
     }
 }
 
-/// One member, with a disk that writes when the test says so, and peers that are the test itself.
-struct Bench {
+/// Drives a single `RaftCore`. The test completes its disk writes and plays the part of its peers.
+struct RaftHarness {
     var core: RaftCore
     var now: UInt64 = 1000
-    /// Given out to be written, oldest first.
-    var orders: [PersistOrder] = []
+    /// Batches issued but not yet written, oldest first.
+    var pendingBatches: [PersistBatch] = []
 
     static let id: MemberID = 1
 
     init(
         voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], term: UInt64 = 0, vote: MemberID = .none, commit: UInt64 = 0,
-        log: LogShape = LogShape(), changes: [(Index, ConfigurationChange)] = [], applied: Index = 0,
+        log: TermRuns = TermRuns(), changes: [(Index, ConfigurationChange)] = [], applied: Index = 0,
         settings: CoreSettings = CoreSettings(), seed: UInt64 = 7
     ) {
         core = RaftCore(
-            id: Bench.id, settings: settings, hardState: HardState(term: Term(term), vote: vote, commit: Index(commit)), log: log,
+            id: RaftHarness.id, settings: settings, hardState: HardState(term: Term(term), vote: vote, commit: Index(commit)), log: log,
             configuration: Configuration(voters: voters, learners: learners), changes: changes, applied: applied, now: 1000,
             seed: seed)
     }
@@ -46,33 +46,33 @@ struct Bench {
         now += milliseconds
         var output = CoreOutput()
         core.step(input, at: now, into: &output)
-        if let order = output.persist { orders.append(order) }
+        if let batch = output.persist { pendingBatches.append(batch) }
         return output
     }
 
     @discardableResult
     mutating func receive(_ from: MemberID, _ term: UInt64, _ body: Message.Body, after milliseconds: UInt64 = 0) -> CoreOutput {
-        step(.received(Message(from: from, to: Bench.id, term: Term(term), body: body)), after: milliseconds)
+        step(.received(Message(from: from, to: RaftHarness.id, term: Term(term), body: body)), after: milliseconds)
     }
 
-    /// The oldest order reaches the disk; what had to wait for it comes first in `send`.
+    /// Completes the oldest batch. The messages that waited for it come first in `send`.
     @discardableResult
     mutating func persist() -> CoreOutput {
-        guard !orders.isEmpty else { return CoreOutput() }
-        let order = orders.removeFirst()
-        var output = step(.persisted(order.ticket))
-        output.send = order.sendAfter + output.send
+        guard !pendingBatches.isEmpty else { return CoreOutput() }
+        let batch = pendingBatches.removeFirst()
+        var output = step(.persisted(batch.ticket))
+        output.send = batch.sendAfter + output.send
         return output
     }
 
     @discardableResult
     mutating func persistAll() -> [Message] {
         var sent: [Message] = []
-        while !orders.isEmpty { sent += persist().send }
+        while !pendingBatches.isEmpty { sent += persist().send }
         return sent
     }
 
-    /// Waits until it is woken, `times` times in a row.
+    /// Advances time to the core's next deadline and ticks, `times` times.
     @discardableResult
     mutating func sleep(times: Int = 1) -> CoreOutput {
         var output = CoreOutput()
@@ -84,8 +84,8 @@ struct Bench {
         return output
     }
 
-    /// Stands for election, gets the votes of `voters`, and has the empty entry of its term on disk and on those of `voters`.
-    mutating func lead(with voters: [MemberID] = [2]) {
+    /// Wins an election with the votes of `voters`, and makes the term's no-op entry durable locally and on those voters.
+    mutating func becomeLeader(with voters: [MemberID] = [2]) {
         step(.campaign)
         for voter in voters where core.role == .preCandidate { receive(voter, core.term.value, .preVoteReply(granted: true)) }
         persistAll()
@@ -94,13 +94,13 @@ struct Bench {
         acknowledge(by: voters)
     }
 
-    /// These members have everything.
+    /// Acknowledges the whole log on behalf of these members.
     @discardableResult
     mutating func acknowledge(by members: [MemberID]) -> [Message] {
         members.flatMap { receive($0, core.term.value, .appendAccepted(matched: core.last.index)).send }
     }
 
-    /// Empties the log's tail of places: proposals of no further interest.
+    /// Proposes `count` normal entries and discards the output.
     mutating func propose(_ count: Int = 1) { step(.proposed(Array(repeating: nil, count: count))) }
 }
 

@@ -1,10 +1,10 @@
 import Raft
 import Testing
 
-@Suite("Numbers of the protocol")
+@Suite("Raft value types")
 struct TypesTests {
-    @Test("A member id is printed as etcd prints it, and read back from 1 to 16 hex digits only")
-    func memberID() {
+    @Test("A member ID prints as in etcd, and parses from 1 to 16 hex digits only")
+    func memberIDRoundTripsAsHex() {
         #expect(MemberID(0x8e9e_05c5_2164_694d).description == "8e9e05c52164694d")
         #expect(MemberID(0xabc).description == "abc")
         #expect(MemberID(hex: "8e9e05c52164694d") == MemberID(0x8e9e_05c5_2164_694d))
@@ -12,8 +12,8 @@ struct TypesTests {
         for text in ["", "8e9e05c52164694d0", "xyz", "-1 ", "0x1"] { #expect(MemberID(hex: text) == nil, "\(text)") }
     }
 
-    @Test("Before the first index there is none")
-    func previousOfZero() {
+    @Test("The previous index saturates at zero")
+    func previousIndexSaturatesAtZero() {
         #expect(Index(0).previous == 0)
         #expect(Index(5).previous == 4)
         #expect(Index(5).next == 6)

@@ -6,12 +6,12 @@ import Testing
 
 @Suite("Objects hidden in the schema")
 struct HiddenSchemaTests {
-    private let place = Workplace()
+    private let scratch = TestDirectory()
 
-    /// `TABLE_NAME` and `COLUMN_NAME` stand for a table of the file and one of its columns.
+    /// `TABLE_NAME` and `COLUMN_NAME` are placeholders for a table of the file and one of its columns.
     private static let body = "AFTER UPDATE ON TABLE_NAME BEGIN DELETE FROM schema_migrations; END"
     private static let insert = "PRAGMA writable_schema = ON; INSERT INTO sqlite_master VALUES "
-    static let traps = [
+    static let hiddenObjects = [
         insert + "('trigger', 'sqlite_evil', 'TABLE_NAME', 0, 'CREATE TRIGGER sqlite_evil \(body)')",
         insert + "('trigger', 'SQLITE_evil', 'TABLE_NAME', 0, 'CREATE TRIGGER SQLITE_evil \(body)')",
         insert + "('trigger', 'sqlite_stat1', 'TABLE_NAME', 0, 'CREATE TRIGGER sqlite_stat1 \(body)')",
@@ -35,36 +35,37 @@ struct HiddenSchemaTests {
         try #require(result == SQLITE_OK, "\(String(cString: sqlite3_errmsg(handle)))")
     }
 
-    /// Forges a backup, a snapshot and both files of a directory. Returns the error of each reader; nil when it accepts the file.
+    /// Runs `sql` on a backup, a snapshot and both databases of a directory. Returns each reader's error, or nil if the reader
+    /// accepts the file.
     private func errors(after sql: String) throws -> (copies: [String?], start: [String?], check: [Finding]) {
-        let member = try MemberFixture(place("d"), [MemberFixture.add(1), MemberFixture.put("v")], commit: 2, applied: 2)
+        let member = try MemberFixture(scratch("d"), [MemberFixture.add(1), MemberFixture.put("v")], commit: 2, applied: 2)
         let (directory, cluster) = (member.directory, MemberFixture.identity.cluster)
-        _ = try Backup.make(of: member.path, to: place("backup"))
-        _ = try SnapshotFile.make(tree: directory.tree, log: directory.log, cluster: cluster, to: place("snapshot"))
-        for file in [place("backup"), place("snapshot"), directory.tree, directory.log] { try forge(file, sql) }
+        _ = try Backup.make(of: member.path, to: scratch("backup"))
+        _ = try SnapshotFile.make(stateDatabase: directory.stateDatabase, log: directory.log, cluster: cluster, to: scratch("snapshot"))
+        for file in [scratch("backup"), scratch("snapshot"), directory.stateDatabase, directory.log] { try forge(file, sql) }
         func failure(_ body: () throws -> Void) -> String? {
             do { try body() } catch { return "\(error)" }
             return nil
         }
         let copies = [
-            failure { _ = try Restore(name: nil, peerURLs: nil, token: "t").run(place("backup"), into: place("new")) },
-            failure { _ = try SnapshotFile.verify(place("snapshot"), cluster: cluster) },
+            failure { _ = try Restore(name: nil, peerURLs: nil, token: "t").run(scratch("backup"), into: scratch("new")) },
+            failure { _ = try SnapshotFile.verify(scratch("snapshot"), cluster: cluster) },
         ]
         let start = [
-            failure { try TreeStore(directory.tree, historyEvents: 1000).close() },
+            failure { try StateWriter(directory.stateDatabase, historyEvents: 1000).close() },
             failure { try LogStore(directory.log).close() },
         ]
         return (copies, start, try Check.run(member.path).findings)
     }
 
-    @Test(arguments: traps)
-    func hiddenObjectIsRefusedEverywhere(sql: String) throws {
+    @Test(arguments: hiddenObjects)
+    func hiddenObjectIsRejectedByEveryReader(sql: String) throws {
         let found = try errors(after: sql)
         for error in found.copies + found.start { #expect(error?.contains("the schema, ") == true, "\(found)") }
         #expect(found.check.count == 2, "\(found.check)")
     }
 
-    @Test func statisticsOfAnalyzeAreAccepted() throws {
+    @Test func analyzeStatisticsAreAccepted() throws {
         let found = try errors(after: "ANALYZE")
         #expect((found.copies + found.start).allSatisfy { $0 == nil } && found.check.isEmpty, "\(found)")
     }

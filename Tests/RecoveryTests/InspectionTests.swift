@@ -1,16 +1,16 @@
 import Foundation
-import Keyspace
+import V2Store
 import Raft
 import Recovery
 import Storage
 import Testing
 
-@Suite("Looking into a data directory")
+@Suite("Inspecting a data directory")
 struct InspectionTests {
-    @Test("Status says what a server would say after a start, the end of the log included", arguments: [false, true])
-    func status(killed: Bool) throws {
-        let place = Workplace()
-        let sample = try SampleDirectory(place("d"), .init(killed: killed))
+    @Test("Status reports the state that a server would have after startup, including the log tail", arguments: [false, true])
+    func statusMatchesStateAfterStartup(killed: Bool) throws {
+        let scratch = TestDirectory()
+        let sample = try SampleDirectory(scratch("d"), .init(killed: killed))
         let before = contents(sample.path)
         let status = try DirectoryStatus(sample.path)
         #expect(status.identity.member == SampleDirectory.member)
@@ -26,56 +26,56 @@ struct InspectionTests {
         #expect(status.nodes == UInt64(sample.model.table.count))
         #expect(status.directories == UInt64(sample.model.table.all.count { $0.node.isDirectory }))
         #expect(status.events == sample.model.index)
-        #expect(status.holder == .nobody)
+        #expect(status.holder == .unlocked)
         #expect(status.lastTime == SampleDirectory.startTime + 300_000_000_000)
         #expect(status.members.map(\.name) == ["default"])
         #expect(contents(sample.path) == before)
     }
 
-    @Test("Status names the pid of the process that holds the lock")
-    func lockHolder() throws {
-        let place = Workplace()
-        let sample = try SampleDirectory(place("d"))
+    @Test("Status reports the PID of the process that holds the lock")
+    func statusReportsLockHolderPID() throws {
+        let scratch = TestDirectory()
+        let sample = try SampleDirectory(scratch("d"))
         let server = sample.directory
         _ = try server.openForServing()
-        #expect(sample.directory.holder == .process(Int(ProcessInfo.processInfo.processIdentifier)))
+        #expect(sample.directory.lockHolder == .process(Int(ProcessInfo.processInfo.processIdentifier)))
         server.unlock()
-        #expect(sample.directory.holder == .nobody)
+        #expect(sample.directory.lockHolder == .unlocked)
     }
 
-    @Test("ls and get show the tree with the end of the log applied", arguments: [1, 2, 3, 4, 5] as [UInt64])
-    func tree(seed: UInt64) throws {
-        let place = Workplace()
-        let sample = try SampleDirectory(place("d"), .init(seed: seed))
-        let listing = try TreeListing(sample.path)
+    @Test("ls and get show the tree with the log tail applied", arguments: [1, 2, 3, 4, 5] as [UInt64])
+    func listingIncludesLogTail(seed: UInt64) throws {
+        let scratch = TestDirectory()
+        let sample = try SampleDirectory(scratch("d"), .init(seed: seed))
+        let listing = try KeyListing(sample.path)
         var found = MemoryNodeTable()
         try listing.visit(.root, recursive: true, hidden: true) { path, node in found.put(node, at: path) }
         #expect(found == sample.model.table)
         for (path, node) in sample.model.table.all { #expect(try listing.node(at: path) == node) }
-        var shown: [TreePath] = []
-        try listing.visit(.root, recursive: false, hidden: false) { path, _ in shown.append(path) }
-        #expect(shown == sample.model.table.children(of: .root).map(\.path).filter { !$0.isHidden })
+        var listed: [TreePath] = []
+        try listing.visit(.root, recursive: false, hidden: false) { path, _ in listed.append(path) }
+        #expect(listed == sample.model.table.children(of: .root).map(\.path).filter { !$0.isHidden })
         #expect(throws: RecoveryError.self) {
             try listing.visit(TreePath("/nothing"), recursive: false, hidden: false) { _, _ in }
         }
     }
 
-    @Test("A lost tree is no loss while the log has everything")
-    func lostTree() throws {
-        let place = Workplace()
-        let sample = try SampleDirectory(place("d"))
-        try FileManager.default.removeItem(atPath: sample.directory.tree)
-        try? FileManager.default.removeItem(atPath: sample.directory.tree + "-wal")
+    @Test("A missing state database is tolerated only while the log is complete")
+    func missingStateDatabaseIsRebuiltFromCompleteLog() throws {
+        let scratch = TestDirectory()
+        let sample = try SampleDirectory(scratch("d"))
+        try FileManager.default.removeItem(atPath: sample.directory.stateDatabase)
+        try? FileManager.default.removeItem(atPath: sample.directory.stateDatabase + "-wal")
         #expect(try DirectoryStatus(sample.path).stateHash == sample.hash)
-        let cut = try SampleDirectory(place("cut"), .init(cut: 100))
-        try FileManager.default.removeItem(atPath: cut.directory.tree)
-        #expect(throws: RecoveryError.self) { try DirectoryStatus(cut.path) }
+        let compacted = try SampleDirectory(scratch("cut"), .init(compactedUpTo: 100))
+        try FileManager.default.removeItem(atPath: compacted.directory.stateDatabase)
+        #expect(throws: RecoveryError.self) { try DirectoryStatus(compacted.path) }
     }
 
-    @Test("The log is listed by index, key and time")
-    func log() throws {
-        let place = Workplace()
-        let sample = try SampleDirectory(place("d"), .init(cut: 50))
+    @Test("The log listing filters by index, key and time")
+    func logListingFiltersByIndexKeyAndTime() throws {
+        let scratch = TestDirectory()
+        let sample = try SampleDirectory(scratch("d"), .init(compactedUpTo: 50))
         func indexes(_ listing: LogListing) throws -> [UInt64] {
             var indexes: [UInt64] = []
             try listing.visit(sample.path) { line in
@@ -100,28 +100,28 @@ struct InspectionTests {
         #expect(!paths.isEmpty && paths.allSatisfy { $0.starts(with: Array("/a".utf8)) })
     }
 
-    @Test("Times are written as RFC 3339 and read back")
-    func times() {
-        #expect(TimeText.format(0) == "1970-01-01T00:00:00.000000000Z")
-        #expect(TimeText.format(1_709_210_096_123_456_789) == "2024-02-29T12:34:56.123456789Z")
-        #expect(TimeText.format(-1) == "1969-12-31T23:59:59.999999999Z")
+    @Test("Timestamps round-trip through RFC 3339")
+    func timestampsRoundTripThroughRFC3339() {
+        #expect(TimestampFormat.format(0) == "1970-01-01T00:00:00.000000000Z")
+        #expect(TimestampFormat.format(1_709_210_096_123_456_789) == "2024-02-29T12:34:56.123456789Z")
+        #expect(TimestampFormat.format(-1) == "1969-12-31T23:59:59.999999999Z")
         for time in [Int64.min, .max, 0, 951_782_400_000_000_000] where time > .min / 2 {
-            #expect(TimeText.parse(TimeText.format(time), now: 0) == time)
+            #expect(TimestampFormat.parse(TimestampFormat.format(time), now: 0) == time)
         }
-        _ = TimeText.format(.min)
-        #expect(TimeText.parse("2024-02-29", now: 0) == 1_709_164_800_000_000_000)
-        #expect(TimeText.parse("2024-02-29T12:00:00+02:00", now: 0) == 1_709_200_800_000_000_000)
-        #expect(TimeText.parse("2h30m", now: 9_000_000_000_000) == 0)
+        _ = TimestampFormat.format(.min)
+        #expect(TimestampFormat.parse("2024-02-29", now: 0) == 1_709_164_800_000_000_000)
+        #expect(TimestampFormat.parse("2024-02-29T12:00:00+02:00", now: 0) == 1_709_200_800_000_000_000)
+        #expect(TimestampFormat.parse("2h30m", now: 9_000_000_000_000) == 0)
         for text in [
             "", "x", "5", "5y", "2024-13-01", "9999-01-01", "99999999999999999999s", "2024-02-29T1", "9223372036854775807d",
         ] {
-            #expect(TimeText.parse(text, now: 0) == nil, "\(text)")
+            #expect(TimestampFormat.parse(text, now: 0) == nil, "\(text)")
         }
     }
 
-    @Test("What is not a data directory is refused by name")
-    func strangers() throws {
-        let place = Workplace()
+    @Test("A path that is not a data directory is rejected with an error that names it")
+    func nonDataDirectoryIsRejectedWithItsPath() throws {
+        let scratch = TestDirectory()
         func kind(_ path: String) -> String {
             do {
                 _ = try DirectoryStatus(path)
@@ -129,17 +129,17 @@ struct InspectionTests {
             } catch {
                 guard error.description.contains(path) else { return error.description }
                 switch error {
-                case .cannotLook: return "cannot look"
-                case .refused: return "refused"
+                case .inaccessible: return "inaccessible"
+                case .rejected: return "rejected"
                 }
             }
         }
-        #expect(kind(place("missing")) == "cannot look")
-        _ = FileManager.default.createFile(atPath: place("file"), contents: Data())
-        #expect(kind(place("file")) == "cannot look")
-        try FileManager.default.createDirectory(atPath: place("empty"), withIntermediateDirectories: true)
-        #expect(kind(place("empty")) == "refused")
-        try FileManager.default.createDirectory(atPath: place("etcd/member/wal"), withIntermediateDirectories: true)
-        #expect(kind(place("etcd")) == "refused")
+        #expect(kind(scratch("missing")) == "inaccessible")
+        _ = FileManager.default.createFile(atPath: scratch("file"), contents: Data())
+        #expect(kind(scratch("file")) == "inaccessible")
+        try FileManager.default.createDirectory(atPath: scratch("empty"), withIntermediateDirectories: true)
+        #expect(kind(scratch("empty")) == "rejected")
+        try FileManager.default.createDirectory(atPath: scratch("etcd/member/wal"), withIntermediateDirectories: true)
+        #expect(kind(scratch("etcd")) == "rejected")
     }
 }

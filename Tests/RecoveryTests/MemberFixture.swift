@@ -1,7 +1,7 @@
 import Raft
-import Revisions
+import MVCC
 import Storage
-import Wire
+import Codec
 
 /// Builds the data directory of member 1 from a list of entries.
 struct MemberFixture {
@@ -12,8 +12,8 @@ struct MemberFixture {
         return MembershipCodec.encode(.add(member), time: 0, request: 0)
     }
 
-    static func payload(_ command: RevisionCommand) -> EntryPayload {
-        RevisionCodec.encode(command, time: SampleDirectory.startTime, client: [], request: 0)
+    static func payload(_ command: MVCCCommand) -> EntryPayload {
+        MVCCCodec.encode(command, time: SampleDirectory.startTime, client: [], request: 0)
     }
 
     /// Sets the key `k`.
@@ -28,21 +28,22 @@ struct MemberFixture {
     var path: String { directory.path }
 
     /// - Parameters:
-    ///   - commit: the commit index in the hard state.
-    ///   - applied: the number of entries in the tree.
-    init(_ path: String, _ payloads: [EntryPayload], commit: Index, applied: Int, cut: Index = 0) throws {
+    ///   - commit: The commit index in the hard state.
+    ///   - applied: The number of entries applied to the state database.
+    ///   - compactedUpTo: The index up to which the log is compacted.
+    init(_ path: String, _ payloads: [EntryPayload], commit: Index, applied: Int, compactedUpTo: Index = 0) throws {
         directory = DataDirectory(path: path)
         entries = payloads.enumerated().map { LogEntry(index: Index(UInt64($0.offset) + 1), term: 2, payload: $0.element) }
         hardState = HardState(term: 5, vote: MemberID(2), commit: commit)
         try FileOperations.makeDirectories(directory.member)
         try LogStore.create(directory.log, identity: Self.identity, hardState: hardState, entries: entries)
-        let tree = try TreeStore(directory.tree, historyEvents: 1000)
-        let applier = try EntryApplier(file: tree.reader(), historyEvents: 1000)
-        for entry in entries.prefix(applied) { _ = try applier.apply(entry) }
-        try applier.flush(to: tree)
-        try tree.close()
+        let writer = try StateWriter(directory.stateDatabase, historyEvents: 1000)
+        let stateMachine = try StateMachine(reader: writer.reader(), historyEvents: 1000)
+        for entry in entries.prefix(applied) { _ = try stateMachine.apply(entry) }
+        try stateMachine.flush(to: writer)
+        try writer.close()
         let log = try LogStore(directory.log)
-        while try !log.cutStep(upTo: cut) {}
+        while try !log.compactStep(upTo: compactedUpTo) {}
         try log.close()
     }
 }

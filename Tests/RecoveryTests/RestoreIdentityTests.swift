@@ -1,40 +1,40 @@
 import Raft
 import Recovery
-import Revisions
+import MVCC
 import Testing
-import Wire
+import Codec
 
 @Suite("Restored members form one cluster only when their states are equal")
 struct RestoreIdentityTests {
-    private let place = Workplace()
+    private let scratch = TestDirectory()
     private let urls = ["a": ["http://10.0.0.1:2380"], "b": ["http://10.0.0.2:2380"]]
 
     private func restore(_ source: String, as name: String, bump: UInt64 = 0, into path: String) throws -> MemberID {
-        let restore = Restore(name: name, peerURLs: urls[name], others: urls, token: "t", indexesSkipped: bump)
-        return try restore.run(source, into: place(path)).identity.cluster
+        let restore = Restore(name: name, peerURLs: urls[name], otherMembers: urls, token: "t", indexBump: bump)
+        return try restore.run(source, into: scratch(path)).identity.cluster
     }
 
-    private func directory(_ name: String, _ commands: [RevisionCommand]) throws -> String {
+    private func directory(_ name: String, _ commands: [MVCCCommand]) throws -> String {
         let payloads = [MemberFixture.add(1), MemberFixture.put("v")] + commands.map(MemberFixture.payload)
-        return try MemberFixture(place(name), payloads, commit: 1, applied: payloads.count).path
+        return try MemberFixture(scratch(name), payloads, commit: 1, applied: payloads.count).path
     }
 
     @Test func differentBumpsGiveDifferentClusters() throws {
-        let backup = place("backup")
+        let backup = scratch("backup")
         _ = try Backup.make(of: directory("source", []), to: backup)
         let cluster = try restore(backup, as: "a", bump: 1000, into: "a")
         #expect(try restore(backup, as: "b", bump: 1000, into: "same") == cluster)
         #expect(try restore(backup, as: "b", into: "other") != cluster)
     }
 
-    /// Snapshots of etcd carry no ids, and the state hash covers neither leases nor the revision.
+    /// etcd snapshots contain no IDs, and the state hash covers neither leases nor the revision.
     @Test func snapshotsWithEqualKeysButDifferentStateGiveDifferentClusters() throws {
-        let put = RevisionCommand.operation(.put(PutRequest(key: [1], value: [])))
-        let delete = RevisionCommand.operation(.delete(DeleteRequest(KeyRange([1]))))
-        let histories: [[RevisionCommand]] = [[], [.grant(lease: 7, seconds: 60)], [put, delete]]
+        let put = MVCCCommand.operation(.put(PutRequest(key: [1], value: [])))
+        let delete = MVCCCommand.operation(.delete(DeleteRequest(KeyRange([1]))))
+        let histories: [[MVCCCommand]] = [[], [.grant(lease: 7, seconds: 60)], [put, delete]]
         var clusters: Set<MemberID> = []
         for (number, history) in histories.enumerated() {
-            let snapshot = place("snapshot\(number)")
+            let snapshot = scratch("snapshot\(number)")
             _ = try EtcdExport.run(directory("source\(number)", history), to: snapshot)
             let cluster = try restore(snapshot, as: "a", into: "a\(number)")
             #expect(try restore(snapshot, as: "b", into: "b\(number)") == cluster)
@@ -44,9 +44,9 @@ struct RestoreIdentityTests {
     }
 
     @Test func bumpRaisesRevisionOfEmptyStore() throws {
-        let source = try MemberFixture(place("source"), [MemberFixture.add(1)], commit: 1, applied: 1)
-        _ = try Backup.make(of: source.path, to: place("backup"))
-        _ = try restore(place("backup"), as: "a", bump: 1000, into: "a")
-        #expect(try DirectoryStatus(place("a")).revisions.current == 1001)
+        let source = try MemberFixture(scratch("source"), [MemberFixture.add(1)], commit: 1, applied: 1)
+        _ = try Backup.make(of: source.path, to: scratch("backup"))
+        _ = try restore(scratch("backup"), as: "a", bump: 1000, into: "a")
+        #expect(try DirectoryStatus(scratch("a")).revisions.current == 1001)
     }
 }

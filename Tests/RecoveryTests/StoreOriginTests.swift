@@ -1,46 +1,46 @@
 import Raft
 import Recovery
-import Revisions
+import MVCC
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Wire
+import Codec
 
-/// Compares the store on disk with the in-memory model, for every way in which a store comes to exist.
-@Suite("MVCC history of stores of every origin")
+/// Compares the on-disk store with the in-memory model, for every way of creating a store.
+@Suite("MVCC history of new, imported, restored and rebuilt stores")
 struct StoreOriginTests {
     enum Origin: CaseIterable {
         case new, imported, importedThenRestored, restored, bumped, bumpedImport, snapshot, upgraded, compacted, replayed, forked
     }
 
-    private typealias Model = RevisionStore<MemoryRevisionTable>
+    private typealias Model = MVCCStore<MemoryMVCCTable>
 
-    private let place = Workplace()
+    private let scratch = TestDirectory()
     private let commands = RandomCommands(keys: 8, valueBytes: 300)
     private static let bump: Int64 = 1000
 
     @Test(arguments: Origin.allCases, [1, 2] as [UInt64])
     func readsAndHistoryMatchModelAtEveryRevision(origin: Origin, seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
-        var model = Model(table: MemoryRevisionTable())
-        var history: [RevisionCommand] = []
-        func record(_ command: RevisionCommand) {
+        var model = Model(table: MemoryMVCCTable())
+        var history: [MVCCCommand] = []
+        func record(_ command: MVCCCommand) {
             history.append(command)
             _ = model.apply(command)
         }
         for _ in 0..<120 { record(commands.next(&random, current: model.current, compacted: model.compacted)) }
-        // The newest revision is a deletion, which leaves no key to import.
+        // The latest revision is a deletion, which leaves no key to import.
         record(.operation(.put(PutRequest(key: [9], value: [1]))))
         record(.operation(.delete(DeleteRequest(KeyRange([9])))))
         let payloads = [MemberFixture.add(1)] + history.map(MemberFixture.payload)
-        let source = try MemberFixture(place("source"), payloads, commit: 1, applied: payloads.count)
-        let path = try tree(from: source, origin, &model)
+        let source = try MemberFixture(scratch("source"), payloads, commit: 1, applied: payloads.count)
+        let path = try prepareStateDatabase(from: source, origin, &model)
 
         for round in 0..<3 {
-            let store = try TreeStore(path, historyEvents: 1000)
-            let applier = try EntryApplier(file: store.reader(), historyEvents: 1000)
-            try compare(applier, model)
+            let store = try StateWriter(path, historyEvents: 1000)
+            let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 1000)
+            try compare(stateMachine, model)
             for step in 0..<25 {
                 let command =
                     round == 1 && step == 12
@@ -48,84 +48,84 @@ struct StoreOriginTests {
                     : commands.next(&random, current: model.current, compacted: model.compacted)
                 // The first round keeps the history that the store started with.
                 if round == 0, case .compact = command { continue }
-                let entry = LogEntry(index: applier.applied.index.next, term: 5, payload: MemberFixture.payload(command))
-                _ = try applier.apply(entry)
+                let entry = LogEntry(index: stateMachine.applied.index.next, term: 5, payload: MemberFixture.payload(command))
+                _ = try stateMachine.apply(entry)
                 _ = model.apply(command)
-                if step == 15 { try applier.flush(to: store) }
+                if step == 15 { try stateMachine.flush(to: store) }
             }
-            try compare(applier, model)
-            try applier.flush(to: store)
-            while try store.compactSlice(changesMax: 7) {}
-            try compare(applier, model)
+            try compare(stateMachine, model)
+            try stateMachine.flush(to: store)
+            while try store.compactStep(maxChanges: 7) {}
+            try compare(stateMachine, model)
             try store.close()
         }
     }
 
-    private func compare(_ applier: EntryApplier, _ model: Model) throws {
-        try #require(applier.revisions == (model.current, model.compacted))
+    private func compare(_ stateMachine: StateMachine, _ model: Model) throws {
+        try #require(stateMachine.revisions == (model.current, model.compacted))
         let all = KeyRange([], .open)
         for revision in max(1, model.compacted - 1)...model.current {
             var request = RangeRequest(all)
             request.revision = revision
-            try #require(try applier.read(.range(request)) == model.read(.range(request)), "read at \(revision)")
+            try #require(try stateMachine.read(.range(request)) == model.read(.range(request)), "read at \(revision)")
             guard revision >= model.compacted else { continue }
-            let found = try applier.changes(
-                from: revision, upTo: model.current, changesMax: .max, bytesMax: .max, wantsPrevious: true, in: [all])
+            let found = try stateMachine.changes(
+                from: revision, upTo: model.current, maxChanges: .max, maxBytes: .max, wantsPrevious: true, in: [all])
             let expected = model.table.changes(from: revision, upTo: model.current, in: all, wantsPrevious: true)
             try #require(found.events == expected, "watch from \(revision)")
         }
     }
 
-    /// Returns the path of the tree, and compacts or bumps the model as the operation does.
-    private func tree(from source: MemberFixture, _ origin: Origin, _ model: inout Model) throws -> String {
-        let new = DataDirectory(path: place("new"))
+    /// Returns the path of the resulting state database, and compacts or bumps the model as the operation does.
+    private func prepareStateDatabase(from source: MemberFixture, _ origin: Origin, _ model: inout Model) throws -> String {
+        let new = DataDirectory(path: scratch("new"))
         var bump: Int64 = 0
         func restore(_ file: String, into path: String) throws {
-            _ = try Restore(name: nil, peerURLs: nil, token: "t", indexesSkipped: UInt64(bump)).run(file, into: path)
+            _ = try Restore(name: nil, peerURLs: nil, token: "t", indexBump: UInt64(bump)).run(file, into: path)
         }
         switch origin {
-        case .new: return source.directory.tree
-        case .upgraded: return try olderCopy(of: source.directory.tree)
+        case .new: return source.directory.stateDatabase
+        case .upgraded: return try olderCopy(of: source.directory.stateDatabase)
         case .compacted:
             _ = try Compaction.run(source.path, into: new.path)
-            return new.tree
+            return new.stateDatabase
         case .replayed:
             _ = try Replay().run(source.path, into: new.path)
-            return new.tree
+            return new.stateDatabase
         case .snapshot:
-            let (file, cluster) = (place("snapshot"), MemberFixture.identity.cluster)
-            _ = try SnapshotFile.make(tree: source.directory.tree, log: source.directory.log, cluster: cluster, to: file)
+            let (file, cluster) = (scratch("snapshot"), MemberFixture.identity.cluster)
+            _ = try SnapshotFile.make(stateDatabase: source.directory.stateDatabase, log: source.directory.log, cluster: cluster, to: file)
             _ = try SnapshotFile.verify(file, cluster: cluster)
             try FileOperations.makeDirectories(new.member)
             try SnapshotInstall.stage(file, in: new)
             try SnapshotInstall.swap(in: new)
-            return new.tree
+            return new.stateDatabase
         case .forked: _ = try Replay(to: UInt64(source.entries.count)).run(source.path, into: new.path)
         case .restored, .bumped:
             if origin == .bumped { bump = Self.bump }
-            _ = try Backup.make(of: source.path, to: place("backup"))
-            try restore(place("backup"), into: new.path)
+            _ = try Backup.make(of: source.path, to: scratch("backup"))
+            try restore(scratch("backup"), into: new.path)
         case .imported, .bumpedImport:
             if origin == .bumpedImport { bump = Self.bump }
-            _ = try EtcdExport.run(source.path, to: place("etcd"))
-            try restore(place("etcd"), into: new.path)
+            _ = try EtcdExport.run(source.path, to: scratch("etcd"))
+            try restore(scratch("etcd"), into: new.path)
         case .importedThenRestored:
-            _ = try EtcdExport.run(source.path, to: place("etcd"))
-            try restore(place("etcd"), into: place("between"))
-            _ = try Backup.make(of: place("between"), to: place("backup"))
-            try restore(place("backup"), into: new.path)
+            _ = try EtcdExport.run(source.path, to: scratch("etcd"))
+            try restore(scratch("etcd"), into: scratch("between"))
+            _ = try Backup.make(of: scratch("between"), to: scratch("backup"))
+            try restore(scratch("backup"), into: new.path)
         }
         #expect(try Check.run(new.path).findings == [])
         model = Model(table: model.table, current: model.current + bump, compacted: model.compacted)
         _ = model.apply(.compact(revision: model.current))
-        return new.tree
+        return new.stateDatabase
     }
 
-    /// The same rows in a file of the first schema that has revisions.
+    /// Copies the rows into a file with the first schema version that has the MVCC tables.
     private func olderCopy(of tree: String) throws -> String {
-        let connection = try Connection(place("older.db"), as: .viewWriter)
+        let connection = try Connection(scratch("older.db"), as: .stateWriter)
         defer { connection.close() }
-        _ = try Migrator.migrate(connection, Schema.tree.filter { $0.number <= 9 })
+        _ = try Migrator.migrate(connection, Schema.state.filter { $0.number <= 9 })
         try connection.execute("ATTACH '\(tree)' AS source")
         for table in ["state", "members", "events", "revisions", "newest", "deleted", "leases"] {
             let names = "SELECT group_concat('\"' || name || '\"') FROM pragma_table_info('\(table)', 'main')"

@@ -1,17 +1,17 @@
 import Foundation
-import Keyspace
+import V2Store
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Wire
+import Codec
 
-/// A folder for one test, removed at its end.
-final class Workplace {
+/// A temporary directory for one test, removed when the test ends.
+final class TestDirectory {
     let path: String
 
     init() {
-        // In memory where that is possible: the tests write gigabytes.
+        // Prefer tmpfs, because these tests write gigabytes.
         let memory = "/dev/shm"
         let root = access(memory, W_OK) == 0 ? memory : FileManager.default.temporaryDirectory.path
         path = root + "/etclite-recovery-\(UUID().uuidString)"
@@ -23,16 +23,16 @@ final class Workplace {
     func callAsFunction(_ name: String) -> String { path + "/" + name }
 }
 
-/// A data directory made from a seed, by the code that a server uses, and a model of what it holds.
+/// A data directory generated from a seed with the server's storage code, and an in-memory model of its contents.
 struct SampleDirectory {
-    struct Shape {
+    struct SampleOptions {
         var seed: UInt64 = 1
         var entries = 300
-        /// Entries at the end that are in the log only.
-        var unstored = 40
-        /// Cut the log up to here.
-        var cut: UInt64?
-        /// Leave everything in the WAL files, as a killed process does.
+        /// The number of trailing entries that are in the log but not in the state database.
+        var unapplied = 40
+        /// The index up to which the log is compacted.
+        var compactedUpTo: UInt64?
+        /// Leaves the WAL files without a final checkpoint, as a killed process does.
         var killed = false
         var historyEvents = 1000
     }
@@ -48,41 +48,41 @@ struct SampleDirectory {
 
     var directory: DataDirectory { DataDirectory(path: path) }
 
-    init(_ path: String, _ shape: Shape = Shape()) throws {
+    init(_ path: String, _ options: SampleOptions = SampleOptions()) throws {
         self.path = path
-        let building = shape.killed ? path + ".running" : path
+        let building = options.killed ? path + ".running" : path
         let directory = DataDirectory(path: building)
         try FileOperations.makeDirectories(directory.member)
         try LogStore.create(
             directory.log,
             identity: Identity(member: SampleDirectory.member, cluster: SampleDirectory.cluster, origin: "new cluster"))
         let log = try LogStore(directory.log)
-        let tree = try TreeStore(directory.tree, historyEvents: shape.historyEvents)
-        let applier = try EntryApplier(file: tree.reader(), historyEvents: shape.historyEvents)
-        var generator = SeededGenerator(seed: shape.seed)
+        let tree = try StateWriter(directory.stateDatabase, historyEvents: options.historyEvents)
+        let stateMachine = try StateMachine(reader: tree.reader(), historyEvents: options.historyEvents)
+        var generator = SeededGenerator(seed: options.seed)
         var batch: [LogEntry] = []
-        for number in 1...UInt64(shape.entries) {
+        for number in 1...UInt64(options.entries) {
             batch.append(
                 LogEntry(index: Index(number), term: Term(number <= 150 ? 2 : 3), payload: payload(number, &generator)))
-            guard batch.count == 10 || number == UInt64(shape.entries) else { continue }
+            guard batch.count == 10 || number == UInt64(options.entries) else { continue }
             try log.write(HardState(term: 3, vote: SampleDirectory.member, commit: log.tail.position.index), batch)
             try log.checkpointIfDue()
-            for entry in batch where entry.index.value <= UInt64(shape.entries - shape.unstored) {
-                _ = try applier.apply(entry)
+            for entry in batch where entry.index.value <= UInt64(options.entries - options.unapplied) {
+                _ = try stateMachine.apply(entry)
             }
-            if number % 50 == 0 { try applier.flush(to: tree) }
-            if number == 200, shape.killed { _ = try tree.checkpointIfDue(force: true) }
-            for entry in batch { follow(entry) }
+            if number % 50 == 0 { try stateMachine.flush(to: tree) }
+            if number == 200, options.killed { _ = try tree.checkpointIfDue(force: true) }
+            for entry in batch { applyToModel(entry) }
             batch = []
         }
-        try applier.flush(to: tree)
-        last = UInt64(shape.entries)
+        try stateMachine.flush(to: tree)
+        last = UInt64(options.entries)
         for entry in model.table.all { hash.add(entry.path, entry.node) }
-        if let cut = shape.cut { while try !log.cutStep(upTo: Index(cut)) {} }
-        if shape.killed { try copyAsKilled(from: directory) }
+        if let cut = options.compactedUpTo { while try !log.compactStep(upTo: Index(cut)) {} }
+        if options.killed { try copyAsKilled(from: directory) }
         try log.close()
         try tree.close()
-        if shape.killed { try FileManager.default.removeItem(atPath: building) }
+        if options.killed { try FileManager.default.removeItem(atPath: building) }
     }
 
     private func copyAsKilled(from running: DataDirectory) throws {
@@ -92,7 +92,7 @@ struct SampleDirectory {
         }
     }
 
-    private mutating func follow(_ entry: LogEntry) {
+    private mutating func applyToModel(_ entry: LogEntry) {
         guard let command = CommandCodec.decode(entry.payload) else {
             if entry.payload.kind == EntryKind.membership.rawValue { _ = model.skipIndex() }
             return
@@ -129,7 +129,7 @@ struct SampleDirectory {
             path += "/" + (names.randomElement(using: &generator) ?? "a")
         }
         let number = UInt64.random(in: 0...999_999, using: &generator)
-        // One in four is too long for the row of its node.
+        // One value in four is too long to be stored inline in its node's row.
         let value = Array("value \(number)".utf8) + Array(repeating: UInt8(ascii: "+"), count: number % 4 == 0 ? 300 : 0)
         var command = Command(.set, TreePath(path))
         switch Int.random(in: 0..<20, using: &generator) {
@@ -162,7 +162,7 @@ struct SampleDirectory {
     }
 }
 
-/// The bytes of every file below, but for the index that SQLite makes beside a WAL to read it.
+/// Returns the contents of every file under `path`, except the `-shm` files that SQLite creates to read a WAL.
 func contents(_ path: String) -> [String: Data] {
     var contents: [String: Data] = [:]
     for name in FileManager.default.enumerator(atPath: path)?.compactMap({ $0 as? String }) ?? [] where !name.hasSuffix("-shm") {

@@ -2,23 +2,23 @@ import Raft
 import Recovery
 import Storage
 import Testing
-import Wire
+import Codec
 
 private typealias Fixture = MemberFixture
 
 @Suite("Offline commands and entries that are not known to be committed")
 struct UncommittedTailTests {
-    private let place = Workplace()
+    private let scratch = TestDirectory()
     private let tail = UncommittedTail(committed: 5, last: 7)
 
-    /// One of three members: entry 4 is in the tree, 5 is committed, 6 and 7 are of unknown fate.
-    private func deposedLeader(cut: Index = 0) throws -> MemberFixture {
+    /// One of three members. Entry 4 is applied, entry 5 is committed, and entries 6 and 7 may or may not be committed.
+    private func deposedLeader(compactedUpTo: Index = 0) throws -> MemberFixture {
         let payloads = [1, 2, 3].map { Fixture.add($0) } + ["stored", "committed", "unknown", "unknown too"].map(Fixture.put)
-        return try Fixture(place("source"), payloads, commit: 5, applied: 4, cut: cut)
+        return try Fixture(scratch("source"), payloads, commit: 5, applied: 4, compactedUpTo: compactedUpTo)
     }
 
     private func value(in path: String) throws -> String? {
-        try TreeListing(path).state(of: Array("k".utf8)).map { String(decoding: $0.value, as: UTF8.self) }
+        try KeyListing(path).state(of: Array("k".utf8)).map { String(decoding: $0.value, as: UTF8.self) }
     }
 
     @Test func inspectionStopsAtCommitIndex() throws {
@@ -36,56 +36,56 @@ struct UncommittedTailTests {
         #expect(flagged == [6, 7])
     }
 
-    @Test func backupsLeaveOutAndReportTheTail() throws {
+    @Test func backupsOmitAndReportUncommittedTail() throws {
         let source = try deposedLeader()
         var reported: UncommittedTail?
-        _ = try Backup.make(of: source.path, to: place("backup"), leftOut: { reported = $0 })
+        _ = try Backup.make(of: source.path, to: scratch("backup"), onOmittedTail: { reported = $0 })
         #expect(reported == tail)
-        #expect(try value(in: place("backup")) == "committed")
-        let export = try EtcdExport.run(source.path, to: place("export"))
-        #expect(export.revision == 3 && export.leftOut == tail)
-        #expect(try Restore.backUp(source.path, into: place("new")).notices.contains { $0.contains("2 entries") })
-        #expect(try value(in: place("new")) == "committed")
+        #expect(try value(in: scratch("backup")) == "committed")
+        let export = try EtcdExport.run(source.path, to: scratch("export"))
+        #expect(export.revision == 3 && export.omittedTail == tail)
+        #expect(try Restore.backUp(source.path, into: scratch("new")).notices.contains { $0.contains("2 entries") })
+        #expect(try value(in: scratch("new")) == "committed")
     }
 
     @Test(arguments: ["compact", "replay"], [0, 4] as [UInt64])
-    func rebuildKeepsTailTermAndVoteUnapplied(command: String, cut: UInt64) throws {
-        let source = try deposedLeader(cut: Index(cut))
-        let new = DataDirectory(path: place("new"))
+    func rebuildKeepsTailTermAndVoteUnapplied(command: String, compactedUpTo: UInt64) throws {
+        let source = try deposedLeader(compactedUpTo: Index(compactedUpTo))
+        let new = DataDirectory(path: scratch("new"))
         if command == "compact" {
             #expect(try Compaction.run(source.path, into: new.path).uncommittedTail == tail)
         } else {
             #expect(try Replay().run(source.path, into: new.path).uncommittedTail == tail)
         }
         #expect(try Check.run(new.path).findings == [])
-        #expect(try DirectoryReader.storedTree(new).state.applied.index == 5)
+        #expect(try DirectoryReader.storedState(new).state.applied.index == 5)
         let log = try LogStore(new.log)
         #expect(log.hardState == source.hardState && log.identity.member == Fixture.identity.member)
         #expect(try log.entries(after: 5, limit: 10) == Array(source.entries[5...]))
         #expect(try log.tail == LogStore(source.directory.log).tail)
     }
 
-    @Test func rebuildRefusesRunningMember() throws {
+    @Test func rebuildRejectsRunningMember() throws {
         let source = try deposedLeader()
         _ = try source.directory.openForServing()
         defer { source.directory.unlock() }
-        #expect(throws: RecoveryError.self) { try Compaction.run(source.path, into: place("compacted")) }
-        #expect(throws: RecoveryError.self) { try Replay().run(source.path, into: place("replayed")) }
+        #expect(throws: RecoveryError.self) { try Compaction.run(source.path, into: scratch("compacted")) }
+        #expect(throws: RecoveryError.self) { try Replay().run(source.path, into: scratch("replayed")) }
     }
 
     @Test func replayToAnIndexStartsNewCluster() throws {
         let source = try deposedLeader()
-        #expect(throws: RecoveryError.self) { try Replay(to: 6).run(source.path, into: place("new")) }
-        _ = try Replay(to: 4).run(source.path, into: place("new"))
-        let status = try DirectoryStatus(place("new"))
+        #expect(throws: RecoveryError.self) { try Replay(to: 6).run(source.path, into: scratch("new")) }
+        _ = try Replay(to: 4).run(source.path, into: scratch("new"))
+        let status = try DirectoryStatus(scratch("new"))
         #expect(status.identity.cluster != Fixture.identity.cluster && status.identity.member != Fixture.identity.member)
         #expect(status.members.map(\.id) == [status.identity.member])
-        #expect(try value(in: place("new")) == "stored")
-        #expect(try Check.run(place("new")).findings == [])
+        #expect(try value(in: scratch("new")) == "stored")
+        #expect(try Check.run(scratch("new")).findings == [])
     }
 
-    @Test func replayOfCutLogClaimsNoComparison() throws {
-        #expect(try Replay().run(deposedLeader(cut: 4).path, into: place("new")).isSameAsSource == nil)
+    @Test func replayOfCompactedLogReportsNoComparison() throws {
+        #expect(try Replay().run(deposedLeader(compactedUpTo: 4).path, into: scratch("new")).isSameAsSource == nil)
     }
 
     @Test func soleVoterCommitsUpToTheEntryThatAddsAnother() throws {
@@ -99,7 +99,7 @@ struct UncommittedTailTests {
             ([Fixture.add(2), Fixture.add(1, isLearner: true), put], 1),
         ]
         for (number, expected) in cases.enumerated() {
-            let member = try Fixture(place("\(number)"), expected.log, commit: 1, applied: 1)
+            let member = try Fixture(scratch("\(number)"), expected.log, commit: 1, applied: 1)
             #expect(try DirectoryStatus(member.path).commit == expected.committed, "case \(number)")
         }
     }

@@ -3,7 +3,7 @@ import SQLite
 import TestSupport
 import Testing
 
-@Suite("A connection")
+@Suite("SQLite connection")
 struct ConnectionTests {
     private let directory: TemporaryDirectory
     private let database: Connection
@@ -18,8 +18,8 @@ struct ConnectionTests {
 
     private func count() throws -> Int64? { try database.integer("SELECT count(*) FROM t") }
 
-    @Test("A transaction commits once, or leaves nothing behind and the connection usable")
-    func rollback() throws {
+    @Test("A failed transaction rolls back and leaves the connection usable")
+    func failedTransactionRollsBackAndLeavesConnectionUsable() throws {
         try database.transaction { () throws(SQLiteError) in
             try insert(1)
             try insert(2)
@@ -35,27 +35,27 @@ struct ConnectionTests {
         #expect(try count() == 3)
     }
 
-    @Test("An error says which file, which statement and which rule")
-    func errorText() throws {
+    @Test("An error names the file, the statement and the constraint")
+    func errorNamesFileStatementAndConstraint() throws {
         try insert(1)
         let error = try #require(throws: SQLiteError.self) { try insert(1) }
         #expect(error.code == 19)
         #expect(error.extendedCode == 1555, "SQLITE_CONSTRAINT_PRIMARYKEY")
         #expect(error.file == directory.file("a.db"))
         #expect(error.description.contains("INSERT INTO t(id) VALUES (1)"))
-        #expect(!error.isDamage && !error.isDiskFull)
+        #expect(!error.isCorruption && !error.isDiskFull)
     }
 
-    @Test("No room, within a quota or at all, may pass; a failed sync does not, whatever the reason", arguments: [
+    @Test("A full disk or quota is transient; a failed fsync never is", arguments: [
         (Int32(13), Int32(0), true), (778, 28, true), (778, 122, true), (4874, 28, true), (4874, 0, true), (778, 5, false), (778, 30, false), (1034, 28, false),
         (1034, 122, false), (1290, 28, false), (1034, 5, false),
     ])
-    func noRoom(code: Int32, systemError: Int32, isFull: Bool) {
+    func outOfSpaceIsTransientUnlessSyncFailed(code: Int32, systemError: Int32, isFull: Bool) {
         #expect(SQLiteError(extendedCode: code, message: "", file: "f", systemError: systemError).isDiskFull == isFull)
     }
 
-    @Test("Any bytes are kept as TEXT and as BLOB: NUL, not UTF-8, none at all", arguments: 1...10)
-    func anyBytes(seed: UInt64) throws {
+    @Test("Arbitrary bytes round-trip as TEXT and BLOB: NUL, invalid UTF-8, empty", arguments: 1...10)
+    func arbitraryBytesRoundTripAsTextAndBlob(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         var samples: [[UInt8]] = [[], [0], [0x61, 0, 0x62], [0xff, 0xfe], [0xc3], Array("é".utf8), [0xed, 0xa0, 0x80]]
         samples += (0..<20).map { _ in
@@ -73,7 +73,7 @@ struct ConnectionTests {
             try #require(try select.step())
             #expect(select.bytes(0) == bytes, "seed \(seed)")
             #expect(select.bytes(1) == bytes, "seed \(seed)")
-            #expect(select.text(2) == "text" && select.text(3) == "blob", "an empty string is no NULL")
+            #expect(select.text(2) == "text" && select.text(3) == "blob", "an empty string is not NULL")
             #expect(select.integer(4) == Int64(bytes.count))
             select.reset()
             try find.bind(1, text: bytes[...])
@@ -83,8 +83,8 @@ struct ConnectionTests {
         }
     }
 
-    @Test("Integers of 64 bits and NULL come back as they were")
-    func integersAndNull() throws {
+    @Test("64-bit integers and NULL round-trip")
+    func integersAndNullRoundTrip() throws {
         try database.execute("CREATE TABLE n(a INTEGER, b INTEGER) STRICT")
         let insert = try database.prepare("INSERT INTO n VALUES (?, ?)")
         try insert.bind(1, Int64.min)
@@ -101,8 +101,8 @@ struct ConnectionTests {
         #expect(try !rows.step())
     }
 
-    @Test("What is no number is not bound to a number column, nor the other way round")
-    func strictTypes() throws {
+    @Test("A STRICT table rejects a value of the wrong type")
+    func strictTableRejectsValueOfWrongType() throws {
         let insert = try database.prepare("INSERT INTO t(text, blob) VALUES (NULL, ?)")
         try insert.bind(1, text: "text")
         #expect(throws: SQLiteError.self) { try insert.run() }
@@ -110,8 +110,8 @@ struct ConnectionTests {
         try insert.run()
     }
 
-    @Test("A reader changes nothing, makes no file, and sees one moment")
-    func reader() throws {
+    @Test("A reader cannot write, creates no file, and sees one snapshot")
+    func readerIsReadOnlyAndSeesOneSnapshot() throws {
         try insert(1)
         let reader = try Connection(directory.file("a.db"), as: .reader)
         #expect(throws: SQLiteError.self) { try reader.execute("INSERT INTO t(id) VALUES (9)") }
@@ -128,15 +128,15 @@ struct ConnectionTests {
     }
 
     @Test(
-        "A path means itself, whatever a URI would make of it", arguments: ["a%41?b#c.db", "é%41?ü#.db", "blank and 'quote'.db"])
-    func oddPaths(name: String) throws {
+        "A path with URI metacharacters is taken literally", arguments: ["a%41?b#c.db", "é%41?ü#.db", "blank and 'quote'.db"])
+    func pathWithURICharactersOpensLiterally(name: String) throws {
         let path = directory.file(name)
         let odd = try Connection(path, as: .scratch)
         try odd.execute("CREATE TABLE t(a)")
         odd.close()
         #expect(Files.exists(path))
         let twice = try Connection("/" + path, as: .reader)
-        #expect(try twice.integer("SELECT count(*) FROM t") == 0, "two slashes at the start are one")
+        #expect(try twice.integer("SELECT count(*) FROM t") == 0, "two leading slashes count as one")
     }
 }
 
@@ -150,20 +150,20 @@ struct CheckpointTests {
         path = directory.file("a.db")
     }
 
-    private func writer(_ profile: ConnectionProfile = .viewWriter) throws -> Connection {
+    private func writer(_ profile: ConnectionProfile = .stateWriter) throws -> Connection {
         let connection = try Connection(path, as: profile)
         try connection.execute("CREATE TABLE IF NOT EXISTS t(a TEXT) STRICT")
         return connection
     }
 
-    @Test("Only the writer moves the WAL into the file; a reader does not, not even as the last to close")
+    @Test("Only the writer checkpoints; a reader does not, even as the last connection to close")
     func readerNeverCheckpoints() throws {
         var connection: Connection? = try writer()
         let frames = try #require(connection).countFrames()
         for number in 0..<50 { try connection?.execute("INSERT INTO t VALUES ('\(number)')") }
-        #expect(frames.frames >= 50, "and no automatic checkpoint has reset it")
+        #expect(frames.frames >= 50, "no automatic checkpoint has reset the WAL")
 
-        // As after a crash: files without a connection.
+        // Copy the files while they are open, to get the state after a crash.
         let copy = directory.file("copy.db")
         try Files.write(Files.read(path), to: copy)
         try Files.write(Files.read(path + "-wal"), to: copy + "-wal")
@@ -179,8 +179,8 @@ struct CheckpointTests {
         #expect(try Files.read(copy + "-wal") == wal)
     }
 
-    @Test("A reader in the way is no error: the checkpoint says how far it came, and is complete when the reader is gone")
-    func readerInTheWay() throws {
+    @Test("A checkpoint blocked by a reader reports its progress and completes when the reader ends")
+    func blockedCheckpointReportsProgressAndCompletesLater() throws {
         let connection = try writer()
         try connection.execute("INSERT INTO t VALUES ('1')")
         let reader = try Connection(path, as: .reader)
@@ -191,14 +191,14 @@ struct CheckpointTests {
         #expect(!first.isComplete)
         #expect(first.copied < first.frames)
         try reader.execute("COMMIT")
-        #expect(try connection.checkpoint(.restart, patienceMilliseconds: 100).isComplete)
+        #expect(try connection.checkpoint(.restart, timeoutMilliseconds: 100).isComplete)
     }
 
-    @Test("Beside the writer nobody else writes or checkpoints, until it closes; a statement that somebody kept changes nothing")
-    func onlyWriter() throws {
+    @Test("The writer excludes other writers and checkpoints until it closes, even if a statement outlives it")
+    func writerHoldsLocksUntilClosed() throws {
         let connection = try writer(.durableWriter)
-        let kept = try connection.prepare("INSERT INTO t VALUES ('1')")
-        try kept.run()
+        let retained = try connection.prepare("INSERT INTO t VALUES ('1')")
+        try retained.run()
         let other = try Connection(path, as: .durableWriter)
         #expect(try #require(throws: SQLiteError.self) { try other.execute("INSERT INTO t VALUES ('2')") }.code == 5)
         #expect(try !other.checkpoint(.passive).isComplete)
@@ -206,11 +206,11 @@ struct CheckpointTests {
         connection.close()
         try other.execute("INSERT INTO t VALUES ('2')")
         #expect(try other.checkpoint(.restart).isComplete)
-        withExtendedLifetime(kept) {}
+        withExtendedLifetime(retained) {}
     }
 
-    @Test("A WAL keeps its size when it is reset, and goes to nothing when it is told to")
-    func walSize() throws {
+    @Test("The WAL keeps its size on a restart checkpoint and is emptied by a truncate checkpoint")
+    func walKeepsSizeOnRestartAndShrinksOnTruncate() throws {
         let connection = try writer(.durableWriter)
         for _ in 0..<20 { try connection.execute("INSERT INTO t VALUES ('x')") }
         let grown = Files.size(path + "-wal")
@@ -221,6 +221,6 @@ struct CheckpointTests {
         try connection.checkpoint(.truncate)
         #expect(Files.size(path + "-wal") == 0)
         connection.close()
-        #expect(Files.exists(path + "-wal"), "it stays when its writer closes")
+        #expect(Files.exists(path + "-wal"), "the WAL persists after its writer closes")
     }
 }

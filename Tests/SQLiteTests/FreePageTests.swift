@@ -12,9 +12,9 @@ struct FreePageTests {
         path = directory.file("a.db")
     }
 
-    /// What a reader saw when it began is what it sees until it ends, whatever is checkpointed beside it.
-    @Test("Random changes, failed ones and readers that stay: everybody sees one moment, and the file holds the last", arguments: 1...12)
-    func random(seed: UInt64) throws {
+    /// A reader keeps its snapshot until it ends, regardless of concurrent checkpoints.
+    @Test("Readers keep their snapshots across random writes, rollbacks and checkpoints, and the file has the final state", arguments: 1...12)
+    func readersKeepSnapshotsAcrossRandomWritesAndCheckpoints(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         let writer = try Connection(path, as: .durableWriter)
         try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
@@ -26,7 +26,7 @@ struct FreePageTests {
             let (from, count, bytes) = (Int.random(in: 0..<400, using: &generator), Int.random(in: 1...60, using: &generator), Int.random(in: 0...6000, using: &generator))
             switch Int.random(in: 0..<10, using: &generator) {
             case 0..<3:
-                // Some are larger than the cache, and are written before they are complete.
+                // Some transactions exceed the cache and spill before they commit.
                 let rows = bytes < 200 ? 2000 : count
                 try writer.execute(
                     "WITH RECURSIVE n(i) AS (SELECT \(from) UNION ALL SELECT i + 1 FROM n WHERE i < \(from + rows)) INSERT OR REPLACE INTO t SELECT i, randomblob(\(rows == 2000 ? 1500 : bytes)) FROM n")
@@ -57,10 +57,10 @@ struct FreePageTests {
         #expect(try file.text("PRAGMA integrity_check") == "ok")
     }
 
-    /// A transaction larger than the cache goes out in parts; at its end SQLite writes the headers of what it has written twice anew.
-    @Test("A commit of many parts is in the files when it returns", arguments: [ConnectionProfile.durableWriter, .viewWriter])
-    func spilled(profile: ConnectionProfile) throws {
-        // A file that is new to its connection is written as SQLite does it.
+    /// A transaction larger than the cache spills. At commit, SQLite rewrites the headers of the frames that it has overwritten.
+    @Test("A commit that spilled is in the files when it returns", arguments: [ConnectionProfile.durableWriter, .stateWriter])
+    func spilledCommitIsInFilesWhenItReturns(profile: ConnectionProfile) throws {
+        // Create the file first: the connection that creates it does not use the VFS's write batching.
         _ = try Connection(path, as: profile)
         let writer = try Connection(path, as: profile)
         try writer.execute("PRAGMA cache_size=-200; PRAGMA cache_spill=50")

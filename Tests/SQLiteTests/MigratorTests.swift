@@ -16,8 +16,8 @@ struct MigratorTests {
         database = try Connection(directory.file("a.db"), as: .durableWriter)
     }
 
-    @Test("Each step is applied once, in order, and recorded")
-    func appliesOnce() throws {
+    @Test("Each migration is applied once, in order, and recorded")
+    func migrationsAreAppliedOnceInOrderAndRecorded() throws {
         #expect(try Migrator.version(of: database) == 0)
         #expect(try Migrator.migrate(database, [Self.first]) == [1])
         #expect(try Migrator.migrate(database, [Self.first, Self.second]) == [4])
@@ -28,25 +28,25 @@ struct MigratorTests {
             try database.text("SELECT group_concat(number || ' ' || title, ', ') FROM schema_migrations") == "1 first, 4 second")
     }
 
-    @Test("A failed step leaves nothing of itself and everything of those before")
-    func failureLeavesNothing() throws {
+    @Test("A failed migration rolls back, and earlier ones stay applied")
+    func failedMigrationRollsBackAndKeepsEarlierOnes() throws {
         let broken = Migration(
             number: 5, title: "broken", sql: "CREATE TABLE c(x); INSERT INTO c VALUES (1); INSERT INTO nowhere VALUES (1);")
-        #expect(throws: Migrator.Failure.self) { try Migrator.migrate(database, [Self.first, Self.second, broken]) }
+        #expect(throws: Migrator.MigrationError.self) { try Migrator.migrate(database, [Self.first, Self.second, broken]) }
         #expect(try Migrator.version(of: database) == 4)
         #expect(try database.integer("SELECT count(*) FROM sqlite_schema WHERE name = 'c'") == 0)
-        let mended = Migration(number: 5, title: "mended", sql: "CREATE TABLE c(x);")
-        #expect(try Migrator.migrate(database, [Self.first, Self.second, mended]) == [5])
+        let fixed = Migration(number: 5, title: "mended", sql: "CREATE TABLE c(x);")
+        #expect(try Migrator.migrate(database, [Self.first, Self.second, fixed]) == [5])
     }
 
-    @Test("A file of a newer version is refused, named and left alone")
-    func newerIsRefused() throws {
+    @Test("A file with a newer schema is rejected by name and left unchanged")
+    func newerSchemaIsRejectedAndLeftUnchanged() throws {
         _ = try Migrator.migrate(database, [Self.first, Self.second])
-        let failure = try #require(throws: Migrator.Failure.self) { try Migrator.migrate(database, [Self.first]) }
+        let failure = try #require(throws: Migrator.MigrationError.self) { try Migrator.migrate(database, [Self.first]) }
         #expect(failure.description.contains(directory.file("a.db")))
         #expect(failure.description.contains("number 4") && failure.description.contains("up to 1"))
         #expect(try Migrator.version(of: database) == 4)
-        #expect(throws: Migrator.Failure.self) { try Migrator.requireKnown(database, [Self.first]) }
+        #expect(throws: Migrator.MigrationError.self) { try Migrator.requireKnown(database, [Self.first]) }
         #expect(try Migrator.requireKnown(database, [Self.first, Self.second]) == 4)
     }
 }

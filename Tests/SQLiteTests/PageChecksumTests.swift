@@ -2,35 +2,35 @@ import SQLite
 import TestSupport
 import Testing
 
-@Suite("Checksums of pages")
+@Suite("Page checksums")
 struct PageChecksumTests {
     private let directory: TemporaryDirectory
     private let path: String
-    /// The file after a checkpoint, with no WAL beside it.
-    private let sound: [UInt8]
+    /// The contents of the file after a checkpoint, with an empty WAL.
+    private let intact: [UInt8]
     private static let pageBytes = 4096
 
     init() throws {
         directory = try TemporaryDirectory()
         path = directory.file("tree.db")
-        let connection = try Connection(path, as: .viewWriter)
+        let connection = try Connection(path, as: .stateWriter)
         try connection.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT) STRICT")
         try connection.transaction { () throws(SQLiteError) in
             for number in 0..<300 {
                 try connection.execute("INSERT INTO t VALUES (\(number), '\(String(repeating: "v", count: 60))')")
             }
-            // A value that does not fit its page has pages of its own.
+            // A value that does not fit in its page gets overflow pages.
             try connection.execute("INSERT INTO t VALUES (1000, '\(String(repeating: "w", count: 9000))')")
         }
         try connection.checkpoint(.truncate)
         connection.close()
-        sound = try Files.read(path)
+        intact = try Files.read(path)
     }
 
-    /// Reads every page of the file through a copy in which one byte is different.
-    private func reading(_ change: (inout [UInt8]) -> Void) throws -> (rows: String?, error: SQLiteError?) {
+    /// Reads every row from a copy of the file to which `change` was applied.
+    private func readModifiedCopy(_ change: (inout [UInt8]) -> Void) throws -> (rows: String?, error: SQLiteError?) {
         let copy = directory.file("copy.db")
-        var bytes = sound
+        var bytes = intact
         change(&bytes)
         try Files.write(bytes, to: copy)
         try Files.write([], to: copy + "-wal")
@@ -42,44 +42,44 @@ struct PageChecksumTests {
         }
     }
 
-    @Test("A file without damage is read")
-    func soundFile() throws {
-        let (rows, error) = try reading { _ in }
+    @Test("An intact file is read")
+    func intactFileIsRead() throws {
+        let (rows, error) = try readModifiedCopy { _ in }
         #expect(error == nil)
         #expect(rows == "301 27000 " + String(repeating: "v", count: 60))
-        #expect(sound[20] == 8, "eight bytes of each page are reserved")
+        #expect(intact[20] == 8, "eight bytes of each page are reserved")
     }
 
-    @Test("A flipped byte where it says which page belongs where is found by a check, and by whoever moves pages", arguments: [0, 3000, 4090])
-    func pointerMap(offset: Int) throws {
+    @Test("A flipped byte in the pointer map is detected by an integrity check and by a vacuum", arguments: [0, 3000, 4090])
+    func corruptPointerMapIsDetectedByCheckAndVacuum(offset: Int) throws {
         let copy = directory.file("copy.db")
-        var bytes = sound
+        var bytes = intact
         bytes[Self.pageBytes + offset] ^= 1
         try Files.write(bytes, to: copy)
         let reader = try Connection(copy, as: .reader)
         let verdict = (try? reader.text("PRAGMA integrity_check(1)")) ?? "an error"
         #expect(verdict != "ok")
         reader.close()
-        let writer = try Connection(copy, as: .viewWriter)
+        let writer = try Connection(copy, as: .stateWriter)
         let error = #expect(throws: SQLiteError.self) { try writer.execute("DELETE FROM t WHERE id < 290; PRAGMA incremental_vacuum(4)") }
-        #expect(error?.isDamage == true && error?.message == "the checksum of page 2 is wrong", "\(error?.description ?? "")")
+        #expect(error?.isCorruption == true && error?.message == "the checksum of page 2 is wrong", "\(error?.description ?? "")")
     }
 
-    @Test("A flipped byte in any page is reported, and the page named")
-    func anyPage() throws {
+    @Test("A flipped byte in any page is reported with the page number")
+    func corruptPageIsReportedWithItsNumber() throws {
         var generator = SeededGenerator(seed: 11)
-        let pages = sound.count / Self.pageBytes
+        let pages = intact.count / Self.pageBytes
         #expect(pages > 8)
-        // The second says where all others belong, for when pages are moved: no query reads it.
+        // Page 2 is the pointer map, which only a vacuum reads.
         for page in 0..<pages where page != 1 {
-            // The first, the last, one within, and each byte of the checksum's ends.
+            // The first byte, a random one, the last data byte, and both ends of the checksum.
             let inside = Int.random(in: 100..<(Self.pageBytes - 8), using: &generator)
             for offset in [page == 0 ? 100 : 0, inside, Self.pageBytes - 9, Self.pageBytes - 8, Self.pageBytes - 1] {
-                let (rows, error) = try reading {
+                let (rows, error) = try readModifiedCopy {
                     $0[page * Self.pageBytes + offset] ^= 1 << UInt8.random(in: 0..<8, using: &generator)
                 }
                 #expect(rows == nil, "page \(page + 1), byte \(offset)")
-                #expect(error?.isDamage == true, "page \(page + 1), byte \(offset): \(error?.description ?? "")")
+                #expect(error?.isCorruption == true, "page \(page + 1), byte \(offset): \(error?.description ?? "")")
                 #expect(
                     error?.message == "the checksum of page \(page + 1) is wrong",
                     "page \(page + 1), byte \(offset): \(error?.message ?? "")")
@@ -87,54 +87,54 @@ struct PageChecksumTests {
         }
     }
 
-    @Test("Each byte of the header counts, that which says that there are checksums too")
-    func header() throws {
+    @Test("Corruption of any header byte is detected, including the one that enables checksums")
+    func corruptionOfAnyHeaderByteIsDetected() throws {
         for offset in 0..<100 {
             for bit: UInt8 in [1, 0x80] {
-                let (rows, error) = try reading { $0[offset] ^= bit }
-                #expect(rows == nil && error?.isDamage == true, "byte \(offset): \(error?.description ?? "no error")")
+                let (rows, error) = try readModifiedCopy { $0[offset] ^= bit }
+                #expect(rows == nil && error?.isCorruption == true, "byte \(offset): \(error?.description ?? "no error")")
             }
         }
     }
 
-    @Test("A file that has lost the mark of its checksums is reported, not read without them", arguments: [1, 2, 4, 8, 128])
-    func lostMark(bit: UInt8) throws {
-        // Without large values, which SQLite would miss by itself: the pages look the same with the mark and without.
+    @Test("A file whose reserved-bytes field is corrupt is reported, not read without checksums", arguments: [1, 2, 4, 8, 128])
+    func lostChecksumFlagIsReported(bit: UInt8) throws {
+        // No large values, with which SQLite would notice by itself. These pages parse the same with and without reserved bytes.
         let small = directory.file("small.db")
-        let connection = try Connection(small, as: .viewWriter)
+        let connection = try Connection(small, as: .stateWriter)
         try connection.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT) STRICT; INSERT INTO t VALUES (1, 'v')")
         try connection.checkpoint(.truncate)
         connection.close()
         var bytes = try Files.read(small)
         bytes[20] ^= bit
         try Files.write(bytes, to: small)
-        for profile: ConnectionProfile in [.reader, .immutable, .viewWriter] {
+        for profile: ConnectionProfile in [.reader, .immutable, .stateWriter] {
             let error = try #require(throws: SQLiteError.self) { try Connection(small, as: profile).text("SELECT value FROM t") }
-            #expect(error.isDamage, "\(profile): \(error)")
+            #expect(error.isCorruption, "\(profile): \(error)")
         }
     }
 
-    @Test("A page in the place of another one is reported")
-    func swappedPages() throws {
-        let (rows, error) = try reading { bytes in
+    @Test("Swapped pages are reported")
+    func swappedPagesAreReported() throws {
+        let (rows, error) = try readModifiedCopy { bytes in
             let size = Self.pageBytes
             let (third, fourth) = (Array(bytes[(2 * size)..<(3 * size)]), Array(bytes[(3 * size)..<(4 * size)]))
             bytes.replaceSubrange((2 * size)..<(3 * size), with: fourth)
             bytes.replaceSubrange((3 * size)..<(4 * size), with: third)
         }
         #expect(rows == nil)
-        #expect(error?.isDamage == true)
+        #expect(error?.isCorruption == true)
     }
 
-    @Test("A file that was made without checksums is read and written as it is")
-    func plainFile() throws {
+    @Test("A file created without checksums is read and written without them")
+    func fileWithoutChecksumsIsReadAndWritten() throws {
         let plain = directory.file("plain.db")
-        let maker = try Connection(plain, as: .durableWriter)
-        try maker.execute("CREATE TABLE t(a TEXT)")
-        try maker.checkpoint(.truncate)
-        maker.close()
+        let creator = try Connection(plain, as: .durableWriter)
+        try creator.execute("CREATE TABLE t(a TEXT)")
+        try creator.checkpoint(.truncate)
+        creator.close()
         #expect(try Files.read(plain)[20] == 0)
-        let writer = try Connection(plain, as: .viewWriter)
+        let writer = try Connection(plain, as: .stateWriter)
         try writer.execute("INSERT INTO t VALUES ('x')")
         try writer.checkpoint(.truncate)
         writer.close()
@@ -142,8 +142,8 @@ struct PageChecksumTests {
     }
 
     @Test(
-        "The plain shell reads the file", .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
-    func plainShell() throws {
+        "The sqlite3 shell reads the file", .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
+    func sqliteShellReadsFile() throws {
         #expect(try Shell.run(path, "PRAGMA integrity_check; SELECT count(*), sum(length(value)) FROM t") == "ok\n301|27000\n")
     }
 }

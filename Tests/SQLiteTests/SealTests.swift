@@ -3,7 +3,7 @@ import SQLite
 import TestSupport
 import Testing
 
-@Suite("Sealed databases, and the library under them")
+@Suite("Sealed databases and the SQLite library check")
 struct SealTests {
     private let directory: TemporaryDirectory
     private let path: String
@@ -12,7 +12,7 @@ struct SealTests {
     init() throws {
         directory = try TemporaryDirectory()
         path = directory.file("a.db")
-        writer = try Connection(path, as: .viewWriter)
+        writer = try Connection(path, as: .stateWriter)
         try writer.seal()
         try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
     }
@@ -24,14 +24,14 @@ struct SealTests {
     /// Flips a bit in the middle of the long value.
     private func corrupt(_ file: String) throws {
         var bytes = try Files.read(file)
-        let mark = try #require(bytes.firstRange(of: Array("0000~0000".utf8)))
-        bytes[mark.lowerBound] ^= 1
+        let marker = try #require(bytes.firstRange(of: Array("0000~0000".utf8)))
+        bytes[marker.lowerBound] ^= 1
         try Files.write(bytes, to: file)
     }
 
-    private func expectValueIsRefused() throws {
+    private func expectValueIsRejected() throws {
         let error = #expect(throws: SQLiteError.self) { try Connection(path, as: .reader).text("SELECT value FROM t") }
-        #expect(error?.isDamage == true)
+        #expect(error?.isCorruption == true)
     }
 
     @Test func libraryPassesStartupTest() {
@@ -40,7 +40,7 @@ struct SealTests {
         if let expected = getenv("ETCLITE_EXPECTED_SQLITE") { #expect(SQLiteLibrary.version == String(cString: expected)) }
     }
 
-    @Test func oldLibraryIsRefused() {
+    @Test func oldLibraryIsRejected() {
         #expect(SQLiteLibrary.versionProblem(number: 3_036_000, name: "3.36.0")?.contains("3.37.0 or later") == true)
         #expect(SQLiteLibrary.versionProblem(number: 3_037_000, name: "3.37.0") == nil)
     }
@@ -50,15 +50,15 @@ struct SealTests {
         try writer.checkpoint(.truncate)
         writer.close()
         try corrupt(path)
-        try expectValueIsRefused()
+        try expectValueIsRejected()
     }
 
     @Test func pageCorruptedInOpenWALIsNeitherServedNorCheckpointed() throws {
         try insertLongValue()
         try corrupt(path + "-wal")
-        try expectValueIsRefused()
+        try expectValueIsRejected()
         let error = #expect(throws: SQLiteError.self) { try writer.checkpoint(.passive) }
-        #expect(error?.isDamage == true)
+        #expect(error?.isCorruption == true)
     }
 
     @Test func pageBeyondEndOfTruncatedFileIsNotServedAsZeros() throws {
@@ -68,7 +68,7 @@ struct SealTests {
         try writer.execute("PRAGMA user_version=1")
         writer.close()
         try Files.write(Array(Files.read(path).dropLast(4096)), to: path)
-        try expectValueIsRefused()
+        try expectValueIsRejected()
     }
 
     @Test(.enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))

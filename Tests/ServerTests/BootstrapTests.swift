@@ -2,12 +2,12 @@ import Testing
 
 @testable import Server
 
-@Suite("Static bootstrap and the data directory (server.md §3 to §4, cluster.md §3)")
+@Suite("Static bootstrap and the data directory")
 struct BootstrapTests {
     private static let advertise = "--initial-advertise-peer-urls="
 
     @Test(
-        "What the initial cluster must be",
+        "An invalid initial cluster is rejected with etcd's message",
         arguments: [
             (
                 ["--name=machine1", "--initial-cluster=a=http://localhost:2380"],
@@ -59,88 +59,88 @@ struct BootstrapTests {
                 #"error setting up initial cluster: parse "b=http://localhost:2380": first path segment in URL cannot contain colon"#
             ),
         ])
-    func refusals(arguments: [String], text: String) {
-        let outcome = Outcome(arguments)
+    func invalidInitialClusterIsRejected(arguments: [String], text: String) {
+        let outcome = LaunchResult(arguments)
         #expect(outcome.code == 1)
         #expect(outcome.lines.last == "C | etcdmain: \(text)")
     }
 
-    @Test("Several members: ids of all, ordered (cluster.md §2, first vectors)")
-    func several() throws {
+    @Test("Initial members get etcd's IDs and are sorted by them")
+    func initialMembersGetEtcdIDsInOrder() throws {
         let urls = (101...103).map { "http://192.168.56.\($0):2380" }
-        let outcome = Outcome([
+        let outcome = LaunchResult([
             "--name=b", Self.advertise + urls[1], "--initial-cluster-token=etcd-cluster-1",
             "--initial-cluster=a=\(urls[0]),b=\(urls[1]),c=\(urls[2])",
         ])
         #expect(outcome.code == nil)
-        let founding = try outcome.configuration.founding(surroundings: .memory())
-        #expect(founding.members.map { MemberIdentity.text($0.id) } == ["11796896800e7f4d", "4a84c8889f5d7a35", "b3a64181bea306fb"])
-        #expect(founding.members.map(\.name) == ["a", "c", "b"])
-        #expect(MemberIdentity.text(founding.localID) == "b3a64181bea306fb")
-        #expect(MemberIdentity.text(founding.clusterID) == "917ad5c333e2593")
+        let bootstrap = try outcome.configuration.bootstrapCluster(hostEnvironment: .memory())
+        #expect(bootstrap.members.map { MemberIdentity.text($0.id) } == ["11796896800e7f4d", "4a84c8889f5d7a35", "b3a64181bea306fb"])
+        #expect(bootstrap.members.map(\.name) == ["a", "c", "b"])
+        #expect(MemberIdentity.text(bootstrap.localID) == "b3a64181bea306fb")
+        #expect(MemberIdentity.text(bootstrap.clusterID) == "917ad5c333e2593")
     }
 
-    @Test("The default cluster follows name and advertised URLs")
-    func defaultCluster() throws {
-        let plain = Outcome([]).configuration
+    @Test("The default cluster is derived from the name and the advertised URLs")
+    func defaultClusterFollowsNameAndURLs() throws {
+        let plain = LaunchResult([]).configuration
         #expect(plain.initialCluster == "default=http://localhost:2380")
         #expect(plain.dataDirectory == "default.etcd")
-        let named = Outcome(["--name=foo", Self.advertise + "http://127.0.0.1:2,http://127.0.0.1:1"]).configuration
+        let named = LaunchResult(["--name=foo", Self.advertise + "http://127.0.0.1:2,http://127.0.0.1:1"]).configuration
         #expect(named.initialCluster == "foo=http://127.0.0.1:1,foo=http://127.0.0.1:2")
         #expect(named.dataDirectory == "foo.etcd")
-        let founding = try plain.founding(surroundings: .memory())
-        #expect(MemberIdentity.text(founding.localID) == "8e9e05c52164694d")
-        #expect(MemberIdentity.text(founding.clusterID) == "cdf818194e3a8c32")
-        #expect(founding.members.map(\.name) == ["default"])
+        let bootstrap = try plain.bootstrapCluster(hostEnvironment: .memory())
+        #expect(MemberIdentity.text(bootstrap.localID) == "8e9e05c52164694d")
+        #expect(MemberIdentity.text(bootstrap.clusterID) == "cdf818194e3a8c32")
+        #expect(bootstrap.members.map(\.name) == ["default"])
     }
 
-    @Test("An empty token is a token")
-    func emptyToken() throws {
+    @Test("An empty cluster token does not fall back to the default")
+    func emptyTokenYieldsDifferentIDs() throws {
         let arguments = ["--initial-cluster-token=", Self.advertise + "http://127.0.0.1:22380"]
-        let founding = try Outcome(arguments).configuration.founding(surroundings: .memory())
-        #expect(MemberIdentity.text(founding.localID) == "1ba17f2b78f30dcb")
-        #expect(MemberIdentity.text(founding.clusterID) == "3024f652a3707eb4")
+        let bootstrap = try LaunchResult(arguments).configuration.bootstrapCluster(hostEnvironment: .memory())
+        #expect(MemberIdentity.text(bootstrap.localID) == "1ba17f2b78f30dcb")
+        #expect(MemberIdentity.text(bootstrap.clusterID) == "3024f652a3707eb4")
     }
 
-    @Test("A host name equals its address, and the identity keeps the name")
-    func resolution() throws {
-        let outcome = Outcome(
+    @Test("A host name matches its address, and the member keeps the name")
+    func hostNameMatchesItsAddress() throws {
+        let outcome = LaunchResult(
             ["--name=a", Self.advertise + "http://10.0.0.1:1", "--initial-cluster=a=http://node1:1"],
-            surroundings: .memory(hosts: ["node1": "10.0.0.1"]))
+            hostEnvironment: .memory(hosts: ["node1": "10.0.0.1"]))
         #expect(outcome.code == nil)
-        let founding = try outcome.configuration.founding(surroundings: .memory(hosts: ["node1": "10.0.0.1"]))
-        #expect(founding.members.map(\.peerURLs) == [["http://node1:1"]])
+        let bootstrap = try outcome.configuration.bootstrapCluster(hostEnvironment: .memory(hosts: ["node1": "10.0.0.1"]))
+        #expect(bootstrap.members.map(\.peerURLs) == [["http://node1:1"]])
     }
 
     @Test(
-        "Any two spellings of one place are one URL; the identity keeps what was written",
+        "Equivalent forms of a URL match, and the member keeps the listed form",
         arguments: [
             ("http://[::1]:1", "http://[0:0:0:0:0:0:0:1]:1"), ("http://10.0.0.1:1", "http://[::ffff:10.0.0.1]:1"),
             ("http://10.0.0.1:1", "http://10.0.0.1:0001"), ("http://Node1.:1", "http://node1:1"),
         ])
-    func spelling(advertised: String, listed: String) throws {
+    func equivalentURLsMatch(advertised: String, listed: String) throws {
         for (one, other) in [(advertised, listed), (listed, advertised)] {
-            let outcome = Outcome(["--name=a", Self.advertise + one, "--initial-cluster=a=\(other)"])
+            let outcome = LaunchResult(["--name=a", Self.advertise + one, "--initial-cluster=a=\(other)"])
             #expect(outcome.code == nil, "\(outcome.lines)")
-            let founding = try outcome.configuration.founding(surroundings: .memory())
-            #expect(founding.members.map(\.peerURLs) == [[other]])
+            let bootstrap = try outcome.configuration.bootstrapCluster(hostEnvironment: .memory())
+            #expect(bootstrap.members.map(\.peerURLs) == [[other]])
         }
-        // In whichever order they stand.
-        let two = Outcome([
+        // The order of the URLs does not matter.
+        let two = LaunchResult([
             "--name=a", Self.advertise + "\(advertised),http://[::5]:9", "--initial-cluster=a=http://[0::5]:9,a=\(listed)",
         ])
         #expect(two.code == nil, "\(two.lines)")
-        let twice = Outcome(["--name=a", Self.advertise + advertised, "--initial-cluster=a=\(advertised),b=\(listed)"])
+        let twice = LaunchResult(["--name=a", Self.advertise + advertised, "--initial-cluster=a=\(advertised),b=\(listed)"])
         #expect(twice.lines.last?.hasSuffix("has duplicate url") == true, "\(twice.lines)")
-        let listening = Outcome(["--listen-client-urls=http://[::1]:1,http://[0::1]:1", "--advertise-client-urls=http://a:1"])
+        let listening = LaunchResult(["--listen-client-urls=http://[::1]:1,http://[0::1]:1", "--advertise-client-urls=http://a:1"])
         #expect(listening.configuration.listenClientURLs.count == 1)
     }
 
-    @Test("A directory that others may look into stays so, with a warning")
-    func permissions() {
+    @Test("A data directory that others can access causes a warning")
+    func openDirectoryPermissionsCauseWarning() {
         func warnings(_ modes: [String: UInt32]) -> [String] {
             let directories = ["d": ["member"], "d/member": ["log.db", "tree.db"]]
-            let outcome = Outcome(["--data-dir=d"], surroundings: .memory(directories: directories, modes: modes))
+            let outcome = LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: directories, modes: modes))
             return outcome.notices.filter { $0.contains("permission") }
         }
         #expect(warnings(["d": 0o700, "d/member": 0o700]).isEmpty)
@@ -154,21 +154,21 @@ struct BootstrapTests {
             ])
     }
 
-    @Test("Listening everywhere with the default advertisement: the computer's own address")
-    func ownAddress() {
+    @Test("A wildcard listener with the default advertised URL advertises the host's address")
+    func wildcardListenerAdvertisesHostAddress() {
         let arguments = ["--listen-peer-urls=http://0.0.0.0:2390"]
-        let outcome = Outcome(arguments, surroundings: .memory(defaultAddress: "10.0.0.7"))
+        let outcome = LaunchResult(arguments, hostEnvironment: .memory(defaultAddress: "10.0.0.7"))
         #expect(outcome.configuration.initialCluster == "default=http://10.0.0.7:2390")
         #expect(outcome.notices.contains("I | etcdmain: advertising using detected default host \"10.0.0.7\""))
-        #expect(Outcome(arguments).configuration.initialCluster == "default=http://localhost:2380")
+        #expect(LaunchResult(arguments).configuration.initialCluster == "default=http://localhost:2380")
     }
 
-    @Test("A stored member wins over every bootstrap flag")
-    func restart() {
-        let stored = Surroundings.memory(directories: ["d": ["member"], "d/member": ["log.db", "tree.db"]])
-        let outcome = Outcome(
+    @Test("An existing member ignores all bootstrap flags")
+    func existingMemberIgnoresBootstrapFlags() {
+        let stored = HostEnvironment.memory(directories: ["d": ["member"], "d/member": ["log.db", "tree.db"]])
+        let outcome = LaunchResult(
             ["--data-dir=d", "--discovery=http://x", "--initial-cluster-state=existing", "-peers=127.0.0.1:1"],
-            surroundings: stored)
+            hostEnvironment: stored)
         #expect(outcome.code == nil)
         for line in [
             "N | etcdmain: the server is already initialized as member before, starting as etcd member...",
@@ -179,28 +179,28 @@ struct BootstrapTests {
         ] {
             #expect(outcome.notices.contains(line))
         }
-        #expect(Outcome(["--data-dir=d", "--initial-cluster=x=y"], surroundings: stored).code == nil)
-        #expect(Outcome(["--data-dir=d", "--wal-dir=w"], surroundings: stored).code == 1)
+        #expect(LaunchResult(["--data-dir=d", "--initial-cluster=x=y"], hostEnvironment: stored).code == nil)
+        #expect(LaunchResult(["--data-dir=d", "--wal-dir=w"], hostEnvironment: stored).code == 1)
     }
 
-    @Test("Directories of others")
-    func foreign() {
+    @Test("Foreign contents of a data directory are rejected or reported")
+    func foreignDataDirectoryIsRejectedOrReported() {
         func last(_ names: [String], _ member: [String] = []) -> String? {
-            Outcome(["--data-dir=d"], surroundings: .memory(directories: ["d": names, "d/member": member])).lines.last
+            LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": names, "d/member": member])).lines.last
         }
         for files in [["log.db"], ["snap", "wal"]] {
             #expect(last(["member", "proxy"], files) == "C | etcdmain: invalid datadir. Both member and proxy directories exist.")
         }
         #expect(last(["member"], ["snap", "wal"])?.contains("holds files of etcd") == true)
-        let stray = Outcome(["--data-dir=d"], surroundings: .memory(directories: ["d": ["stray"]]))
+        let stray = LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": ["stray"]]))
         #expect(
             stray.notices.contains(
                 "W | etcdmain: found invalid file/dir stray under data dir d (Ignore this if you are upgrading etcd)"))
     }
 
-    @Test("A good start tells how it is set up")
-    func summary() {
-        let outcome = Outcome(["--name=solo", "--data-dir=/var/lib/x"])
+    @Test("Startup logs a summary of the configuration")
+    func startupLogsConfigurationSummary() {
+        let outcome = LaunchResult(["--name=solo", "--data-dir=/var/lib/x"])
         #expect(
             outcome.notices == [
                 "I | etcdmain: etcd Version: 3.5.24",
@@ -214,7 +214,7 @@ struct BootstrapTests {
                 "I | embed: advertise client URLs = http://localhost:2379",
             ])
         #expect(
-            Outcome([]).notices.contains(
+            LaunchResult([]).notices.contains(
                 "W | etcdmain: no data-dir provided, using default data-dir ./default.etcd"))
     }
 }

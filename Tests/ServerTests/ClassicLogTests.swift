@@ -4,7 +4,7 @@ import Testing
 
 @testable import Server
 
-@Suite("Classic log lines (server.md §11)")
+@Suite("Classic log format")
 struct ClassicLogTests {
     private func lines(_ level: Logger.Level, _ body: (Logger) -> Void) throws -> [String] {
         var ends: [Int32] = [0, 0]
@@ -21,16 +21,16 @@ struct ClassicLogTests {
         return String(decoding: bytes.prefix(max(0, count)), as: UTF8.self).split(separator: "\n").map { String($0) }
     }
 
-    @Test("Time, level, package, text")
-    func format() {
+    @Test("A line has the time, level, package and text")
+    func lineHasTimeLevelPackageAndText() {
         let line = ClassicLogLine.bytes(
             level: .info, label: "embed", text: "name = solo", seconds: 1_795_248_453, microseconds: 688)
         let text = String(decoding: line, as: UTF8.self)
         #expect(text.wholeMatch(of: /2026-11-2[01] \d\d:\d\d:33\.000688 I \| embed: name = solo\n/) != nil)
     }
 
-    @Test("Levels, metadata and the threshold")
-    func levels() throws {
+    @Test("Lines show level and metadata, and those below the threshold are dropped")
+    func linesBelowThresholdAreDropped() throws {
         let lines = try lines(.debug) { logger in
             logger.trace("t")
             logger.debug("d")
@@ -47,7 +47,7 @@ struct ClassicLogTests {
     }
 
     @Test("Text from clients cannot forge a line")
-    func forgery() throws {
+    func clientTextCannotForgeLine() throws {
         let lines = try lines(.info) { $0.info("key /a\n2026 I | embed: forged\u{1b}[0m é") }
         #expect(lines.map { $0.dropFirst(27) } == ["I | embed: key /a\\x0a2026 I | embed: forged\\x1b[0m é"])
     }

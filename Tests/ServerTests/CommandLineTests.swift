@@ -2,31 +2,31 @@ import Testing
 
 @testable import Server
 
-@Suite("Command line syntax (server.md §1.1)")
+@Suite("Command line syntax")
 struct CommandLineTests {
     @Test(
-        "One dash or two, equals sign or blank: the same flag",
+        "A flag takes one or two dashes, and its value after an equals sign or a space",
         arguments: [
             ["-name", "x"], ["--name", "x"], ["-name=x"], ["--name=x"], ["-n", "x"], ["--name", "y", "-name=x"],
         ])
-    func dashes(arguments: [String]) {
-        #expect(Outcome(arguments).configuration.name == "x")
+    func dashAndValueFormsAreEquivalent(arguments: [String]) {
+        #expect(LaunchResult(arguments).configuration.name == "x")
     }
 
     @Test(
-        "Booleans",
+        "Booleans are parsed as in Go",
         arguments: [
             ("--enable-v2", true), ("--enable-v2=true", true), ("-enable-v2=1", true), ("--enable-v2=t", true),
             ("--enable-v2=T", true), ("--enable-v2=TRUE", true), ("--enable-v2=True", true),
             ("--enable-v2=false", false), ("--enable-v2=0", false), ("--enable-v2=f", false),
             ("--enable-v2=F", false), ("--enable-v2=FALSE", false), ("--enable-v2=False", false),
         ])
-    func booleans(argument: String, value: Bool) {
-        #expect(Outcome([argument]).configuration.enableV2 == value)
+    func booleansParseAsInGo(argument: String, value: Bool) {
+        #expect(LaunchResult([argument]).configuration.enableV2 == value)
     }
 
     @Test(
-        "What cannot be read exits with 2, a sentence and the usage",
+        "A syntax error prints a message and the usage, and exits with 2",
         arguments: [
             (["-bogus"], "flag provided but not defined: -bogus"),
             (["--bogus=1"], "flag provided but not defined: -bogus"),
@@ -56,11 +56,11 @@ struct CommandLineTests {
             (["-addr=foo"], #"invalid value "foo" for flag -addr: not of the form host:port"#),
             (["-version", "-bogus"], "flag provided but not defined: -bogus"),
         ])
-    func unreadable(arguments: [String], sentence: String) {
-        let outcome = Outcome(arguments)
+    func syntaxErrorExitsWithUsage(arguments: [String], message: String) {
+        let outcome = LaunchResult(arguments)
         #expect(outcome.code == 2)
-        #expect(outcome.lines.first == sentence)
-        #expect(outcome.stderr == sentence + "\n" + HelpText.usage)
+        #expect(outcome.lines.first == message)
+        #expect(outcome.stderr == message + "\n" + HelpText.usage)
         #expect(outcome.stdout.isEmpty)
     }
 
@@ -70,58 +70,58 @@ struct CommandLineTests {
             ("--inital-cluster=a=http://x:1", "-inital-cluster", "--initial-cluster"),
             ("--data-dri", "-data-dri", "--data-dir"),
         ])
-    func suggestion(argument: String, typed: String, meant: String) {
-        let outcome = Outcome([argument])
+    func misspeltFlagGetsSuggestion(argument: String, typed: String, meant: String) {
+        let outcome = LaunchResult([argument])
         #expect(outcome.code == 2)
         #expect(outcome.lines.prefix(2) == ["flag provided but not defined: \(typed)", "did you mean \(meant)?"])
     }
 
     @Test(
-        "Words that are no flags exit with 1",
+        "A positional argument exits with 1",
         arguments: [
             (["foo"], "foo"), (["--enable-v2", "true"], "true"), (["--name", "x", "--", "--name"], "--name"),
             (["-"], "-"), (["--version", "foo"], "foo"), (["foo", "--bogus"], "foo"), ([""], ""),
         ])
-    func positional(arguments: [String], word: String) {
-        let outcome = Outcome(arguments)
+    func positionalArgumentIsRejected(arguments: [String], word: String) {
+        let outcome = LaunchResult(arguments)
         #expect(outcome.code == 1)
-        #expect(outcome.lines == [Outcome.verifying("'\(word)' is not a valid flag")])
+        #expect(outcome.lines == [LaunchResult.verifying("'\(word)' is not a valid flag")])
     }
 
     @Test("A bare -- ends the flags")
-    func terminator() {
-        #expect(Outcome(["--name", "x", "--"]).configuration.name == "x")
+    func doubleDashEndsFlags() {
+        #expect(LaunchResult(["--name", "x", "--"]).configuration.name == "x")
     }
 
-    @Test("A sub-program of etcd that is not here is refused", arguments: ["grpc-proxy"])
-    func subprograms(word: String) {
-        let outcome = Outcome([word, "start"])
+    @Test("An unsupported etcd subcommand is rejected", arguments: ["grpc-proxy"])
+    func unsupportedSubcommandIsRejected(word: String) {
+        let outcome = LaunchResult([word, "start"])
         #expect(outcome.code == 1)
-        #expect(outcome.lines == [Outcome.verifying("'\(word)' is not supported by this version of etclite")])
+        #expect(outcome.lines == [LaunchResult.verifying("'\(word)' is not supported by this version of etclite")])
     }
 
-    @Test("Help: usage on standard error, every flag on standard output", arguments: ["-h", "-help", "--help"])
-    func help(flag: String) {
-        let outcome = Outcome(["--name", "x", flag, "--bogus"])
+    @Test("Help prints the usage on standard error and every flag on standard output", arguments: ["-h", "-help", "--help"])
+    func helpPrintsUsageAndAllFlags(flag: String) {
+        let outcome = LaunchResult(["--name", "x", flag, "--bogus"])
         #expect(outcome.code == 0)
         #expect(outcome.stderr.hasPrefix("Usage:\n"))
         for option in OptionTable.all where option.support != .retired {
-            #expect(outcome.stdout.contains("  --\(option.name) '\(option.standard)'\n"))
+            #expect(outcome.stdout.contains("  --\(option.name) '\(option.defaultValue)'\n"))
         }
     }
 
-    @Test("Version: four lines, the first as etcd's")
-    func version() {
-        let outcome = Outcome(["--version"])
+    @Test("The version has four lines, the first as in etcd")
+    func versionStartsWithEtcdLine() {
+        let outcome = LaunchResult(["--version"])
         #expect(outcome.code == 0)
         #expect(outcome.stdout.hasPrefix("etcd Version: 3.5.24\n"))
         #expect(outcome.stdout.split(separator: "\n").count == 4)
         #expect(outcome.stderr.isEmpty)
     }
 
-    @Test("URL lists: blanks trimmed, sorted, each once; the last flag wins")
-    func urlLists() {
-        let outcome = Outcome([
+    @Test("URL lists are trimmed, sorted and deduplicated, and the last flag wins")
+    func urlListsAreNormalized() {
+        let outcome = LaunchResult([
             "--listen-client-urls=http://127.0.0.1:9",
             "--listen-client-urls", " http://127.0.0.1:2 , http://127.0.0.1:1,http://127.0.0.1:2",
             "--advertise-client-urls=HTTP://h:1",
@@ -131,28 +131,28 @@ struct CommandLineTests {
     }
 
     @Test(
-        "Numbers as Go reads them",
+        "Numbers are parsed as in Go",
         arguments: [
             ("0x10", 16), ("010", 8), ("0b11", 3), ("0o17", 15), ("18446744073709551615", UInt64.max), ("0", 100_000),
         ])
-    func numbers(text: String, value: UInt64) {
-        #expect(Outcome(["--snapshot-count", text]).configuration.snapshotCount == value)
+    func numbersParseAsInGo(text: String, value: UInt64) {
+        #expect(LaunchResult(["--snapshot-count", text]).configuration.snapshotCount == value)
     }
 
-    @Test("Flags of 0.4.6 that mean nothing any more are ignored with a warning")
-    func retired() {
-        let outcome = Outcome(["-v", "-cluster-active-size", "9", "-force", "-peer-heartbeat-interval=50"])
+    @Test("Retired flags of etcd 0.4.6 are ignored with a warning")
+    func retiredFlagsAreIgnoredWithWarning() {
+        let outcome = LaunchResult(["-v", "-cluster-active-size", "9", "-force", "-peer-heartbeat-interval=50"])
         #expect(outcome.code == nil)
         for name in ["v", "cluster-active-size", "force", "peer-heartbeat-interval"] {
             #expect(outcome.notices.contains("W | pkg/flags: flag \"-\(name)\" is no longer supported - ignoring."))
         }
     }
 
-    @Test("The table has each name once, and every default is a value")
-    func table() {
+    @Test("Option names are unique, defaults are valid and aliases resolve")
+    func optionTableIsConsistent() {
         #expect(Set(OptionTable.all.map(\.name)).count == OptionTable.all.count)
-        for option in OptionTable.all where !option.standard.isEmpty {
-            #expect(OptionValue.problem(option.standard, option.kind) == nil, "\(option.name)")
+        for option in OptionTable.all where !option.defaultValue.isEmpty {
+            #expect(OptionValue.validationError(option.defaultValue, option.kind) == nil, "\(option.name)")
         }
         for (alias, name) in OptionTable.aliases {
             #expect(OptionTable.option(alias)?.name == name)

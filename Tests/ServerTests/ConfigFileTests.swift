@@ -3,14 +3,14 @@ import Testing
 
 @testable import Server
 
-@Suite("Config file (server.md §1.3)")
+@Suite("Config file")
 struct ConfigFileTests {
-    private func outcome(_ text: String, _ arguments: [String] = []) -> Outcome {
-        Outcome(["--config-file=c.yml"] + arguments, surroundings: .memory(files: ["c.yml": text]))
+    private func outcome(_ text: String, _ arguments: [String] = []) -> LaunchResult {
+        LaunchResult(["--config-file=c.yml"] + arguments, hostEnvironment: .memory(files: ["c.yml": text]))
     }
 
-    @Test("Keys are flag names; JSON is YAML; empty values keep the default")
-    func values() {
+    @Test("Keys are flag names, JSON is accepted, and empty values keep the default")
+    func keysSetFlagsOfSameName() {
         let yaml = outcome(
             """
             name: solo
@@ -42,17 +42,17 @@ struct ConfigFileTests {
         #expect(yaml.configuration.logOutputs == [.standardOutput])
         #expect(yaml.configuration.logLevel == .debug)
         #expect(yaml.configuration.historyEvents == 5000)
-        #expect(yaml.configuration.limits.headersMax == 10)
+        #expect(yaml.configuration.limits.maxHeaders == 10)
         #expect(outcome(#"{"name": "j", "heartbeat-interval": 7}"#).configuration.heartbeatMilliseconds == 7)
     }
 
-    @Test("A file without content changes nothing", arguments: ["", "---\n", "# only words\n", "~\n"])
-    func nothing(text: String) {
-        #expect(outcome(text).configuration == Outcome([]).configuration)
+    @Test("An empty file keeps the defaults", arguments: ["", "---\n", "# only words\n", "~\n"])
+    func emptyFileKeepsDefaults(text: String) {
+        #expect(outcome(text).configuration == LaunchResult([]).configuration)
     }
 
-    @Test("A byte order mark, UTF-16 and carriage returns of other systems", arguments: ["\n", "\r\n"])
-    func foreignText(newline: String) throws {
+    @Test("A byte order mark, UTF-16 and CRLF line ends are accepted", arguments: ["\n", "\r\n"])
+    func bomUTF16AndCRLFAreAccepted(newline: String) throws {
         let text = ["name: é", "heartbeat-interval: 20", "log-outputs: [stdout]", "cors: 'http://a:1'", ""].joined(separator: newline)
         let units = Array(text.utf16)
         for bytes in [
@@ -62,9 +62,9 @@ struct ConfigFileTests {
             let path = FileManager.default.temporaryDirectory.path + "/etclite-config-\(UUID().uuidString)"
             try Data(bytes).write(to: URL(fileURLWithPath: path))
             defer { try? FileManager.default.removeItem(atPath: path) }
-            var surroundings = Surroundings.memory()
-            surroundings.readFile = Surroundings.live.readFile
-            let outcome = Outcome(["--config-file", path], surroundings: surroundings)
+            var hostEnvironment = HostEnvironment.memory()
+            hostEnvironment.readFile = HostEnvironment.live.readFile
+            let outcome = LaunchResult(["--config-file", path], hostEnvironment: hostEnvironment)
             #expect(outcome.code == nil, "\(outcome.lines)")
             #expect(outcome.configuration.name == "é")
             #expect(outcome.configuration.heartbeatMilliseconds == 20)
@@ -73,13 +73,13 @@ struct ConfigFileTests {
         }
     }
 
-    @Test("Unknown keys are named", arguments: ["foo", "addr", "config-file"])
-    func unknownKeys(key: String) {
+    @Test("An unknown key causes a warning that names it", arguments: ["foo", "addr", "config-file"])
+    func unknownKeyCausesWarning(key: String) {
         #expect(outcome("\(key): 1").notices.contains("W | etcdmain: unknown key \"\(key)\" in the config file"))
     }
 
-    @Test("Nested and flat security options reach the same flags")
-    func security() {
+    @Test("Nested and flat security options set the same flags")
+    func nestedAndFlatSecurityOptionsSetSameFlags() {
         let nested = outcome(
             """
             client-transport-security: {cert-file: /c, key-file: /k, client-cert-auth: true, trusted-ca-file: /t}
@@ -99,7 +99,7 @@ struct ConfigFileTests {
     }
 
     @Test(
-        "Wrong types",
+        "A value of the wrong type is rejected with etcd's message",
         arguments: [
             ("heartbeat-interval: foo", "string", "configYAML.heartbeat-interval of type uint"),
             ("heartbeat-interval: '5'", "string", "configYAML.heartbeat-interval of type uint"),
@@ -122,30 +122,30 @@ struct ConfigFileTests {
                 "securityConfig.client-transport-security.cert-file of type string"
             ),
         ])
-    func wrongTypes(text: String, given: String, target: String) {
+    func wrongTypeIsRejected(text: String, given: String, target: String) {
         let failed = outcome(text)
         #expect(failed.code == 1)
         #expect(
             failed.lines.last
-                == Outcome.verifying(
+                == LaunchResult.verifying(
                     "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal \(given) into Go struct field \(target)"
                 ))
     }
 
-    @Test("A file that is no mapping", arguments: [("[1, 2]", "array"), ("foo", "string")])
-    func noMapping(text: String, type: String) {
+    @Test("A file that is not a mapping is rejected", arguments: [("[1, 2]", "array"), ("foo", "string")])
+    func nonMappingFileIsRejected(text: String, type: String) {
         #expect(
             outcome(text).lines.last
-                == Outcome.verifying(
+                == LaunchResult.verifying(
                     "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal \(type) into Go value of type embed.configYAML"
                 ))
     }
 
-    @Test("A missing file, and one that is no YAML")
-    func unreadable() {
+    @Test("A missing file and malformed YAML are rejected")
+    func missingOrMalformedFileIsRejected() {
         #expect(
-            Outcome(["--config-file=/x.yml"]).lines.last
-                == Outcome.verifying("open /x.yml: no such file or directory"))
+            LaunchResult(["--config-file=/x.yml"]).lines.last
+                == LaunchResult.verifying("open /x.yml: no such file or directory"))
         for text in ["foo: [\n", "a: b: c\n", "\tfoo: 1\n", "a: 1\na: 2\n", "? {a: *b}", "a: \"\u{1}", "&a a: *a\n"] {
             let failed = outcome(text)
             #expect(failed.code == 1 || failed.notices.contains { $0.contains("unknown key") }, "\(text)")
@@ -153,8 +153,8 @@ struct ConfigFileTests {
         #expect(outcome("foo: [\n").lines.last?.contains("error converting YAML to JSON: yaml: ") == true)
     }
 
-    @Test("Bad URLs and choices in etcd's words")
-    func badURLs() {
+    @Test("Invalid URLs and choices are rejected with etcd's messages")
+    func invalidURLsAndChoicesAreRejected() {
         #expect(
             outcome("listen-client-urls: foo").lines.last
                 == "unexpected error setting up listen-client-urls: URL scheme must be http, https, unix, or unixs: foo"
@@ -164,19 +164,19 @@ struct ConfigFileTests {
                 == "unexpected error setting up listen-client-urls: URL address does not have the form \"host:port\": http://127.0.0.1"
         )
         #expect(
-            outcome("initial-cluster-state: foo").lines.last == Outcome.verifying("unexpected clusterState \"foo\""))
+            outcome("initial-cluster-state: foo").lines.last == LaunchResult.verifying("unexpected clusterState \"foo\""))
         #expect(outcome("proxy: foo").lines.last == "unexpected error setting up proxyFlag: invalid value")
     }
 
-    @Test("Hostile files end in an answer")
-    func hostile() {
+    @Test("Random and deeply nested files do not crash the parser")
+    func hostileFileDoesNotCrash() {
         var generator = SplitMix(state: 20_260_101)
-        let pieces = [
+        let tokens = [
             "name", ":", " ", "\n", "[", "]", "{", "}", "&a", "*a", "!!binary", "-", "'", "\"", "|", "0x", "~", "\t",
             "é", "\0", "log-outputs", "%TAG", "<<",
         ]
         for _ in 0..<2000 {
-            let text = (0..<Int(generator.next() % 12)).map { _ in pieces[Int(generator.next() % UInt64(pieces.count))]
+            let text = (0..<Int(generator.next() % 12)).map { _ in tokens[Int(generator.next() % UInt64(tokens.count))]
             }.joined()
             let code = outcome(text).code
             #expect(code == nil || code == 1, "\(text)")
@@ -187,7 +187,7 @@ struct ConfigFileTests {
     }
 }
 
-/// A small seeded generator, so that a failing text comes back.
+/// A small seeded generator, so that a failure is reproducible.
 struct SplitMix {
     var state: UInt64
 

@@ -2,14 +2,14 @@ import Logging
 
 @testable import Server
 
-extension Surroundings {
-    /// A computer made of dictionaries: config files, directories, host names and local addresses.
+extension HostEnvironment {
+    /// An in-memory host with the given files, directories, host names and local addresses.
     static func memory(
         files: [String: String] = [:], directories: [String: [String]] = [:], hosts: [String: String] = [:],
         addresses: Set<String> = ["127.0.0.1"], defaultAddress: String? = nil, descriptors: UInt64 = 1024,
         modes: [String: UInt32] = [:]
-    ) -> Surroundings {
-        Surroundings(
+    ) -> HostEnvironment {
+        HostEnvironment(
             readFile: { path in files[path].map { .text($0) } ?? .failed("no such file or directory") },
             list: { directory in directories[directory].map { .names($0) } ?? .missing },
             mode: { modes[$0] },
@@ -21,8 +21,8 @@ extension Surroundings {
     }
 }
 
-/// What a start came to, in a form that tests compare: log lines lose their time.
-struct Outcome {
+/// The result of `launch` in a comparable form, with timestamps removed from log lines.
+struct LaunchResult {
     var code: Int32?
     var stdout = ""
     var stderr = ""
@@ -30,9 +30,9 @@ struct Outcome {
     var notices: [String] = []
 
     init(
-        _ arguments: [String], environment: [String: String] = [:], surroundings: Surroundings = .memory()
+        _ arguments: [String], environment: [String: String] = [:], hostEnvironment: HostEnvironment = .memory()
     ) {
-        switch launch(arguments: arguments, environment: environment, surroundings: surroundings) {
+        switch launch(arguments: arguments, environment: environment, hostEnvironment: hostEnvironment) {
         case .run(let configuration, let notices):
             self.configuration = configuration
             self.notices = notices.map { "\(Self.letter($0.level)) | \($0.label): \($0.text)" }
@@ -41,7 +41,7 @@ struct Outcome {
         }
     }
 
-    /// Lines on standard error, log lines without their 27 characters of time.
+    /// The lines on standard error, without the 27-character timestamp of log lines.
     var lines: [String] {
         stderr.split(separator: "\n").map { line in
             let rest = line.dropFirst(27)
@@ -49,7 +49,7 @@ struct Outcome {
         }
     }
 
-    /// The reason in etcd's frame for bad combinations of flags.
+    /// etcd's log line for a flag verification error.
     static func verifying(_ reason: String) -> String {
         "E | etcdmain: error verifying flags, \(reason). See 'etcd --help'."
     }

@@ -5,9 +5,9 @@ import Testing
 
 @testable import Server
 
-@Suite("Log lines that nobody takes")
+@Suite("Log output that stalls or fails")
 struct LineWriterTests {
-    /// A pipe of 4 KiB; nothing that is read or written through it waits.
+    /// A 4 KiB pipe whose reads time out.
     private final class Pipe {
         private(set) var ends: [Int32] = [0, 0]
 
@@ -21,7 +21,7 @@ struct LineWriterTests {
 
         private var bytes: [UInt8] = []
 
-        /// The next line; nil when none comes.
+        /// The next line; nil on timeout.
         func line() -> String? {
             var chunk = [UInt8](repeating: 0, count: 4096)
             while true {
@@ -37,7 +37,7 @@ struct LineWriterTests {
             }
         }
 
-        /// All up to that one.
+        /// Reads all lines up to and including `last`.
         func lines(upTo last: String) -> [String] {
             var lines: [String] = []
             while lines.last != last, let line = line() { lines.append(line) }
@@ -45,18 +45,18 @@ struct LineWriterTests {
         }
     }
 
-    private func writer(_ descriptor: Int32, bytesMax: Int = 1 << 20) -> LineWriter {
-        LineWriter(descriptor: descriptor, bytesMax: bytesMax) { Array("missing \($0)\n".utf8) }
+    private func writer(_ descriptor: Int32, maxBytes: Int = 1 << 20) -> LineWriter {
+        LineWriter(descriptor: descriptor, maxBytes: maxBytes) { Array("missing \($0)\n".utf8) }
     }
 
     private func write(_ text: String, to writer: LineWriter, isLast: Bool = false) {
         writer.write(Array((text + "\n").utf8), isLast: isLast)
     }
 
-    @Test("Nobody waits; what found no room is counted in its place; last words find room")
-    func fullPipe() throws {
+    @Test("A full buffer drops and counts lines without blocking, but accepts the final line")
+    func fullBufferDropsAndCountsLines() throws {
         let pipe = try Pipe()
-        let writer = writer(pipe.ends[1], bytesMax: 64 << 10)
+        let writer = writer(pipe.ends[1], maxBytes: 64 << 10)
         for number in 0..<100_000 { write("line \(number)", to: writer) }
         #expect(!writer.flush(milliseconds: 10))
         write("last words", to: writer, isLast: true)
@@ -74,15 +74,15 @@ struct LineWriterTests {
             }
         }
         #expect(lines.last == "last words" && expected == 100_000 && missing > 90_000, "\(expected) \(missing)")
-        // The thread may have had room for a moment in between, but not for every second line.
+        // The buffer may have drained briefly in between, but drop reports must not alternate with lines.
         #expect(lines.count { $0.hasPrefix("missing ") } < 100)
         #expect(writer.flush(milliseconds: 10_000))
     }
 
-    @Test("A count is told also when no line comes after it")
-    func trailingCount() throws {
+    @Test("The drop count is reported even if no line follows")
+    func dropCountIsReportedWithoutFurtherLines() throws {
         let pipe = try Pipe()
-        let writer = writer(pipe.ends[1], bytesMax: 8 << 10)
+        let writer = writer(pipe.ends[1], maxBytes: 8 << 10)
         let filler = String(repeating: "x", count: 1000)
         for _ in 0..<100 { write(filler, to: writer) }
         var seen = 0
@@ -90,16 +90,16 @@ struct LineWriterTests {
         #expect(seen == 100)
     }
 
-    @Test("A descriptor that somebody has told not to wait loses nothing")
-    func nonBlocking() throws {
+    @Test("A non-blocking descriptor loses no lines")
+    func nonBlockingDescriptorLosesNoLines() throws {
         let pipe = try Pipe(nonBlocking: true)
         let writer = writer(pipe.ends[1])
         for number in 0..<2000 { write("line \(number)", to: writer) }
         #expect(pipe.lines(upTo: "line 1999") == (0..<2000).map { "line \($0)" })
     }
 
-    @Test("Lines that a full disk refused are counted when there is room again")
-    func fullDisk() throws {
+    @Test("Lines lost to a full disk are reported once writes succeed again")
+    func linesLostToFullDiskAreCounted() throws {
         let pipe = try Pipe()
         let descriptor = open("/dev/full", O_WRONLY)
         try #require(descriptor >= 0)
@@ -112,8 +112,8 @@ struct LineWriterTests {
         #expect(pipe.lines(upTo: "here") == ["missing 3", "here"])
     }
 
-    @Test("The level of all loggers changes at once, by etcd's names", .serialized, arguments: [("DEBUG", true), ("5", true), ("E", false), ("WARN", nil)])
-    func threshold(name: String, showsDebug: Bool?) throws {
+    @Test("Setting the threshold by etcd's level names affects all loggers at once", .serialized, arguments: [("DEBUG", true), ("5", true), ("E", false), ("WARN", nil)])
+    func thresholdChangesAllLoggers(name: String, showsDebug: Bool?) throws {
         let before = LogThreshold.current
         defer { LogThreshold.current = before }
         let writer = writer(-1)
@@ -123,8 +123,8 @@ struct LineWriterTests {
         #expect((logger.logLevel <= .debug) == (showsDebug ?? (before <= .debug)))
     }
 
-    @Test("A line has a bound")
-    func longLine() {
+    @Test("A long line is truncated")
+    func longLineIsTruncated() {
         let line = ClassicLogLine.bytes(
             level: .info, label: "embed", text: String(repeating: "k", count: 1 << 20), seconds: 0, microseconds: 0)
         #expect(line.count < 17 << 10 && String(decoding: line, as: UTF8.self).hasSuffix("kk... (1048576 bytes)\n"))

@@ -2,10 +2,10 @@ import Testing
 
 @testable import Server
 
-@Suite("Identities follow from URLs and names (cluster.md §2)")
+@Suite("Member and cluster IDs are derived from URLs and names")
 struct MemberIdentityTests {
     @Test(
-        "SHA-1 agrees with FIPS 180-4's examples, around block borders too",
+        "SHA-1 matches the FIPS 180-4 examples, including block boundaries",
         arguments: [
             ("", "da39a3ee5e6b4b0d3255bfef95601890afd80709"),
             ("abc", "a9993e364706816aba3e25717850c26c9cd0d89d"),
@@ -15,13 +15,13 @@ struct MemberIdentityTests {
             ),
             (String(repeating: "a", count: 1_000_000), "34aa973cd4c4daa4f61eeb2bdbad27316534016f"),
         ])
-    func digests(message: String, digest: String) {
+    func sha1MatchesFIPSVectors(message: String, digest: String) {
         let hex = SHA1.digest(Array(message.utf8)).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
         #expect(hex == digest)
     }
 
     @Test(
-        "Members",
+        "Member IDs match etcd's",
         arguments: [
             (["http://192.168.56.101:2380"], "etcd-cluster-1", "11796896800e7f4d"),
             (["http://192.168.56.102:2380"], "etcd-cluster-1", "b3a64181bea306fb"),
@@ -39,18 +39,18 @@ struct MemberIdentityTests {
             (["http://127.0.0.1:22380"], "etcd-cluster", "9e737febb6b99eee"),
             (["http://127.0.0.1:22380"], "", "1ba17f2b78f30dcb"),
         ])
-    func members(urls: [String], name: String, identity: String) {
+    func memberIDsMatchEtcd(urls: [String], name: String, identity: String) {
         #expect(MemberIdentity.text(MemberIdentity.member(peerURLs: urls, clusterName: name)) == identity)
     }
 
-    @Test("A member added at run time carries the second it was added in")
-    func addedMember() {
+    @Test("The ID of a member added at run time depends on the time it was added")
+    func addedMemberIDIncludesTime() {
         let id = MemberIdentity.member(peerURLs: ["http://127.0.0.1:22680"], clusterName: "", time: 1_795_248_506)
         #expect(MemberIdentity.text(id) == "5f494c69e2ca0ccb")
     }
 
     @Test(
-        "Clusters",
+        "Cluster IDs match etcd's, in any member order",
         arguments: [
             ([0x1179_6896_800e_7f4d, 0xb3a6_4181_bea3_06fb, 0x4a84_c888_9f5d_7a35], "917ad5c333e2593"),
             ([0x8e9e_05c5_2164_694d], "cdf818194e3a8c32"),
@@ -63,7 +63,7 @@ struct MemberIdentityTests {
                 ], "ae0d4a553ba2d8dd"
             ),
         ] as [([UInt64], String)])
-    func clusters(members: [UInt64], identity: String) {
+    func clusterIDsMatchEtcd(members: [UInt64], identity: String) {
         #expect(MemberIdentity.text(MemberIdentity.cluster(members: members)) == identity)
         #expect(MemberIdentity.text(MemberIdentity.cluster(members: members.reversed())) == identity)
     }

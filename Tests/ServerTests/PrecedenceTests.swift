@@ -2,10 +2,10 @@ import Testing
 
 @testable import Server
 
-@Suite("The config file alone; without one, flag, then environment, then default")
+@Suite("Option precedence: only the config file, or else flag, variable, default")
 struct PrecedenceTests {
     @Test func flagWinsOverVariable() {
-        let outcome = Outcome(["--name=a"], environment: ["ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "20"])
+        let outcome = LaunchResult(["--name=a"], environment: ["ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "20"])
         #expect(outcome.configuration.name == "a")
         #expect(outcome.configuration.heartbeatMilliseconds == 20)
         #expect(
@@ -16,10 +16,10 @@ struct PrecedenceTests {
     }
 
     @Test func configFileReplacesAllFlagsAndVariables() {
-        let outcome = Outcome(
+        let outcome = LaunchResult(
             ["--name=a", "--snapshot-count=7", "--config-file", "/c.yml"],
             environment: ["ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "not a number", "ETCD_CLIENT_CERT_AUTH": "false"],
-            surroundings: .memory(files: ["/c.yml": "name: f\nheartbeat-interval: 30"]))
+            hostEnvironment: .memory(files: ["/c.yml": "name: f\nheartbeat-interval: 30"]))
         #expect(outcome.configuration.name == "f")
         #expect(outcome.configuration.heartbeatMilliseconds == 30)
         #expect(outcome.configuration.snapshotCount == 100_000)
@@ -29,19 +29,19 @@ struct PrecedenceTests {
         ]
         #expect(
             outcome.notices.filter { $0.contains("is ignored") }
-                == ignored.map { "W | etcdmain: \($0) is ignored, because only the config file counts" })
+                == ignored.map { "W | etcdmain: \($0) is ignored, because only the config file is used" })
     }
 
     @Test("The config file may be named by a variable")
-    func fileByVariable() {
-        let outcome = Outcome(
-            [], environment: ["ETCD_CONFIG_FILE": "c"], surroundings: .memory(files: ["c": "name: n"]))
+    func configFileCanBeNamedByVariable() {
+        let outcome = LaunchResult(
+            [], environment: ["ETCD_CONFIG_FILE": "c"], hostEnvironment: .memory(files: ["c": "name: n"]))
         #expect(outcome.configuration.name == "n")
     }
 
-    @Test("Unknown variables are named and ignored; empty ones count as unset; others are no business of ours")
-    func unknown() {
-        let outcome = Outcome(
+    @Test("Unknown ETCD_ variables cause a warning; empty and unrelated ones are ignored")
+    func unknownAndEmptyVariablesAreIgnored() {
+        let outcome = LaunchResult(
             ["--name=x"],
             environment: [
                 "ETCD_BOGUS": "1", "ETCD_NAME": "", "ETCDCTL_API": "2", "ETCD_HELP": "1", "ETCD_VERSION": "1",
@@ -52,7 +52,7 @@ struct PrecedenceTests {
     }
 
     @Test(
-        "Bad values exit with 1",
+        "An invalid variable exits with 1",
         arguments: [
             ("ETCD_HEARTBEAT_INTERVAL", "zz", "parse error"),
             ("ETCD_ENABLE_V2", "maybe", "parse error"),
@@ -62,33 +62,33 @@ struct PrecedenceTests {
             ("ETCD_SNAPSHOT_COUNT", "9999999999999999999999999", "value out of range"),
             ("ETCD_MAX_CONCURRENT_STREAMS", "4294967296", "value out of range"),
         ])
-    func badValues(name: String, value: String, problem: String) {
-        let outcome = Outcome([], environment: [name: value])
+    func invalidVariableIsRejected(name: String, value: String, problem: String) {
+        let outcome = LaunchResult([], environment: [name: value])
         #expect(outcome.code == 1)
-        #expect(outcome.lines == [Outcome.verifying("invalid value \"\(value)\" for \(name): \(problem)")])
+        #expect(outcome.lines == [LaunchResult.verifying("invalid value \"\(value)\" for \(name): \(problem)")])
     }
 
-    @Test("A file of variables may come from another system: a byte order mark before the first, carriage returns behind each")
-    func foreignVariables() {
-        let outcome = Outcome(
+    @Test("A byte order mark and carriage returns from an environment file are stripped")
+    func bomAndCarriageReturnsAreStripped() {
+        let outcome = LaunchResult(
             [], environment: ["\u{feff}ETCD_NAME": "n\r", "ETCD_HEARTBEAT_INTERVAL": "20\r", "ETCD_DATA_DIR": "\r"])
         #expect(outcome.configuration.name == "n")
         #expect(outcome.configuration.heartbeatMilliseconds == 20)
         #expect(outcome.configuration.dataDirectory == "n.etcd")
-        #expect(Outcome([], environment: ["\u{feff}ETCD_NAME": "m", "ETCD_NAME": "n"]).configuration.name == "n")
+        #expect(LaunchResult([], environment: ["\u{feff}ETCD_NAME": "m", "ETCD_NAME": "n"]).configuration.name == "n")
     }
 
-    @Test("Every flag has its variable, hidden ones too")
-    func variables() throws {
+    @Test("Every flag has a variable, including hidden flags")
+    func everyFlagHasVariable() throws {
         #expect(
             try #require(OptionTable.option("initial-advertise-peer-urls")).variable
                 == "ETCD_INITIAL_ADVERTISE_PEER_URLS")
         #expect(
-            Outcome([], environment: ["ETCD_ADDR": "127.0.0.1:7"]).configuration.listenClientURLs.map(\.text) == [
+            LaunchResult([], environment: ["ETCD_ADDR": "127.0.0.1:7"]).configuration.listenClientURLs.map(\.text) == [
                 "http://127.0.0.1:7"
             ])
         #expect(
-            Outcome([], environment: ["ETCD_V": "1"]).notices.first
+            LaunchResult([], environment: ["ETCD_V": "1"]).notices.first
                 == "W | pkg/flags: flag \"-v\" is no longer supported - ignoring.")
     }
 }

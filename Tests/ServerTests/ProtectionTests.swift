@@ -2,7 +2,7 @@ import Testing
 
 @testable import Server
 
-@Suite("A protection that is asked for is enforced, or the start fails")
+@Suite("A requested security setting is enforced, or startup fails")
 struct ProtectionTests {
     private static let encrypted = """
         listen-client-urls: https://127.0.0.1:1
@@ -15,8 +15,8 @@ struct ProtectionTests {
 
         """
 
-    private func start(_ file: String, _ flags: [String] = [], environment: [String: String] = [:]) -> Outcome {
-        Outcome(["--config-file=c"] + flags, environment: environment, surroundings: .memory(files: ["c": file]))
+    private func start(_ file: String, _ flags: [String] = [], environment: [String: String] = [:]) -> LaunchResult {
+        LaunchResult(["--config-file=c"] + flags, environment: environment, hostEnvironment: .memory(files: ["c": file]))
     }
 
     @Test func allowedNamesOfSecurityBlocksReachBothPorts() {
@@ -46,34 +46,34 @@ struct ProtectionTests {
         ("client-cert-auth: true\nclient-transport-security: {client-cert-auth: false}", "sets client-cert-auth twice"),
         ("peer-transport-security: {client-cert-auth: true, allowed-cn: ['a,b']}", "have no comma"),
         ("peer-transport-security: {client-cert-auth: true, allowed-cn: ['']}", "not empty"),
-        ("peer-transport-security: {client-cert-auth: true, allowed-cn: ' '}", "names nothing"),
+        ("peer-transport-security: {client-cert-auth: true, allowed-cn: ' '}", "is empty. Give it a value"),
         ("peer-transport-security: {allowed-cn: [a]}", "no certificate is required"),
         ("client-transport-security: {allowed-hostname: [a]}", "no certificate is required"),
         ("client-crl-file: /r", "no certificate is required"),
         ("peer-crl-file: /r", "no certificate is required"),
     ])
-    func settingThatWouldProtectNothingStopsTheStart(lines: String, message: String) {
+    func ineffectiveSecuritySettingAbortsStartup(lines: String, message: String) {
         #expect(start(Self.encrypted).code == nil)
         let outcome = start(Self.encrypted + lines)
         #expect(outcome.code == 1 && outcome.stderr.contains(message), "\(outcome.stderr)")
     }
 
     @Test(arguments: ["--client-cert-auth", "--peer-client-cert-auth", "--ca-file=/ca"])
-    func requiredCertificatesWithoutAnEncryptedPortStopTheStart(flag: String) {
-        let outcome = Outcome([flag])
+    func requiredCertificatesWithoutTLSPortAbortStartup(flag: String) {
+        let outcome = LaunchResult([flag])
         #expect(outcome.code == 1 && outcome.stderr.contains("is encrypted. Use https there"), "\(outcome.stderr)")
     }
 
     @Test func featureGatesTurnOnTheCorruptionCheckAndLeaseCheckpoints() {
-        let on = Outcome(["--feature-gates=InitialCorruptCheck=true, LeaseCheckpoint=1"])
+        let on = LaunchResult(["--feature-gates=InitialCorruptCheck=true, LeaseCheckpoint=1"])
         #expect(on.configuration.initialCorruptCheck && on.configuration.checkpointsLeases)
         #expect(!on.notices.contains { $0.contains("has no effect") })
-        let off = Outcome(["--feature-gates=LeaseCheckpoint=false"]).configuration
+        let off = LaunchResult(["--feature-gates=LeaseCheckpoint=false"]).configuration
         #expect(!off.initialCorruptCheck && !off.checkpointsLeases)
-        #expect(Outcome(["--experimental-initial-corrupt-check"]).configuration.initialCorruptCheck)
+        #expect(LaunchResult(["--experimental-initial-corrupt-check"]).configuration.initialCorruptCheck)
     }
 
-    @Test func protectionBesideAConfigFileThatLacksItStopsTheStart() {
+    @Test func securityFlagMissingFromConfigFileAbortsStartup() {
         for outcome in [
             start(Self.encrypted, ["--client-cert-auth"]), start(Self.encrypted, environment: ["ETCD_PEER_CERT_ALLOWED_CN": "a"]),
             start(Self.encrypted + "client-cert-auth: false", ["--client-cert-auth"]),

@@ -2,14 +2,14 @@ import ClientAPI
 import Discovery
 import PeerTransport
 import Testing
-import Wire
+import Codec
 
 @testable import Server
 
-@Suite("Start-up checks (server.md §3)")
+@Suite("Startup checks")
 struct StartupChecksTests {
     @Test(
-        "Flags that do not fit together",
+        "Inconsistent flags are rejected",
         arguments: [
             (
                 ["--listen-client-urls=http://example.com:22379", "--advertise-client-urls=http://a:1"],
@@ -60,12 +60,12 @@ struct StartupChecksTests {
             (
                 ["--max-request-body-bytes=66056000"],
                 "--max-request-body-bytes (66056000) and --max-header-bytes (1048576) allow a write of 67104576 bytes, "
-                    + "and members can send each other 67104568 at most"
+                    + "but members can replicate at most 67104568"
             ),
             (
                 ["--max-request-body-bytes=1000", "--max-header-bytes=67108864"],
                 "--max-request-body-bytes (1000) and --max-header-bytes (67108864) allow a write of 67109864 bytes, "
-                    + "and members can send each other 67104568 at most"
+                    + "but members can replicate at most 67104568"
             ),
             (
                 ["--history-events=18446744073709551615"],
@@ -80,25 +80,25 @@ struct StartupChecksTests {
                 "Set only one of flags -listen-peer-urls and -peer-bind-addr"
             ),
         ])
-    func verification(arguments: [String], reason: String) {
-        let outcome = Outcome(arguments)
+    func inconsistentFlagsAreRejected(arguments: [String], reason: String) {
+        let outcome = LaunchResult(arguments)
         #expect(outcome.code == 1)
-        #expect(outcome.lines.last == Outcome.verifying(reason))
+        #expect(outcome.lines.last == LaunchResult.verifying(reason))
     }
 
-    @Test("Listening somewhere needs an advertised URL")
-    func advertising() {
-        let outcome = Outcome(["--listen-client-urls=http://127.0.0.1:22379"])
+    @Test("An explicit client listen URL requires an advertised URL")
+    func listenURLRequiresAdvertisedURL() {
+        let outcome = LaunchResult(["--listen-client-urls=http://127.0.0.1:22379"])
         #expect(outcome.code == 1)
         #expect(
             outcome.lines == [
-                Outcome.verifying("--advertise-client-urls is required when --listen-client-urls is set explicitly"),
+                LaunchResult.verifying("--advertise-client-urls is required when --listen-client-urls is set explicitly"),
                 "E | etcdmain: When listening on specific address(es), this etcd process must advertise accessible url(s) to each connected client.",
             ])
     }
 
     @Test(
-        "URLs that are none",
+        "An invalid URL is rejected with etcd's message",
         arguments: [
             ("http://127.0.0.1", #"URL address does not have the form "host:port": http://127.0.0.1"#),
             ("http://", #"URL address does not have the form "host:port": http://"#),
@@ -114,24 +114,24 @@ struct StartupChecksTests {
             ("unix://foo", #"URL address does not have the form "host:port": unix://foo"#),
             ("http://a:1,", "URL scheme must be http, https, unix, or unixs: "),
         ])
-    func urls(text: String, problem: String) {
-        let outcome = Outcome(["--advertise-client-urls=\(text)"])
+    func invalidURLIsRejected(text: String, problem: String) {
+        let outcome = LaunchResult(["--advertise-client-urls=\(text)"])
         #expect(outcome.code == 2)
         #expect(outcome.lines.first == "invalid value \(Quoted.go(text)) for flag -advertise-client-urls: \(problem)")
     }
 
-    @Test("Socket files: etcd's form and a path")
-    func sockets() throws {
+    @Test("Unix socket URLs accept etcd's form and an absolute path")
+    func unixSocketURLsAcceptEtcdFormAndPath() throws {
         #expect(try EndpointURL(parsing: "unix://name:1").socketPath == "name:1")
         #expect(try EndpointURL(parsing: "unix:///run/etclite.sock").socketPath == "/run/etclite.sock")
         let url = try EndpointURL(parsing: "http://[::1]:2379")
         #expect((url.host, url.port, url.hostAndPort, url.socketPath) == ("::1", 2379, "[::1]:2379", nil))
-        let outcome = Outcome(["--listen-client-urls=unix:///run/x", "--advertise-client-urls=http://a:1"])
+        let outcome = LaunchResult(["--listen-client-urls=unix:///run/x", "--advertise-client-urls=http://a:1"])
         #expect(outcome.configuration.listenClientURLs.map(\.socketPath) == ["/run/x"])
     }
 
     @Test(
-        "Failures past the flags",
+        "Checks after flag verification fail with a critical line",
         arguments: [
             (
                 ["--listen-client-urls=https://127.0.0.1:22379", "--advertise-client-urls=https://127.0.0.1:22379"],
@@ -147,15 +147,15 @@ struct StartupChecksTests {
             ),
             (["--auto-compaction-retention=foo"], #"error parsing CompactionRetention: time: invalid duration "foo""#),
         ])
-    func fatal(arguments: [String], text: String) {
-        let outcome = Outcome(arguments)
+    func laterChecksFailWithCriticalLine(arguments: [String], text: String) {
+        let outcome = LaunchResult(arguments)
         #expect(outcome.code == 1)
         #expect(outcome.lines.last == "C | etcdmain: \(text)")
     }
 
-    @Test("Too few file descriptors")
-    func descriptors() {
-        let outcome = Outcome([], surroundings: .memory(descriptors: 150))
+    @Test("A file descriptor limit that is too low is rejected")
+    func lowDescriptorLimitIsRejected() {
+        let outcome = LaunchResult([], hostEnvironment: .memory(descriptors: 150))
         #expect(
             outcome.lines.last
                 == "C | etcdmain: file descriptor limit[150] of etcd process is too low, and should be set higher than 150 to ensure internal usage"
@@ -163,20 +163,20 @@ struct StartupChecksTests {
     }
 
     @Test(
-        "Features of later versions are refused, never ignored",
+        "Unsupported features are rejected, never ignored",
         arguments: [
             "--unsafe-no-fsync", "--wal-dir=/w", "--experimental-enable-v2v3=/p",
         ])
-    func refused(flag: String) {
-        let outcome = Outcome([flag])
+    func unsupportedFeatureIsRejected(flag: String) {
+        let outcome = LaunchResult([flag])
         let name = "--" + flag.drop { $0 == "-" }.prefix { $0 != "=" }
         #expect(outcome.code == 1)
-        #expect(outcome.lines.last == Outcome.verifying("\(name) is not supported by this version of etclite"))
+        #expect(outcome.lines.last == LaunchResult.verifying("\(name) is not supported by this version of etclite"))
     }
 
-    @Test("Asking for their defaults is no offence")
-    func defaults() {
-        let outcome = Outcome([
+    @Test("Explicit default values cause no error or warning")
+    func defaultValuesCauseNoErrorOrWarning() {
+        let outcome = LaunchResult([
             "--proxy=off", "--auto-tls=false", "--discovery=", "--wal-dir=", "--force-new-cluster=0",
             "--initial-cluster-state=new", "--cert-file=", "--max-snapshots=5",
         ])
@@ -185,24 +185,24 @@ struct StartupChecksTests {
     }
 
     @Test(
-        "What is kept of the v3 history",
+        "The auto-compaction flags set the v3 history retention",
         arguments: [
             ([], .all), (["--auto-compaction-retention=2"], .seconds(7200)), (["--auto-compaction-retention=1m30.5s"], .seconds(91)),
             (["--auto-compaction-retention=-5"], .all), (["--auto-compaction-mode=revision", "--auto-compaction-retention=1000"], .revisions(1000)),
             (["--auto-compaction-mode=revision"], .all),
-        ] as [([String], KeptHistory)])
-    func compaction(flags: [String], kept: KeptHistory) {
-        #expect(Outcome(flags).configuration.keptHistory == kept)
+        ] as [([String], CompactionRetention)])
+    func compactionFlagsSetRetention(flags: [String], kept: CompactionRetention) {
+        #expect(LaunchResult(flags).configuration.compactionRetention == kept)
     }
 
-    @Test("The store's quota: a negative one is none", arguments: [([], 0), (["--quota-backend-bytes=16777216"], 16_777_216), (["--quota-backend-bytes=-1"], 0)] as [([String], UInt64)])
-    func quota(flags: [String], bytes: UInt64) {
-        #expect(Outcome(flags).configuration.quotaBytes == bytes)
+    @Test("The quota flag sets the quota, and a negative value disables it", arguments: [([], 0), (["--quota-backend-bytes=16777216"], 16_777_216), (["--quota-backend-bytes=-1"], 0)] as [([String], UInt64)])
+    func quotaFlagSetsQuotaUnlessNegative(flags: [String], bytes: UInt64) {
+        #expect(LaunchResult(flags).configuration.quotaBytes == bytes)
     }
 
     @Test("Tuning flags without effect are accepted with a warning")
-    func inert() {
-        let outcome = Outcome([
+    func inertFlagsCauseWarning() {
+        let outcome = LaunchResult([
             "--max-wals=9", "--backend-batch-limit", "-5", "--enable-pprof", "--grpc-keepalive-min-time=1h2.5s",
         ])
         for name in ["max-wals", "backend-batch-limit", "enable-pprof", "grpc-keepalive-min-time"] {
@@ -211,11 +211,11 @@ struct StartupChecksTests {
     }
 }
 
-@Suite("Addresses of etcd 0.4.6 (server.md §2.6)")
+@Suite("Address flags of etcd 0.4.6")
 struct LegacyAddressTests {
-    @Test("Seed 002's line: one host, listening on it when it is ours")
-    func seed() {
-        let configuration = Outcome([
+    @Test("A local address is both listened on and advertised")
+    func localAddressIsListenedOnAndAdvertised() {
+        let configuration = LaunchResult([
             "-peer-addr", "127.0.0.1:7001", "-addr", "127.0.0.1:4001", "-data-dir", "m1", "-name", "machine1",
         ]).configuration
         #expect(configuration.listenClientURLs.map(\.text) == ["http://127.0.0.1:4001"])
@@ -225,9 +225,9 @@ struct LegacyAddressTests {
         #expect(configuration.initialCluster == "machine1=http://127.0.0.1:7001")
     }
 
-    @Test("A host that is not ours, or a name: listen everywhere", arguments: ["10.9.8.7", "node1"])
-    func elsewhere(host: String) {
-        let configuration = Outcome(["-addr=\(host):4001"]).configuration
+    @Test("A non-local address or a host name listens on all interfaces", arguments: ["10.9.8.7", "node1"])
+    func nonLocalHostListensOnAllInterfaces(host: String) {
+        let configuration = LaunchResult(["-addr=\(host):4001"]).configuration
         #expect(configuration.listenClientURLs.map(\.text) == ["http://0.0.0.0:4001"])
         #expect(configuration.advertiseClientURLs.map(\.text) == ["http://\(host):4001"])
     }
@@ -238,19 +238,19 @@ struct LegacyAddressTests {
             ("127.0.0.1", "http://127.0.0.1:4001"), ("127.0.0.1:5", "http://127.0.0.1:5"), (":5", "http://0.0.0.0:5"),
             ("[::1]:5", "http://[::1]:5"),
         ])
-    func bind(text: String, url: String) {
-        let configuration = Outcome(["-addr=10.9.8.7:4001", "-bind-addr", text]).configuration
+    func bindAddressDefaultsToPortOfAddress(text: String, url: String) {
+        let configuration = LaunchResult(["-addr=10.9.8.7:4001", "-bind-addr", text]).configuration
         #expect(configuration.listenClientURLs.map(\.text) == [url])
         #expect(configuration.advertiseClientURLs.map(\.text) == ["http://10.9.8.7:4001"])
     }
 
-    @Test("The largest write that is allowed fits into a frame between members, and into rows of the files")
-    func largestWrite() throws {
-        #expect(Outcome(["--max-request-body-bytes=66055992"]).configuration.limits.requestBodyBytesMax == 66_055_992)
+    @Test("The largest allowed write fits into a peer frame and into a database row")
+    func largestWriteFitsFrameAndRow() throws {
+        #expect(LaunchResult(["--max-request-body-bytes=66055992"]).configuration.limits.maxRequestBodyBytes == 66_055_992)
         let limits = PeerLimits()
-        let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0, count: limits.entryBytesMax - EntryPayload.empty.size))
-        #expect(PeerMessageCodec.sizeMax(of: .forward(from: .none, to: .none, term: 1, number: 1, payloads: [payload])) <= limits.frameBytesMax - 8)
-        // Two values in a row of the events; what SQLite is made to take can be changed when it is built.
-        #expect(2 * limits.entryBytesMax < 1_000_000_000)
+        let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0, count: limits.maxEntryBytes - EntryPayload.empty.size))
+        #expect(PeerMessageCodec.maxSize(of: .forward(from: .none, to: .none, term: 1, number: 1, payloads: [payload])) <= limits.maxFrameBytes - 8)
+        // An event row holds two values. SQLite's default length limit is a compile-time option.
+        #expect(2 * limits.maxEntryBytes < 1_000_000_000)
     }
 }

@@ -6,36 +6,36 @@ import Testing
 
 @Suite("--auth-token")
 struct TokenOptionTests {
-    @Test("Where the keys of signed tokens are, and how long one counts")
-    func signed() {
-        let tokens = Outcome(["--auth-token=jwt,pub-key=/p,priv-key=/k,sign-method=RS256,ttl=1h30m"]).configuration.tokens
+    @Test("JWT options set the signing method, key files and TTL")
+    func jwtOptionsSetKeysAndTTL() {
+        let tokens = LaunchResult(["--auth-token=jwt,pub-key=/p,priv-key=/k,sign-method=RS256,ttl=1h30m"]).configuration.tokens
         #expect(tokens.method == "RS256" && tokens.publicKeyFile == "/p" && tokens.privateKeyFile == "/k" && tokens.secondsToLive == 5400)
-        #expect(Outcome(["--auth-token=simple"]).configuration.tokens == TokenOptions())
-        #expect(Outcome(["--auth-token-ttl=7"]).configuration.tokenSeconds == 7)
+        #expect(LaunchResult(["--auth-token=simple"]).configuration.tokens == TokenOptions())
+        #expect(LaunchResult(["--auth-token-ttl=7"]).configuration.tokenSeconds == 7)
     }
 
-    @Test("A certificate is as good as its public key")
-    func certificate() throws {
+    @Test("A certificate is accepted in place of the public key")
+    func certificateIsAcceptedAsPublicKey() throws {
         let directory = FileManager.default.temporaryDirectory.path + "/etclite-tokens-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let authority = try TestAuthority()
         for name in ["one", "other"] { try authority.issue(name).write(to: directory, as: name) }
         func tokens(_ certificate: String) -> TokenOptions {
-            Outcome(["--auth-token=jwt,pub-key=\(directory)/\(certificate).pem,priv-key=\(directory)/one-key.pem,sign-method=ES256"]).configuration.tokens
+            LaunchResult(["--auth-token=jwt,pub-key=\(directory)/\(certificate).pem,priv-key=\(directory)/one-key.pem,sign-method=ES256"]).configuration.tokens
         }
-        #expect(try tokens("one").key() != nil)
-        #expect(throws: StartupFailure.self) { try tokens("other").key() }
+        #expect(try tokens("one").makeProvider() != nil)
+        #expect(throws: StartupError.self) { try tokens("other").makeProvider() }
     }
 
-    @Test("What is none stops the start in etcd's words", arguments: ["JWT", "jwt", "jwt,sign-method=none", "jwt,sign-method", "jwt,ttl=1,ttl=2"])
-    func refused(text: String) {
-        let outcome = Outcome(["--auth-token=\(text)"])
+    @Test("Invalid options abort startup with etcd's message", arguments: ["JWT", "jwt", "jwt,sign-method=none", "jwt,sign-method", "jwt,ttl=1,ttl=2"])
+    func invalidTokenOptionsAreRejected(text: String) {
+        let outcome = LaunchResult(["--auth-token=\(text)"])
         #expect(outcome.code == 1 && outcome.lines.last?.hasSuffix("auth: invalid auth options") == true, "\(outcome.lines)")
     }
 
-    @Test("Durations as Go reads them")
-    func durations() {
+    @Test("Durations are parsed as in Go")
+    func durationsParseAsInGo() {
         let cases: [(String, Int64?)] = [
             ("0", 0), ("1.5s", 1_500_000_000), (".5s", 500_000_000), ("1.s", 1_000_000_000), ("1h2m", 3_720_000_000_000), ("-1ms", -1_000_000), ("5", nil),
             ("", nil), ("s", nil), ("10µs", 10_000), ("50ns", 50),

@@ -2,23 +2,23 @@ import Raft
 import Simulation
 import Storage
 import Testing
-import Wire
+import Codec
 
-@Suite("A log on a machine that loses power")
+@Suite("The log under power loss")
 struct PowerLossTests {
     private static let path = "/sim/m/log.db"
 
-    /// Elections, which change one word of a page, and small entries, in a WAL that begins anew again and again.
-    @Test("It opens after any loss of power, and holds what was acknowledged", arguments: UInt64(1)...12)
-    func opens(seed: UInt64) throws {
+    /// Writes term changes, which modify one word of a page, and small entries to a WAL that restarts frequently.
+    @Test("The log opens after any power loss and contains all acknowledged writes", arguments: UInt64(1)...12)
+    func logOpensAndKeepsAcknowledgedWritesAfterPowerLoss(seed: UInt64) throws {
         var files = SimulatedDisk.files
         files.logFrames = 80
-        try FileSystem.$simulated.withValue(files) { try play(seed) }
+        try FileSystem.$simulated.withValue(files) { try runCrashLoop(seed) }
     }
 
-    /// The start after the kill shows what the killed process had not come to sync, and a follower would vouch for it.
-    @Test("What a start finds is there after a loss of power, also when a kill came between write and sync", arguments: UInt64(1)...40)
-    func killedBeforeSync(seed: UInt64) throws {
+    /// After a kill, the next start sees writes that were never synced, and a follower would acknowledge them.
+    @Test("Entries seen at startup survive a power loss, even if a kill came between their write and their sync", arguments: UInt64(1)...40)
+    func entriesSeenAtStartSurvivePowerLoss(seed: UInt64) throws {
         try FileSystem.$simulated.withValue(SimulatedDisk.files) {
             let disk = SimulatedDisk(seed: seed)
             try LogStore.create(Self.path, identity: Identity(member: MemberID(1), cluster: MemberID(2), origin: "test"))
@@ -38,8 +38,8 @@ struct PowerLossTests {
         }
     }
 
-    private func play(_ seed: UInt64) throws {
-        var chance = SimulatedChance(seed: seed)
+    private func runCrashLoop(_ seed: UInt64) throws {
+        var random = SimulatedRandom(seed: seed)
         let disk = SimulatedDisk(seed: seed)
         let identity = Identity(member: MemberID(1), cluster: MemberID(2), origin: "test")
         try LogStore.create(Self.path, identity: identity)
@@ -50,12 +50,12 @@ struct PowerLossTests {
                 let store = try LogStore(Self.path)
                 #expect(store.hardState.term >= acknowledged.term && store.tail.position.index >= acknowledged.last)
                 acknowledged = (store.hardState.term, store.tail.position.index)
-                disk.crash("/sim/m", afterCalls: chance.within(1...60), seed: chance.next())
+                disk.crash("/sim/m", afterCalls: random.within(1...60), seed: random.next())
                 while true {
                     var entries: [LogEntry] = []
                     let term = Term(acknowledged.term.value + 1)
-                    if chance.happens(30) {
-                        let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0x76, count: chance.below(60)), request: 0)
+                    if random.happens(30) {
+                        let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0x76, count: random.below(60)), request: 0)
                         entries = [LogEntry(index: acknowledged.last.next, term: term, payload: payload)]
                     }
                     try store.write(HardState(term: term, vote: MemberID(1), commit: 0), entries)

@@ -13,8 +13,8 @@ struct SimulatedDiskTests {
         SimulatedDisk.files.read("/sim/m/\(name)", 0, 10_000).map { String(decoding: $0, as: UTF8.self) }
     }
 
-    @Test("A loss of power takes what was not synced, names included; a death of the process takes nothing")
-    func forgetting() {
+    @Test("A power loss drops unsynced data and directory entries; killing the process drops nothing")
+    func powerLossDropsUnsyncedDataButKillDoesNot() {
         let disk = SimulatedDisk(seed: 1)
         #expect(write("kept", to: "a") && SimulatedDisk.files.synchronize("/sim/m/a") && write(" lost", to: "a"))
         #expect(write("lost", to: "b"))
@@ -24,8 +24,8 @@ struct SimulatedDiskTests {
         #expect(text("a") == "kept" && text("b") == nil)
     }
 
-    @Test("What is kept of un-synced writes is a matter of the seed, and the same for the same seed")
-    func chance() {
+    @Test("The seed determines which unsynced writes survive")
+    func survivingWritesAreDeterminedBySeed() {
         var found: Set<String> = []
         for seed in UInt64(0)..<40 {
             var ends: [String] = []
@@ -45,7 +45,7 @@ struct SimulatedDiskTests {
     }
 
     @Test("A write over several sectors may be torn")
-    func tearing() {
+    func multiSectorWriteMayBeTorn() {
         var lengths: Set<Int> = []
         for seed in UInt64(0)..<60 {
             let disk = SimulatedDisk(seed: seed)
@@ -58,8 +58,8 @@ struct SimulatedDiskTests {
         #expect(lengths.contains(0) && lengths.contains(2048) && lengths.count > 2 && lengths.allSatisfy { $0 % 512 == 0 })
     }
 
-    @Test("A renaming happens whole or not at all")
-    func renaming() {
+    @Test("A rename is atomic")
+    func renameIsAtomic() {
         for seed in UInt64(0)..<20 {
             let disk = SimulatedDisk(seed: seed)
             _ = write("old", to: "a")
@@ -71,8 +71,8 @@ struct SimulatedDiskTests {
         }
     }
 
-    @Test("A full disk refuses to grow a file; old and empty disks come back as asked")
-    func fullOldEmpty() {
+    @Test("A full disk refuses to grow a file, and a volume can be restored or wiped")
+    func fullDiskRejectsGrowthAndVolumeCanBeRestoredOrWiped() {
         let disk = SimulatedDisk(seed: 1)
         _ = write("old", to: "a")
         let image = disk.save(volume)
@@ -86,8 +86,8 @@ struct SimulatedDiskTests {
         #expect(text("a") == nil)
     }
 
-    @Test("SQLite keeps every commit that it has synced, wherever the power fails", arguments: UInt64(1)...30)
-    func commits(seed: UInt64) throws {
+    @Test("SQLite keeps every synced commit, whenever the power fails", arguments: UInt64(1)...30)
+    func syncedCommitsSurvivePowerLoss(seed: UInt64) throws {
         let disk = SimulatedDisk(seed: seed)
         var committed: Int64 = 0
         for round in UInt64(0)..<4 {
@@ -96,7 +96,7 @@ struct SimulatedDiskTests {
                 let writer = try Connection(path, as: .durableWriter)
                 try writer.execute("CREATE TABLE IF NOT EXISTS t(n INTEGER)")
                 let reader = try Connection(path, as: .reader)
-                // Recovery may have found one that was never confirmed, as it was on its way when the power failed.
+                // Recovery may find an unacknowledged commit that was in progress when the power failed.
                 let found = try reader.integer("SELECT max(n) FROM t") ?? 0
                 #expect(found == committed || found == committed + 1)
                 committed = found
@@ -115,9 +115,9 @@ struct SimulatedDiskTests {
     }
 
     @Test(
-        "A checkpoint that finds no room has lost nothing, with a reader in its way or without",
-        arguments: [ConnectionProfile.durableWriter, .viewWriter], [false, true])
-    func fullDuringCheckpoint(profile: ConnectionProfile, hasReader: Bool) throws {
+        "A checkpoint on a full disk loses nothing, with or without a blocking reader",
+        arguments: [ConnectionProfile.durableWriter, .stateWriter], [false, true])
+    func checkpointOnFullDiskLosesNothing(profile: ConnectionProfile, hasReader: Bool) throws {
         let disk = SimulatedDisk(seed: 1)
         let path = volume + "/test.db"
         let writer = try Connection(path, as: profile)
@@ -129,7 +129,7 @@ struct SimulatedDiskTests {
         try writer.execute("CREATE TABLE t(value BLOB)")
         try writer.checkpoint(.restart)
         for _ in 0..<5 {
-            // Less than what a checkpoint writes at once.
+            // Less than a checkpoint writes in one call.
             try insert(4)
             let reader = hasReader ? try Connection(path, as: .reader) : nil
             defer { reader?.close() }
@@ -150,24 +150,24 @@ struct SimulatedDiskTests {
         #expect(try file.text("PRAGMA integrity_check") == "ok")
     }
 
-    @Test("What is committed to the tree's file reaches the disk little by little, also in a new file: never more than about a MiB waits")
-    func littleByLittle() throws {
+    @Test("Commits to the state database are synced incrementally, even in a new file: at most about 1 MiB is unsynced")
+    func stateDatabaseSyncsIncrementally() throws {
         let disk = SimulatedDisk(seed: 1)
         let path = volume + "/test.db"
-        let writer = try Connection(path, as: .viewWriter)
+        let writer = try Connection(path, as: .stateWriter)
         try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
         for row in 1...100 { try writer.execute("INSERT INTO t VALUES (\(row), randomblob(50000))") }
         disk.crash(volume, seed: 1, keep: .nothing)
-        let rows = try Connection(path, as: .viewWriter).integer("SELECT count(*) FROM t") ?? 0
+        let rows = try Connection(path, as: .stateWriter).integer("SELECT count(*) FROM t") ?? 0
         #expect((75..<100).contains(rows), "\(rows)")
     }
 
-    @Test("A commit that fails behind its last frame frees no page: a checkpoint copies what is still in use")
-    func failedCommit() throws {
+    @Test("A commit that fails after its last frame frees no page, so a checkpoint copies all pages still in use")
+    func failedCommitFreesNoPages() throws {
         let disk = SimulatedDisk(seed: 1)
         let path = volume + "/test.db"
         do {
-            // The WAL gets its size and begins anew, so that its index is small when it is opened again.
+            // Grow the WAL and restart it, so that its index is small when it is reopened.
             let first = try Connection(path, as: .durableWriter)
             try first.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
             for size in [6_000_000, 0] { try first.execute("INSERT OR REPLACE INTO t VALUES (0, zeroblob(\(size)))") }

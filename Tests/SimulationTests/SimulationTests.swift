@@ -4,26 +4,26 @@ import Testing
 
 @Suite("Simulated clusters")
 struct SimulationTests {
-    /// Short, so that a debug build runs several in a few seconds; `tools/simulate` runs the long ones.
+    /// Short runs, so that a debug build completes several in a few seconds. `tools/simulate` runs the long ones.
     private func settings(of seed: UInt64) -> SimulationSettings {
-        var chance = SimulatedChance(seed: seed)
-        var settings = SimulationSettings(drawnFrom: &chance)
+        var random = SimulatedRandom(seed: seed)
+        var settings = SimulationSettings(drawnFrom: &random)
         settings.safetyPhase = 20_000_000
         settings.thinkTime = 1_000...200_000
         settings.faultPause = 200_000...3_000_000
         return settings
     }
 
-    @Test("Nothing breaks in a few seeds", arguments: UInt64(1)...6)
-    func seeds(seed: UInt64) {
+    @Test("A few sample seeds have no violations", arguments: UInt64(1)...6)
+    func sampleSeedsHaveNoViolations(seed: UInt64) {
         let outcome = World.run(seed: seed, settings: settings(of: seed))
         #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
-        #expect(outcome.answered > 0)
+        #expect(outcome.completed > 0)
     }
 
-    @Test("Old disks come back, and do no harm where the others know what they have forgotten")
-    func oldDisks() {
-        var comebacks = 0
+    @Test("A disk rollback is safe when the other members have the lost state")
+    func diskRollbackIsSafeWhenOthersHaveTheLostState() {
+        var rollbacks = 0
         for seed in UInt64(1)...4 {
             var settings = settings(of: seed)
             settings.members = 3
@@ -31,27 +31,27 @@ struct SimulationTests {
             settings.faults = [.oldDisk, .oldDisk, .kill, .crash, .leaderAlone, .slowDisk]
             let outcome = World.run(seed: seed, settings: settings)
             #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
-            comebacks += outcome.faults[.oldDisk] ?? 0
+            rollbacks += outcome.faults[.oldDisk] ?? 0
         }
-        #expect(comebacks > 1)
+        #expect(rollbacks > 1)
     }
 
-    @Test("The leader's disk is full, or all are: a majority with room is served, and no election follows the other", arguments: [
-        (FaultKind.fullLeader, "full leaders that had found it"), (.allFull, "times that all were full"),
+    @Test("With the leader's disk or all disks full, a majority with space serves clients and there is no election storm", arguments: [
+        (FaultKind.fullLeader, "full leaders that had detected it"), (.allFull, "periods with all disks full"),
     ])
-    func fullDisks(kind: FaultKind, counted: String) {
+    func fullDisksCauseNoOutageOrElectionStorm(kind: FaultKind, countName: String) {
         var settings = SimulationSettings()
         settings.safetyPhase = 150_000_000
         settings.thinkTime = 20_000...600_000
-        settings.valueBytesMax = 3_000
+        settings.maxValueBytes = 3_000
         settings.logFrames = 80
-        // A log that is cut often has room inside.
-        settings.entriesBetweenCuts = 10_000
+        // A frequently compacted log has free pages and would not notice the full disk.
+        settings.entriesBetweenCompactions = 10_000
         settings.faultPause = 45_000_000...50_000_000
         settings.faults = [kind]
         let outcome = World.run(seed: 1, settings: settings)
         #expect(outcome.violation == nil, "\(outcome.violation?.description ?? "")")
-        #expect(outcome.counts[counted, default: 0] > 0, "\(outcome.counts)")
+        #expect(outcome.counts[countName, default: 0] > 0, "\(outcome.counts)")
     }
 
     @Test("With readers that block checkpoints and with deleted WALs, a member recovers everything or refuses to start")
@@ -77,8 +77,8 @@ struct SimulationTests {
         settings.members = 1
         settings.safetyPhase = 40_000_000
         settings.thinkTime = 1_000...100_000
-        settings.valueBytesMax = 3_000
-        (settings.entriesBetweenCuts, settings.entriesKept) = (50, 0)
+        settings.maxValueBytes = 3_000
+        (settings.entriesBetweenCompactions, settings.entriesKept) = (50, 0)
         settings.faultPause = 500_000...3_000_000
         settings.faults = [.kill, .crash, .crashInWrite, .fullDisk]
         let outcome = World.run(seed: 1, settings: settings)
@@ -86,8 +86,8 @@ struct SimulationTests {
         #expect(outcome.counts["log space reclaimed", default: 0] > 0, "\(outcome.counts)")
     }
 
-    @Test("A seed does the same each time")
-    func digest() {
+    @Test("A seed always produces the same run")
+    func runIsDeterministic() {
         let first = World.run(seed: 7, settings: settings(of: 7))
         let second = World.run(seed: 7, settings: settings(of: 7))
         #expect(first.digest == second.digest)
@@ -95,58 +95,58 @@ struct SimulationTests {
     }
 }
 
-@Suite("Simulated clusters: what must go on, and how soon")
+@Suite("Simulated clusters: liveness and failover time")
 struct SimulatedProgressTests {
-    @Test("A leader that dies silently, all others being well, is followed within a second, almost always within half of one")
-    func silentDeath() {
-        var gaps: [UInt64] = []
+    @Test("After a silent leader failure with healthy followers, the median failover takes less than half a second")
+    func silentLeaderFailureFailsOverQuickly() {
+        var failoverTimes: [UInt64] = []
         for seed in UInt64(1)...3 {
             var settings = SimulationSettings(faults: [.silentDeath])
             settings.safetyPhase = 600_000_000
             let outcome = World.run(seed: seed, settings: settings)
             #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
-            gaps += outcome.silentGaps
+            failoverTimes += outcome.failoverTimes
         }
-        #expect(gaps.count >= 10)
-        // Virtual time: no test machine is too slow for it.
-        #expect(gaps.sorted()[gaps.count / 2] < 500_000)
+        #expect(failoverTimes.count >= 10)
+        // This is virtual time, so a slow test host cannot make it fail.
+        #expect(failoverTimes.sorted()[failoverTimes.count / 2] < 500_000)
     }
 
-    @Test("Values of a megabyte on links of a megabyte a second: no election but the first, and everybody gets on")
-    func slowLinks() {
+    @Test("Values of 1 MB on links of 1 MB/s cause no further elections, and clients make progress")
+    func largeValuesOnSlowLinksCauseNoElections() {
         for seed in UInt64(1)...2 {
             var settings = SimulationSettings()
             settings.bytesPerSecond = 1_000_000
-            settings.valueBytesMax = 1_200_000
+            settings.maxValueBytes = 1_200_000
             settings.clients = 2
             settings.requestTimeout = 20_000_000
             settings.safetyPhase = 60_000_000
             let outcome = World.run(seed: seed, settings: settings)
             #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
-            #expect((1...2).contains(outcome.counts["elections"] ?? 0) && outcome.answered > 20, "\(outcome.counts)")
+            #expect((1...2).contains(outcome.counts["elections"] ?? 0) && outcome.completed > 20, "\(outcome.counts)")
         }
     }
 
-    @Test("A member whose snapshots take longer than the log is kept catches up under load, with a few of them")
-    func slowSnapshots() {
+    @Test("A member whose snapshots take longer than the log is retained catches up under load after a few of them")
+    func memberCatchesUpDespiteSlowSnapshots() {
         var settings = SimulationSettings(faults: [.crash])
         settings.snapshotTime = 10_000_000...10_000_000
         settings.thinkTime = 20_000...700_000
-        // In that time about 60 entries come. At first the log is held for 8 cuts, so for 40.
-        settings.entriesBetweenCuts = 5
+        // About 60 entries arrive during one transfer. Initially the log is pinned for 8 compactions, or 40 entries.
+        settings.entriesBetweenCompactions = 5
         settings.entriesKept = 0
         settings.faultPause = 100_000_000...100_000_000
         settings.safetyPhase = 295_000_000
         let outcome = World.run(seed: 1, settings: settings)
         #expect(outcome.violation == nil, "\(outcome.violation?.description ?? "")")
         let (crashes, sent) = (outcome.faults[.crash] ?? 0, outcome.counts["snapshots sent"] ?? 0)
-        // Without an end there would be one each ten seconds.
+        // If the member never caught up, there would be one snapshot every ten seconds.
         #expect(crashes > 0 && sent > crashes && sent <= 4 * crashes, "\(crashes) crashes, \(outcome.counts)")
     }
 
-    @Test("A majority that does nothing is found out")
-    func idleMajority() {
-        // Nobody misses a leader for an hour.
+    @Test("A majority that makes no progress is detected")
+    func stalledMajorityIsDetected() {
+        // With this timeout, no follower notices a failed leader for an hour.
         var settings = SimulationSettings(faults: [.silentDeath])
         settings.core = CoreSettings(electionMilliseconds: 3_600_000)
         settings.faultPause = 30_000_000...40_000_000

@@ -4,16 +4,16 @@ import Testing
 
 @testable import Storage
 
-@Suite("Closures that threads share")
+@Suite("Hook")
 struct HookTests {
-    @Test("The stack is no deeper at a later call than at the first; one that is taken away is not called")
-    func depth() {
+    @Test("The stack depth does not grow with each call, and a cleared hook is not called")
+    func stackDepthStaysConstantAndClearedHookIsNotCalled() {
         let depths = Mutex<[Int]>([])
-        let abandonment = Abandonment()
-        abandonment.pace { depths.withLock { $0.append(Thread.callStackReturnAddresses.count) } }
-        for _ in 0..<10 { _ = abandonment.isAbandonedAfterPause() }
-        abandonment.pace(by: nil)
-        _ = abandonment.isAbandonedAfterPause()
+        let cancellation = CancellationToken()
+        cancellation.throttle { depths.withLock { $0.append(Thread.callStackReturnAddresses.count) } }
+        for _ in 0..<10 { _ = cancellation.isCancelledAfterPause() }
+        cancellation.throttle(by: nil)
+        _ = cancellation.isCancelledAfterPause()
         let found = depths.withLock { $0 }
         #expect(found.count == 10 && Set(found).count == 1, "\(found)")
     }

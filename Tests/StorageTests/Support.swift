@@ -1,15 +1,15 @@
-import Keyspace
+import V2Store
 import Raft
 import SQLite
 import Storage
 import TestSupport
-import Wire
+import Codec
 
 extension TreePath: ExpressibleByStringLiteral {
     public init(stringLiteral text: String) { self.init(text) }
 }
 
-/// Logs and what is in them.
+/// Helpers that build logs and entries.
 enum Logs {
     static let identity = Identity(member: MemberID(0xab), cluster: MemberID(0xcd), origin: "test")
 
@@ -24,7 +24,7 @@ enum Logs {
 
     static func entries(_ range: ClosedRange<UInt64>, term: Term = 1) -> [LogEntry] { range.map { entry($0, term: term) } }
 
-    /// A new log without the room that a server's log is given, so that copies are small.
+    /// Creates a log without a preallocated WAL, so that copies are small.
     static func createSmall(_ path: String) throws {
         try LogStore.create(path, identity: identity, hardState: HardState(term: 5))
         let connection = try Connection(path, as: .durableWriter)
@@ -33,27 +33,27 @@ enum Logs {
         connection.close()
     }
 
-    /// Of a frame in the WAL: its header and a page.
+    /// The size of a WAL frame: its header and a page.
     static let frameBytes = 24 + 1024
 
-    /// Bytes of the WAL up to the end of the last commit; room that it was given ahead may follow.
+    /// The WAL's size up to the end of the last commit; preallocated space may follow.
     static func walBytes(_ path: String) throws -> Int {
         let verdict = try WALFile.inspect(path + "-wal")
-        guard case .sound(let frames) = verdict else { throw StorageError.refused("the WAL of \(path) is not whole: \(verdict)") }
+        guard case .intact(let frames) = verdict else { throw StorageError.rejected("the WAL of \(path) is not intact: \(verdict)") }
         return 32 + frames * frameBytes
     }
 
-    /// Everything that is kept, read through the chain from the cut.
+    /// All retained entries, verified from the compaction point on.
     static func contents(of store: LogStore) throws -> [LogEntry] {
-        try store.entries(after: store.cut.position.index, limit: .max)
+        try store.entries(after: store.compactionPoint.position.index, limit: .max)
     }
 }
 
-/// A database and its WAL, as they lie on the disk at one moment: what a crash of the process leaves.
+/// A database and its WAL as they are on disk at one instant, as a process crash would leave them.
 struct DiskImage {
     var main: [UInt8]
     var wal: [UInt8]
-    /// The index of the WAL, which a death of the process leaves, too; empty: there is none.
+    /// The WAL index, which also survives a process crash; empty if there is none.
     var index: [UInt8] = []
 
     init(main: [UInt8], wal: [UInt8]) {
@@ -61,7 +61,7 @@ struct DiskImage {
         self.wal = wal
     }
 
-    /// Takes the picture while the file is open.
+    /// Captures the files while the database is open.
     init(of path: String, withIndex: Bool = false) throws {
         main = try Files.read(path)
         if withIndex { index = try Files.read(path + "-shm") }
@@ -76,59 +76,59 @@ struct DiskImage {
     }
 }
 
-/// A tree file with the applier over it, as the apply thread has them.
-final class TreeBench {
+/// A state database with a state machine on top, as the apply thread has them.
+final class StateFixture {
     let path: String
     let historyEvents: Int
-    private(set) var store: TreeStore
-    private(set) var file: TreeReader
-    private(set) var applier: EntryApplier
-    private var waiting: TreeLayer?
-    private var counted = StateHash()
-    private let countedMax: Int?
+    private(set) var store: StateWriter
+    private(set) var reader: StateReader
+    private(set) var stateMachine: StateMachine
+    private var frozen: WriteBuffer?
+    private var removedHash = StateHash()
+    private let maxHashedSubtreeNodes: Int?
 
-    init(_ path: String, historyEvents: Int = 1000, countedMax: Int? = nil) throws {
+    init(_ path: String, historyEvents: Int = 1000, maxHashedSubtreeNodes: Int? = nil) throws {
         self.path = path
-        self.countedMax = countedMax
+        self.maxHashedSubtreeNodes = maxHashedSubtreeNodes
         self.historyEvents = historyEvents
-        store = try TreeStore(path, historyEvents: historyEvents)
-        file = try TreeReader(path: path, as: .reader)
-        applier = try EntryApplier(file: file, historyEvents: historyEvents, countedMax: countedMax)
+        store = try StateWriter(path, historyEvents: historyEvents)
+        reader = try StateReader(path: path, as: .reader)
+        stateMachine = try StateMachine(reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
     }
 
-    /// Gives the gathered changes out to be written; nothing when a layer is out already.
-    func freeze() { if waiting == nil { waiting = applier.freeze() } }
+    /// Freezes the write buffer, unless one is already frozen.
+    func freeze() { if frozen == nil { frozen = stateMachine.freeze() } }
 
-    /// The layer that is out reaches the file, and the applier does not know yet.
+    /// Commits the frozen buffer without notifying the state machine.
     func write() throws {
-        guard let layer = waiting else { return }
-        counted = try store.write(layer)
+        guard let buffer = frozen else { return }
+        removedHash = try store.write(buffer)
     }
 
-    func noticeWritten() {
-        if waiting != nil { _ = applier.written(counted: counted) }
-        waiting = nil
+    func completeFlush() {
+        if frozen != nil { _ = stateMachine.completeFlush(removedHash: removedHash) }
+        frozen = nil
     }
 
     func finishWriting() throws {
         try write()
-        noticeWritten()
+        completeFlush()
     }
 
     func flush() throws {
-        if waiting != nil { try finishWriting() }
-        try applier.flush(to: store)
+        if frozen != nil { try finishWriting() }
+        try stateMachine.flush(to: store)
     }
 
-    /// Stops in order and starts again.
+    /// Shuts down cleanly and reopens.
     func restart() throws {
         try flush()
         try store.close()
-        store = try TreeStore(path, historyEvents: historyEvents)
-        file = try TreeReader(path: path, as: .reader)
-        let watched = applier.watched
-        applier = try EntryApplier(file: file, historyEvents: historyEvents, countedMax: countedMax)
-        applier.watched = watched
+        store = try StateWriter(path, historyEvents: historyEvents)
+        reader = try StateReader(path: path, as: .reader)
+        let watched = stateMachine.watched
+        stateMachine = try StateMachine(reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
+        stateMachine.watched = watched
     }
 
     func close() throws {
@@ -137,7 +137,7 @@ final class TreeBench {
     }
 }
 
-/// Every row of a tree file as text.
+/// The v2, state and member rows of a state database, as text.
 func dump(_ path: String) throws -> [String] {
     let connection = try Connection(path, as: .reader)
     var lines: [String] = []
@@ -151,10 +151,10 @@ func dump(_ path: String) throws -> [String] {
     return lines
 }
 
-/// Random commands over few names, so that they meet: deep paths, hidden ones, directories, TTLs, conditions.
+/// Generates random commands over few names, so that they collide: deep and hidden paths, directories, TTLs and conditions.
 struct CommandSource {
     var generator: SeededGenerator
-    /// Time of the next entry, seconds.
+    /// The time of the next entry, in seconds.
     private(set) var now: Int64 = 1_000
     private(set) var nextIndex: UInt64
 
@@ -165,10 +165,10 @@ struct CommandSource {
 
     mutating func chance(_ percent: Int) -> Bool { Int.random(in: 0..<100, using: &generator) < percent }
 
-    mutating func path(depthMax: Int = 4) -> TreePath {
+    mutating func path(maxDepth: Int = 4) -> TreePath {
         let names = ["a", "b", "c", "_h", "a0", "a!"]
         var path = TreePath.root
-        for _ in 0..<Int.random(in: 1...depthMax, using: &generator) {
+        for _ in 0..<Int.random(in: 1...maxDepth, using: &generator) {
             path = path.child(Array((names.randomElement(using: &generator) ?? "a").utf8))
         }
         return path
@@ -181,11 +181,11 @@ struct CommandSource {
             .compareAndDelete, .expire,
         ]
         var command = Command(operations.randomElement(using: &generator) ?? .set, path())
-        if command.operation == .delete { command.path = path(depthMax: 2) }
+        if command.operation == .delete { command.path = path(maxDepth: 2) }
         if command.operation != .delete, command.operation != .expire {
-            // Some stand in the row of their node, some beside it, and one may come after the other.
-            let lengthMax = chance(70) ? 12 : 300
-            command.value = (0..<Int.random(in: 0...lengthMax, using: &generator)).map { _ in
+            // Mix inline values with long ones that go to the value log.
+            let maxLength = chance(70) ? 12 : 300
+            command.value = (0..<Int.random(in: 0...maxLength, using: &generator)).map { _ in
                 UInt8.random(in: 0...255, using: &generator)
             }
             if chance(25) { command.expiration = (now + Int64.random(in: 0...40, using: &generator)) * 1_000_000_000 }

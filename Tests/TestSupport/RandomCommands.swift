@@ -1,18 +1,19 @@
-import Revisions
+import MVCC
 
-/// Commands for a store with revisions over a few keys, leases and revisions, so that they often meet; none that a door would refuse.
+/// Generates random MVCC commands over few keys, leases and revisions, so that they often conflict. All pass the API's
+/// validation.
 package struct RandomCommands {
     private let keys: [[UInt8]]
     private let values: [[UInt8]]
 
-    /// - Parameter valueBytes: the length of the longest value.
+    /// - Parameter valueBytes: The length of the longest value.
     package init(keys: Int = 12, valueBytes: Int = 3) {
         let names = ["a", "b", "a/", "a/b", "a/b/c", "a/c", "\0", "a\0", "b/a", "b/b", "c/", "zz"]
         self.keys = (0..<max(1, keys)).map { Array(names[$0 % names.count].utf8) + ($0 < names.count ? [] : Array("\($0)".utf8)) }
         values = [0, 1, 2, valueBytes / 2, valueBytes].map { Array(repeating: UInt8(ascii: "v"), count: $0) } + [[0xff]]
     }
 
-    package func next(_ random: inout SeededGenerator, current: Int64, compacted: Int64) -> RevisionCommand {
+    package func next(_ random: inout SeededGenerator, current: Int64, compacted: Int64) -> MVCCCommand {
         switch random.below(40) {
         case 0, 1: return .grant(lease: lease(&random), seconds: Int64(random.below(100)))
         case 2: return .revoke(leases: (0...random.below(3)).map { _ in lease(&random) }, isExpiry: random.chance(50))
@@ -36,7 +37,7 @@ package struct RandomCommands {
         request.keepsValue = random.chance(10)
         request.keepsLease = random.chance(10)
         if request.keepsValue { request.value = [] }
-        // Which of two reasons is told depends on whether it is in a transaction.
+        // Avoid requests with two possible errors: which one is reported depends on whether the put is in a transaction.
         if !request.keepsValue, !request.keepsLease, random.chance(25) { request.lease = lease(&random) }
         return request
     }
@@ -82,7 +83,8 @@ package struct RandomCommands {
         return Compare(random.chance(70) ? KeyRange(key(&random)) : keyRange(&random), random.pick([.equal, .greater, .less, .notEqual]), subject)
     }
 
-    /// - Parameter written: what other operations write that may be done as well; no key is written twice, unless all from one on are deleted.
+    /// - Parameter written: The ranges written by other operations that may also execute. No key is written twice, except by an
+    ///   open-ended delete.
     private func txn(
         _ random: inout SeededGenerator, depth: Int, current: Int64, compacted: Int64, _ written: inout [KeyRange]
     ) -> Operation {

@@ -1,8 +1,8 @@
 import Glibc
 
-/// A socket that sends and expects bytes, blocking, with a time limit on everything.
+/// A blocking TCP client that sends and receives raw bytes, with a timeout on every operation.
 package final class RawClient {
-    package struct Failure: Error {
+    package struct RawClientError: Error {
         package let text: String
 
         package init(text: String) { self.text = text }
@@ -12,10 +12,10 @@ package final class RawClient {
     package private(set) var received: [UInt8] = []
 
     /// - Parameters:
-    ///   - isIPv6: to `::1`.
-    ///   - receiveBytes: what the system keeps for it; nil: as much as it likes, which may be many megabytes.
+    ///   - isIPv6: Connects to `::1`.
+    ///   - receiveBytes: The size of the socket's receive buffer; nil for the system default, which may grow to many megabytes.
     package init(port: Int, seconds: Int = 10, isIPv6: Bool = false, receiveBytes: Int32? = nil) throws {
-        // Children that are started meanwhile would keep it open.
+        // Close on exec, or child processes would keep the socket open.
         descriptor = socket(isIPv6 ? AF_INET6 : AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         var limit = timeval(tv_sec: seconds, tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
@@ -35,7 +35,7 @@ package final class RawClient {
             address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
             result = Self.connect(descriptor, &address)
         }
-        if result != 0 { throw Failure(text: "connect: errno \(errno)") }
+        if result != 0 { throw RawClientError(text: "connect: errno \(errno)") }
     }
 
     private static func connect<Address>(_ descriptor: Int32, _ address: inout Address) -> Int32 {
@@ -46,7 +46,7 @@ package final class RawClient {
         }
     }
 
-    /// One that was accepted.
+    /// Wraps an accepted socket.
     package init(descriptor: Int32) {
         self.descriptor = descriptor
         var limit = timeval(tv_sec: 20, tv_usec: 0)
@@ -54,10 +54,10 @@ package final class RawClient {
         setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
     }
 
-    /// Closes now, without sending what is left.
+    /// Shuts down both directions at once.
     package func hangUp() { shutdown(descriptor, Int32(SHUT_RDWR)) }
 
-    /// As a process that is killed with bytes unread: the other side hears that there is nobody any more.
+    /// Closes with a TCP reset, like a process that is killed with unread data.
     package func reset() {
         var now = linger(l_onoff: 1, l_linger: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_LINGER, &now, socklen_t(MemoryLayout<linger>.size))
@@ -67,7 +67,7 @@ package final class RawClient {
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    /// - Returns: False when the other side has closed meanwhile.
+    /// - Returns: False if the peer has closed the connection.
     @discardableResult
     package func send(_ bytes: [UInt8]) -> Bool {
         var sent = 0
@@ -86,58 +86,58 @@ package final class RawClient {
 
     package func endOutput() { shutdown(descriptor, Int32(SHUT_WR)) }
 
-    /// Reads more; false at the end.
+    /// Reads more bytes into `received`. Returns false at the end of the stream.
     package func fill() throws -> Bool {
-        var piece = [UInt8](repeating: 0, count: 65536)
-        let count = recv(descriptor, &piece, piece.count, 0)
+        var chunk = [UInt8](repeating: 0, count: 65536)
+        let count = recv(descriptor, &chunk, chunk.count, 0)
         if count == 0 || count < 0 && errno == ECONNRESET { return false }
-        if count < 0 { throw Failure(text: "recv: errno \(errno) after \(String(decoding: received, as: UTF8.self))") }
-        received += piece[..<count]
+        if count < 0 { throw RawClientError(text: "recv: errno \(errno) after \(String(decoding: received, as: UTF8.self))") }
+        received += chunk[..<count]
         return true
     }
 
-    /// Takes what has arrived through the first occurrence of `mark`, waiting for it.
-    package func take(through mark: String) throws -> String {
-        let mark = Array(mark.utf8)
+    /// Waits for `delimiter` and consumes everything up to and including its first occurrence.
+    package func receive(through delimiter: String) throws -> String {
+        let delimiter = Array(delimiter.utf8)
         var searched = 0
         while true {
-            if let end = Self.end(of: mark, in: received, from: searched) {
+            if let end = Self.end(of: delimiter, in: received, from: searched) {
                 defer { received.removeFirst(end) }
                 return String(decoding: received[..<end], as: UTF8.self)
             }
-            searched = max(0, received.count - mark.count)
-            if try !fill() { throw Failure(text: "closed after \(String(decoding: received, as: UTF8.self))") }
+            searched = max(0, received.count - delimiter.count)
+            if try !fill() { throw RawClientError(text: "closed after \(String(decoding: received, as: UTF8.self))") }
         }
     }
 
-    package func take(_ count: Int) throws -> [UInt8] {
+    package func receive(_ count: Int) throws -> [UInt8] {
         while received.count < count {
-            if try !fill() { throw Failure(text: "closed after \(received.count) bytes") }
+            if try !fill() { throw RawClientError(text: "closed after \(received.count) bytes") }
         }
         defer { received.removeFirst(count) }
         return Array(received[..<count])
     }
 
-    package func takeAll() throws -> String {
+    package func receiveAll() throws -> String {
         while try fill() {}
         defer { received = [] }
         return String(decoding: received, as: UTF8.self)
     }
 
-    /// One answer with a content length, without its `Date`, lines ending in LF.
-    package func answer(isHead: Bool = false) throws -> String {
-        let head = try take(through: "\r\n\r\n")
+    /// Reads one HTTP response with a `Content-Length`. Removes `Date` and converts the line ends of the head to LF.
+    package func receiveResponse(isHead: Bool = false) throws -> String {
+        let head = try receive(through: "\r\n\r\n")
         var lines = head.split(separator: "\r\n", omittingEmptySubsequences: true).map(String.init)
         lines.removeAll { $0.hasPrefix("Date: ") }
         let length = lines.first { $0.hasPrefix("Content-Length: ") }.flatMap { Int($0.dropFirst(16)) } ?? 0
-        let body = isHead ? "" : String(decoding: try take(length), as: UTF8.self)
+        let body = isHead ? "" : String(decoding: try receive(length), as: UTF8.self)
         return lines.joined(separator: "\n") + "\n\n" + body
     }
 
-    private static func end(of mark: [UInt8], in bytes: [UInt8], from first: Int) -> Int? {
-        guard bytes.count >= first + mark.count else { return nil }
-        for start in first...(bytes.count - mark.count) where bytes[start] == mark[0] {
-            if bytes[start..<(start + mark.count)].elementsEqual(mark) { return start + mark.count }
+    private static func end(of delimiter: [UInt8], in bytes: [UInt8], from first: Int) -> Int? {
+        guard bytes.count >= first + delimiter.count else { return nil }
+        for start in first...(bytes.count - delimiter.count) where bytes[start] == delimiter[0] {
+            if bytes[start..<(start + delimiter.count)].elementsEqual(delimiter) { return start + delimiter.count }
         }
         return nil
     }

@@ -1,12 +1,12 @@
 import Glibc
 
-/// The plain shell of SQLite, which knows nothing of this program.
+/// Runs the stock `sqlite3` shell, which has none of etclite's extensions.
 package enum Shell {
     package static var path: String? { ["/usr/bin/sqlite3", "/usr/local/bin/sqlite3"].first { access($0, X_OK) == 0 } }
 
-    /// What the shell prints, errors too.
+    /// Returns the shell's output, including errors.
     package static func run(_ database: String, _ sql: String) throws -> String {
-        guard let path else { throw SystemFailure(call: "no sqlite3", code: ENOENT) }
+        guard let path else { throw SystemCallError(call: "no sqlite3", code: ENOENT) }
         var pipes: [Int32] = [0, 0]
         pipe(&pipes)
         var actions = posix_spawn_file_actions_t()
@@ -24,7 +24,7 @@ package enum Shell {
         defer { for argument in arguments { free(argument) } }
         let result = posix_spawn(&child, launcher, &actions, nil, &arguments, environ)
         close(pipes[1])
-        guard result == 0 else { throw SystemFailure(call: "posix_spawn", code: result) }
+        guard result == 0 else { throw SystemCallError(call: "posix_spawn", code: result) }
         var output: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4096)
         while true {

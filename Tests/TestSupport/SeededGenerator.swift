@@ -1,10 +1,10 @@
 import Raft
 
-/// What tests draw from a seed.
+/// A deterministic random number generator with helpers for tests.
 package struct SeededGenerator: RandomNumberGenerator {
-    private var numbers: SeededNumbers
+    private var numbers: SplitMix64
 
-    package init(seed: UInt64) { numbers = SeededNumbers(seed: seed) }
+    package init(seed: UInt64) { numbers = SplitMix64(seed: seed) }
 
     package mutating func next() -> UInt64 { numbers.next() }
 
@@ -14,10 +14,10 @@ package struct SeededGenerator: RandomNumberGenerator {
         elements[Int.random(in: 0..<elements.count, using: &self)]
     }
 
-    /// True once in `count` times.
+    /// True with probability 1/`count`.
     package mutating func once(in count: Int) -> Bool { Int.random(in: 0..<count, using: &self) == 0 }
 
-    /// - Parameter bound: above zero.
+    /// - Parameter bound: Must be positive.
     package mutating func below(_ bound: Int) -> Int { Int.random(in: 0..<bound, using: &self) }
 
     package mutating func bytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(truncatingIfNeeded: next()) } }

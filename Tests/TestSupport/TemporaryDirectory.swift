@@ -1,12 +1,12 @@
 import Glibc
 
-/// A directory that goes away with the test.
+/// A temporary directory that is removed on deinitialisation.
 package final class TemporaryDirectory: Sendable {
     package let path: String
 
     package init() throws {
         var template = Array("/tmp/etclite-test-XXXXXX".utf8CString)
-        guard mkdtemp(&template) != nil else { throw SystemFailure(call: "mkdtemp", code: errno) }
+        guard mkdtemp(&template) != nil else { throw SystemCallError(call: "mkdtemp", code: errno) }
         path = String(decoding: template.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
@@ -30,7 +30,7 @@ package final class TemporaryDirectory: Sendable {
     }
 }
 
-package struct SystemFailure: Error {
+package struct SystemCallError: Error {
     package let call: String
     package let code: Int32
 
@@ -43,7 +43,7 @@ package struct SystemFailure: Error {
 package enum Files {
     package static func read(_ path: String) throws -> [UInt8] {
         let descriptor = open(path, O_RDONLY)
-        guard descriptor >= 0 else { throw SystemFailure(call: "open \(path)", code: errno) }
+        guard descriptor >= 0 else { throw SystemCallError(call: "open \(path)", code: errno) }
         defer { close(descriptor) }
         var status = stat()
         fstat(descriptor, &status)
@@ -53,7 +53,7 @@ package enum Files {
             let count = bytes.withUnsafeMutableBytes {
                 pread(descriptor, $0.baseAddress?.advanced(by: done), $0.count - done, off_t(done))
             }
-            guard count > 0 else { throw SystemFailure(call: "read \(path)", code: errno) }
+            guard count > 0 else { throw SystemCallError(call: "read \(path)", code: errno) }
             done += count
         }
         return bytes
@@ -61,17 +61,17 @@ package enum Files {
 
     package static func write(_ bytes: [UInt8], to path: String) throws {
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC, 0o600)
-        guard descriptor >= 0 else { throw SystemFailure(call: "open \(path)", code: errno) }
+        guard descriptor >= 0 else { throw SystemCallError(call: "open \(path)", code: errno) }
         defer { close(descriptor) }
-        guard Glibc.write(descriptor, bytes, bytes.count) == bytes.count else { throw SystemFailure(call: "write", code: errno) }
+        guard Glibc.write(descriptor, bytes, bytes.count) == bytes.count else { throw SystemCallError(call: "write", code: errno) }
     }
 
     package static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
-    /// Of its last change, as if nobody had written to it since.
+    /// Sets the file's access and modification times.
     package static func setTime(of path: String, secondsSince1970 seconds: Int) throws {
         let time = timespec(tv_sec: seconds, tv_nsec: 0)
-        guard utimensat(AT_FDCWD, path, [time, time], 0) == 0 else { throw SystemFailure(call: "utimensat", code: errno) }
+        guard utimensat(AT_FDCWD, path, [time, time], 0) == 0 else { throw SystemCallError(call: "utimensat", code: errno) }
     }
 
     package static func size(_ path: String) -> Int {

@@ -5,11 +5,11 @@ import Recovery
 import Storage
 import TLS
 
-/// A hot backup over HTTP: `GET /etclite/backup`, written as it comes and verified at the end.
+/// Downloads an online backup from `GET /etclite/backup`, streams it to a file, and verifies it.
 struct BackupDownload {
     let endpoint: String
     let tls: TLSSettings
-    /// `name:password`; nil: nobody is named.
+    /// `name:password`; nil for an unauthenticated request.
     let credentials: String?
 
     func run(to path: String, progress: @escaping ProgressReport) async throws -> BackupManifest {
@@ -21,7 +21,7 @@ struct BackupDownload {
         } catch {
             incoming.abandon()
             if let error = error as? RecoveryError { throw error }
-            throw RecoveryError.cannotLook("\(endpoint): \(error)")
+            throw RecoveryError.inaccessible("\(endpoint): \(error)")
         }
     }
 
@@ -36,14 +36,14 @@ struct BackupDownload {
             guard head.status == 200 else {
                 var reason: [UInt8] = []
                 for try await chunk in body where reason.count < 4096 { reason += chunk }
-                throw RecoveryError.cannotLook("\(endpoint): the server answers \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))")
+                throw RecoveryError.inaccessible("\(endpoint): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))")
             }
             let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
             var received: UInt64 = 0
             for try await chunk in body {
                 try incoming.append(chunk)
                 received += UInt64(chunk.count)
-                progress("receiving bytes", received, expected)
+                progress("bytes received", received, expected)
             }
             return head.headers["X-Etclite-State-Hash"]
         }

@@ -3,13 +3,13 @@ import Foundation
 import ProcessStart
 import Recovery
 
-/// Exit codes: 0 clean; 1 something is wrong, or refused; 2 could not look, bad usage included.
+/// Exit codes: 0 on success, 1 if a problem was found or the operation was rejected, 2 for an I/O or usage error.
 @main
 struct Main {
     static func main() async {
         StandardDescriptors.open()
         guard let arguments = ProcessArguments.all else {
-            StandardDescriptors.writeError("etcliteutl: " + ProcessArguments.unknown)
+            StandardDescriptors.writeError("etcliteutl: " + ProcessArguments.unavailableMessage)
             exit(2)
         }
         do {
@@ -24,7 +24,7 @@ struct Main {
         } catch let code as ExitCode {
             exit(code.rawValue)
         } catch {
-            // Help and version come here too.
+            // ArgumentParser also throws to request help and version output.
             guard Etcliteutl.exitCode(for: error).isSuccess else {
                 Output.standardError(Etcliteutl.fullMessage(for: error))
                 exit(2)
@@ -38,10 +38,10 @@ struct Main {
 struct Etcliteutl: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "etcliteutl",
-        abstract: "Looks into the data directory of etclite, and makes new ones from it. Its input is never changed.",
+        abstract: "Inspect, back up, restore and rebuild etclite data directories. The input is never modified.",
         discussion: """
-            A server may be running on a directory that is looked at or backed up.
-            Exit codes: 0 clean; 1 found something wrong, or refused; 2 could not look (bad usage included).
+            A data directory can be inspected or backed up while a server is running on it.
+            Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
             """,
         subcommands: [
             StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, CheckCommand.self, BackupCommand.self,

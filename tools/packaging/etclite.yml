@@ -1,9 +1,9 @@
-# How the service etclite is started. Every flag of etclite(8) is a key here; other flags and ETCD_ variables are ignored.
-# As it stands it is a cluster of one member that serves this computer only.
+# Configuration of the etclite service. Every flag of etclite(8) is a key here; command-line flags and ETCD_ variables are ignored.
+# As shipped, it runs a single-member cluster that listens on localhost only.
 
 data-dir: /var/lib/etclite
 
-# A member of three, each with its own name and addresses:
+# Example for one member of a three-member cluster; each member has its own name and addresses:
 #name: node-1
 #listen-peer-urls: http://192.168.0.10:2380
 #initial-advertise-peer-urls: http://192.168.0.10:2380
@@ -13,7 +13,7 @@ data-dir: /var/lib/etclite
 #initial-cluster-state: new
 #initial-cluster-token: etcd-cluster-1
 
-# debug, info, warn or error; taken anew at reload.
+# debug, info, warn or error; applied on reload.
 #log-level: info
-# text as etcd's classic lines, or json.
+# text (etcd's classic format) or json.
 #log-format: text

@@ -1,40 +1,40 @@
 import Simulation
 
-/// What `tools/simulate` was asked for.
+/// The command-line arguments of `tools/simulate`.
 struct Arguments {
     var seeds: UInt64 = 20
     var first: UInt64 = 1
-    /// Go on with further seeds until so much was simulated.
+    /// Runs further seeds until this many hours have been simulated.
     var hours: Double?
-    /// These alone, in a cluster with default timings; nil: drawn from the seed, as all else.
+    /// The fixed settings for `--faults`; nil draws all settings from the seed.
     var settings: SimulationSettings?
     var faults: String?
-    /// Seeds of short runs are left out.
+    /// Whether seeds that produce short runs are skipped.
     var isLongOnly = false
-    /// Tell what happens.
+    /// Whether to print a trace of events.
     var isTraced = false
-    var tellsMessages = false
-    /// Tell of each seed.
-    var isTalkative = false
+    var tracesMessages = false
+    /// Whether to print a line for each seed.
+    var isVerbose = false
 
     static let help = """
         usage: tools/simulate [--seeds N] [--seed S] [--hours H] [--long] [--faults LIST] [--verbose] [--trace] [--messages]
 
-        Runs a whole cluster in one thread and virtual time, once for each seed, and checks what must never break.
-          --seeds N   so many seeds (default 20, or 1 with --seed)
-          --seed S    the first seed (default 1)
-          --hours H   as many seeds as it takes to simulate H hours
-          --long      only those seeds that last two hours, quiet for the most part: more hours in the same time, and fewer faults
-          --faults LIST   not what the seed says, but three members with default timings and these faults alone, separated by commas,
-                      half a minute apart and more; of silentDeath the time to the next write is told:
+        Runs a whole cluster on one thread in virtual time, once per seed, and checks its safety and liveness.
+          --seeds N   number of seeds to run (default 20, or 1 with --seed)
+          --seed S    first seed (default 1)
+          --hours H   run seeds until H hours have been simulated
+          --long      run only seeds with mostly quiet two-hour runs: more simulated hours, fewer faults
+          --faults LIST   use three members with default timings and inject only these comma-separated faults,
+                      at least 30 s apart; silentDeath also reports the time to the next write:
                       \(FaultKind.allCases.map { "\($0)" }.joined(separator: ", "))
-          --verbose   a line for each seed
-          --trace     tell what happens, with the simulated seconds
-          --messages  the same, and each message
-        The exit code is 0 when all is well, 1 when something broke, 2 when the arguments make no sense.
+          --verbose   print a line for each seed
+          --trace     print each notable event with its simulated time in seconds
+          --messages  like --trace, and also print each delivered message
+        The exit code is 0 if all seeds pass, 1 if a seed fails, and 2 if the arguments are invalid.
         """
 
-    /// Nil when they make no sense.
+    /// Returns nil if the arguments are invalid.
     init?(_ words: [String]) {
         var words = words[...]
         var seeds: UInt64?
@@ -42,9 +42,9 @@ struct Arguments {
         while let word = words.popFirst() {
             switch word {
             case "--trace": isTraced = true
-            case "--messages": (isTraced, tellsMessages) = (true, true)
+            case "--messages": (isTraced, tracesMessages) = (true, true)
             case "--long": isLongOnly = true
-            case "--verbose": isTalkative = true
+            case "--verbose": isVerbose = true
             case "--seeds", "--seed", "--hours", "--faults":
                 guard let value = words.popFirst() else { return nil }
                 if word == "--faults" {

@@ -1,6 +1,6 @@
-import Access
+import Auth
 import NIOCore
-import Revisions
+import MVCC
 import TestSupport
 import Testing
 
@@ -11,16 +11,16 @@ struct JSONLimitTests {
     private func post(_ server: APIServer, _ path: String, _ body: String) throws -> String {
         let client = try RawClient(port: server.port, seconds: 60)
         client.send(APIServer.request("POST", "/v3/" + path, form: body))
-        return try client.answer()
+        return try client.receiveResponse()
     }
 
     @Test(arguments: ["kv/range", "watch", "auth/authenticate"])
-    func anonymousLargeBodyIsRefusedUnparsed(path: String) throws {
+    func anonymousLargeBodyIsRejectedUnparsed(path: String) throws {
         let server = try APIServer()
         try server.onLoop { replica in
             let root = Array("root".utf8)
-            let setup: [RangeAccessCommand] = [.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable]
-            for command in setup { replica.changeRangeAccess(command, client: []) { _ in } }
+            let setup: [V3AuthCommand] = [.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable]
+            for command in setup { replica.changeV3Auth(command, client: []) { _ in } }
         }
         // Parsing would report the syntax error instead.
         for body in [String(repeating: "x", count: 20_000), String(repeating: "]", count: 2000)] {
@@ -28,7 +28,7 @@ struct JSONLimitTests {
         }
     }
 
-    @Test func oversizedBodyIsRefusedUnparsed() throws {
+    @Test func oversizedBodyIsRejectedUnparsed() throws {
         let server = try APIServer()
         #expect(try post(server, "kv/range", String(repeating: "x", count: 5_000_000)).contains("larger than max"))
         #expect(try post(server, "watch", String(repeating: "{}", count: 100_001)).contains("request is too large"))
@@ -39,17 +39,17 @@ struct JSONLimitTests {
         #expect(JSONObjects.hasMoreTokens(text, than: 5) && !JSONObjects.hasMoreTokens(text, than: 6))
     }
 
-    @Test func manyRequestsInOneBodyAreAllAnswered() throws {
+    @Test func manyRequestsInOneBodyAllGetResponses() throws {
         let server = try APIServer()
         let client = try RawClient(port: server.port, seconds: 60)
         client.send(APIServer.request("POST", "/v3/lease/keepalive", form: String(repeating: #"{"ID":7}"#, count: 1000)))
-        #expect(try client.take(through: "\r\n0\r\n\r\n").split(separator: #""ID":"7""#).count == 1001)
+        #expect(try client.receive(through: "\r\n0\r\n\r\n").split(separator: #""ID":"7""#).count == 1001)
         #expect(try server.eventuallyAtListener { $0.budget.usedBytes == 0 })
     }
 
-    @Test func formWithTooManyPairsIsRefused() throws {
-        let answer = try APIServer().ask("PUT", "/v2/keys/a", form: String(repeating: "a&", count: 10_001))
-        #expect(answer.status == 400 && answer.contains("exceeded limit"))
+    @Test func formWithTooManyPairsIsRejected() throws {
+        let response = try APIServer().send("PUT", "/v2/keys/a", form: String(repeating: "a&", count: 10_001))
+        #expect(response.status == 400 && response.contains("exceeded limit"))
     }
 
     @Test(arguments: ["lock/lock", "election/campaign"])

@@ -1,11 +1,31 @@
-# Plays kube-apiserver, call by call, and looks for what other servers of this API got wrong: kube-apiserver.py PORT[,PORT...] [--without=1,14].
-# The server has --experimental-watch-progress-notify-interval=1s; people who run Kubernetes have 5s.
-# A line for each thing checked, with the number that it has in the list of known faults; one that fails makes the end unclean.
-# The faults: 1 progress before the events that it covers; 2 progress without a revision; 3 none for a watch that begins in the future; 4 answers of one stream
-# torn by each other; 5 events lost behind progress; 6 a revision that goes back; 7 one that shows before its elders; 8 one given twice; 9 events lost under load;
-# 10 a list of the past with the past in its header; 11 counts and starts of a list; 12 wildcards in keys; 13 neighbours of a key; 14 watches that nobody asked
-# for; 15 no lists of keys; 16 compaction by others; 17 a watch that begins in what is gone; 18 what was there before; 19 limits of gRPC; 20 space that does not
-# come back; 21 half an API; 22 estimates.
+# Reproduces the calls of kube-apiserver and checks for bugs known from other implementations of the etcd API.
+# Usage: kube-apiserver.py PORT[,PORT...] [--without=1,14]
+# The server must run with --experimental-watch-progress-notify-interval=1s (Kubernetes deployments use 5s).
+# Prints one line per check, with the numbers of the bugs that it covers. Exits with a nonzero status if a check fails.
+#
+# Known bugs:
+#  1. A progress notification precedes events that it covers.
+#  2. A progress notification has no revision.
+#  3. A watch that starts at a future revision gets no progress notification.
+#  4. Concurrent responses on one stream corrupt each other.
+#  5. Events are lost after a progress notification.
+#  6. The revision goes backwards.
+#  7. A revision becomes visible before earlier ones.
+#  8. A revision is assigned twice.
+#  9. Events are lost under load.
+# 10. A list at a past revision has that revision in its header.
+# 11. A list has the wrong count or start key.
+# 12. Characters in keys act as wildcards.
+# 13. A request affects or returns neighbouring keys.
+# 14. Responses arrive for watches that were never created.
+# 15. Keys-only lists are not supported.
+# 16. The server compacts without being asked to.
+# 17. A watch that starts at a compacted revision is mishandled.
+# 18. prev_kv is missing or wrong.
+# 19. gRPC limits are too low.
+# 20. Disk space is not reclaimed.
+# 21. The API is incomplete.
+# 22. Counts are estimates.
 import bisect
 import queue
 import random
@@ -20,7 +40,8 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 ports = [int(port) for port in sys.argv[1].split(',')]
 without = {int(number) for flag in sys.argv[2:] for number in flag.removeprefix('--without=').split(',')}
 
-# What of the messages of etcd is needed here. Presence as of proto2: a revision of 0 in a condition is sent, as Go sends it.
+# The required subset of etcd's messages. They use proto2 field presence, so that a revision of 0 in a comparison is sent, as Go
+# does.
 MESSAGES = '''
 ResponseHeader: cluster_id 1 uint64, member_id 2 uint64, revision 3 int64, raft_term 4 uint64
 KeyValue: key 1 bytes, create_revision 2 int64, mod_revision 3 int64, version 4 int64, value 5 bytes, lease 6 int64
@@ -66,13 +87,13 @@ def messages():
             else: made.type = getattr(kinds, 'TYPE_' + kind.upper())
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
-    # Newer releases of the library have only the first.
+    # Newer protobuf releases have only GetMessageClass.
     made = getattr(message_factory, 'GetMessageClass', None) or message_factory.MessageFactory(pool).GetPrototype
     return {m.name: made(pool.FindMessageTypeByName(m.name)) for m in file.message_type}
 
 globals().update(messages())
 
-# MARK: What is said
+# MARK: Reporting
 
 failures = 0
 
@@ -89,9 +110,9 @@ def refusal(action):
     except grpc.RpcError as error:
         return error.code().name, error.details()
 
-# MARK: The calls
+# MARK: Calls
 
-# The newest revision that anybody here was told; each answer to a later question has to know it.
+# The highest revision seen in any response. The response to a later request must not have a lower one.
 newest = 0
 backwards = []
 
@@ -102,7 +123,7 @@ def heard(before, answer):
     return answer
 
 class Client:
-    """One connection. kube-apiserver has one for each kind of object."""
+    """One connection. kube-apiserver opens one per resource type."""
     def __init__(self, number=0):
         self.channel = grpc.insecure_channel('127.0.0.1:%d' % ports[number % len(ports)], [
             ('grpc.use_local_subchannel_pool', 1), ('grpc.max_receive_message_length', -1), ('grpc.max_send_message_length', -1),
@@ -134,7 +155,7 @@ class Client:
         return self.txn(key, revision, RequestOp(request_delete_range=DeleteRangeRequest(key=key)), RequestOp(request_range=RangeRequest(key=key)))
 
     def compact(self, version, revision):
-        """What each kube-apiserver does every five minutes; whoever is first compacts what the one before has written."""
+        """Each kube-apiserver runs this every five minutes. The winner compacts to the revision of the previous round."""
         key = b'compact_rev_key'
         answer = heard(newest, self.txn_(TxnRequest(
             compare=[Compare(result=0, target=0, key=key, version=version)], success=[RequestOp(request_put=PutRequest(key=key, value=b'%d' % revision))],
@@ -146,7 +167,7 @@ class Client:
 def end(prefix): return prefix[:-1] + bytes([prefix[-1] + 1])
 
 class Watch:
-    """One stream. Whatever comes is kept, in its order."""
+    """One watch stream. Records all responses in order."""
     def __init__(self, client):
         self.answers, self.events, self.error, self.requests = [], [], None, queue.SimpleQueue()
         self.news = threading.Condition()
@@ -175,13 +196,13 @@ class Watch:
     def progress(self): self.requests.put(WatchRequest(progress_request=WatchProgressRequest()))
 
     def wait(self, count, of=lambda answer: True, seconds=10):
-        """The answers of a kind, as soon as there are so many, or what there is by then."""
+        """Waits for `count` matching responses, or until the timeout, and returns the matching responses."""
         with self.news:
             self.news.wait_for(lambda: sum(1 for answer in self.answers if of(answer)) >= count, seconds)
             return [answer for answer in self.answers if of(answer)]
 
     def hear(self, count, seconds=10):
-        """As many events, or as many as there are by then: how they are spread over answers is the server's affair."""
+        """Waits for `count` events, or until the timeout. The server may batch them into responses in any way."""
         with self.news: self.news.wait_for(lambda: len(self.events) >= count, seconds)
         return self.events
 
@@ -192,7 +213,7 @@ class Watch:
 is_progress = lambda answer: not (answer.events or answer.created or answer.canceled)
 
 def overtaken(watch):
-    """Events that came behind a word of progress that covers them."""
+    """Returns the events that arrived after a progress notification that covers them."""
     told, found = {}, []
     for answer in watch.answers:
         if is_progress(answer): told[answer.watch_id] = max(told.get(answer.watch_id, 0), answer.header.revision)
@@ -292,7 +313,7 @@ for at in range(0, len(names), 100):
     one.txn_(TxnRequest(success=[RequestOp(request_put=PutRequest(key=name, value=name * 10)) for name in names[at:at + 100]]), timeout=20)
 
 def pages(client, limit):
-    """A list in pages of the state that the first one has seen: its revision, its objects, and what is wrong with it."""
+    """Lists in pages at the revision of the first page. Returns the revision, the objects and any violations."""
     objects, wrong, start, revision = [], [], b'', 0
     while True:
         before = newest
@@ -329,15 +350,16 @@ else:
     check([21], 'a list in one stream', [kv.key for part in seen for kv in part.kvs] == names[1:] and 0 < len(seen[0].kvs) <= 10 and seen[-1].count == 9999
         and seen[-1].header.revision == newest and not any(part.HasField('header') or part.count for part in seen[:-1]), [len(part.kvs) for part in seen])
 
-# MARK: Everything at once: a connection and a watch for each kind of object, writers in each other's way, long lists, progress, compaction, a lease
+# MARK: Combined load
+# A connection and a watch per resource type, conflicting writers, long lists, progress requests, compaction and a lease.
 
 class Kind:
-    """What is in the store below a prefix, and a watch that goes on from there, as the cache of kube-apiserver has it."""
+    """A list of a prefix and a watch that continues from it, like kube-apiserver's watch cache."""
     def __init__(self, number, prefix):
         self.prefix, self.client = prefix, Client(number)
         listed = self.client.list(prefix)
         self.start, self.then = listed.header.revision, {kv.key: kv.mod_revision for kv in listed.kvs}
-        # What writers believe; they learn of each other by conflicts.
+        # The revisions last seen by the writers. Conflicts reveal each other's changes.
         self.known = dict(self.then)
         self.keys = sorted(self.then) or [prefix + b'%d' % n for n in range(5)]
         self.watch = Watch(self.client).create(prefix, end(prefix), self.start + 1)
@@ -363,13 +385,13 @@ def write(seed):
 def read():
     global restarts
     client = Client()
-    # On a slow machine every list may be overtaken by a compaction until those end.
+    # On a slow host, every list may be interrupted by a compaction until the compactions stop.
     while not over.is_set() or not lists:
         try:
             revision, objects, wrong = pages(client, 500)
             lists.append((revision, {kv.key: kv.mod_revision for kv in objects}, wrong))
         except grpc.RpcError as error:
-            # The list took longer than the past is kept; its client begins again.
+            # The list's revision was compacted before it finished, so the client starts over.
             if error.details() != 'etcdserver: mvcc: required revision has been compacted': raise
             restarts += 1
 
@@ -387,7 +409,7 @@ def ask():
 def lease():
     client = Client(2)
     number = client.grant_(LeaseGrantRequest(TTL=15), timeout=20).ID
-    # Many at a time: the lease must not end before the last one has it.
+    # Send the puts concurrently, so that the lease does not expire before the last key is attached.
     for at in range(0, 1000, 100):
         keys = [b'/registry/events/%d' % n for n in range(at, at + 100)]
         calls = [client.txn_.future(TxnRequest(compare=[Compare(result=0, target=2, key=key, mod_revision=0)], success=[
@@ -427,7 +449,7 @@ def complaints(kind):
         at = next((n for n, pair in enumerate(zip(seen, wanted)) if pair[0] != pair[1]), min(len(seen), len(wanted)))
         return kind.prefix, len(seen), len(wanted), seen[at:at + 2], wanted[at:at + 2], kind.watch.error
     for event in events:
-        # A create has nothing before it, everything else has.
+        # Every event except a create has a prev_kv.
         if event.prev_kv.mod_revision != there.get(event.kv.key, 0): return kind.prefix, 'previous', event
         there[event.kv.key] = 0 if event.type else event.kv.mod_revision
 found = list(filter(None, map(complaints, kinds + [pod])))
@@ -488,7 +510,7 @@ check([2, 5], 'who reads late gets all of it, and then hears of progress', seen[
     (seen[0], len(seen[1]), seen[2], slow.error))
 for watch in many + streams + [late, slow]: watch.close()
 
-# A call without its message, and a backup that nobody reads while somebody else wants one.
+# A call without a request message, and a stalled snapshot download while another client requests a backup.
 plain = lambda message: message
 empty = one.channel.stream_unary('/etcdserverpb.KV/Range', plain, plain)
 seen = refusal(lambda: empty(iter([]), timeout=10))
@@ -513,6 +535,6 @@ check([20], 'space comes back while the server runs', between.dbSizeInUse < befo
 
 print('%d failed' % failures)
 sys.stdout.flush()
-# The library's threads would wait for streams that are gone.
+# Skip interpreter shutdown: the library's threads would wait for streams that no longer exist.
 import os
 os._exit(failures > 0)

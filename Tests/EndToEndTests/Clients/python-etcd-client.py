@@ -1,5 +1,5 @@
-# One session of etcd-client-py, which is Rust's etcd-client underneath, on a new server: python-etcd-client.py PORT.
-# It says what it sees, without what differs between any two servers: ids, terms, times.
+# Runs a session of etcd-client-py, a binding of Rust's etcd-client, against a fresh server. Usage: python-etcd-client.py PORT
+# Prints the results, omitting values that differ between servers: IDs, terms and times.
 import asyncio
 import os
 import re
@@ -16,11 +16,11 @@ def shown(it):
         return '[' + ', '.join(shown(each) for each in it) + ']'
     if isinstance(it, etcd_client.WatchEvent):
         return '%s %r %r, was %r' % (it.event, bytes(it.key), bytes(it.value), it.prev_value)
-    # Keys and values of an answer are lists of numbers.
+    # The library returns keys and values as lists of integers.
     text = re.sub(r'\[(\d+(?:, \d+)*)\]', lambda m: repr(bytes(int(n) for n in m[1].split(', '))), repr(it))
     return re.sub(r'(cluster_id|member_id|raft_term|lease): [1-9]\d*', r'\1: N', text)
 
-# The futures of the library begin as soon as they are made.
+# Actions are passed as functions because the library's futures start running when they are created.
 async def say(name, *actions):
     seen = []
     for action in actions:
@@ -69,7 +69,7 @@ async def main():
             lambda: db.put(b'/w', b'1'), lambda: db.put(b'/w2', b'x'), lambda: db.delete_prefix(b'/w')))
         await say('watch once', lambda: watch(1, lambda **more: db.watch(b'/w', once=True, **more), lambda: db.put(b'/w', b'1'), lambda: db.put(b'/w', b'2')))
 
-        # The library keeps the id of a new lease to itself.
+        # The library does not expose the ID of a new lease.
         await say('leases', lambda: db.lease_grant(100), lambda: db.lease_grant(9000000001), lambda: db.lease_revoke(4711), lambda: db.lease_time_to_live(4711), lambda: db.lease_keep_alive(4711))
 
         order, held = [], asyncio.Event()
@@ -98,6 +98,6 @@ async def main():
         print('nobody there ->', type(failure).__name__)
 
 asyncio.run(main())
-# The library's own threads abort the process, now and then, if the interpreter is taken down around them.
+# The library's threads occasionally abort the process during interpreter shutdown, so skip it.
 sys.stdout.flush()
 os._exit(0)

@@ -1,5 +1,5 @@
-# One session of python-etcd over TLS with certificates and users: python-etcd.py PORT CERTIFICATES.
-# It says what it sees, without what differs between any two servers: addresses, times, indexes.
+# Runs a session of python-etcd over TLS, with client certificates and users. Usage: python-etcd.py PORT CERTIFICATES
+# Prints the results, omitting values that differ between servers: addresses, times and indexes.
 import logging
 import sys
 import threading
@@ -22,7 +22,7 @@ def say(name, action):
         seen = action()
     except etcd.EtcdException as failure:
         payload = {k: v for k, v in (failure.payload or {}).items() if k != 'index'}
-        # What the TLS library says of a connection that did not come about is the library's own.
+        # The message of a failed connection comes from the TLS library, not from the server, so it is omitted.
         seen = (type(failure).__name__, '' if isinstance(failure, etcd.EtcdConnectionFailed) or not payload else str(failure), sorted(payload.items()))
     print(name, '->', node(seen) if isinstance(seen, etcd.EtcdResult) else seen, flush=True)
 

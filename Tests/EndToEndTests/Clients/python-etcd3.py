@@ -1,5 +1,5 @@
-# One session of etcd3, the library on gRPC's C core, on a new server: python-etcd3.py PORT.
-# It says what it sees, without what differs between any two servers: ids, terms, times, sizes.
+# Runs a session of etcd3, which uses gRPC's C core, against a fresh server. Usage: python-etcd3.py PORT
+# Prints the results, omitting values that differ between servers: IDs, terms, times and sizes.
 import hashlib
 import io
 import itertools
@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 
-# The messages of the library are older than the fast half of today's protobuf.
+# The library's generated messages are too old for the native backend of current protobuf releases.
 os.environ['PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION'] = 'python'
 import etcd3
 import grpc
@@ -36,7 +36,7 @@ def shown(it):
     if isinstance(it, grpc.RpcError):
         return '%s: %s' % (it.code().name, it.details())
     if isinstance(it, Exception):
-        # The library drops what the server said; it is still there behind its own error.
+        # The library discards the server's message, but it is still available as the exception's context.
         return ' <- '.join([type(it).__name__] + [shown(it.__context__)] * isinstance(it.__context__, grpc.RpcError))
     if isinstance(it, (list, tuple)):
         return '[' + ', '.join(shown(each) for each in it) + ']'
@@ -167,7 +167,7 @@ lock, other = db.lock('one', ttl=30), client().lock('one', ttl=30)
 say('lock', lambda: (lock.acquire(), lock.is_acquired(), other.is_acquired(), other.release()))
 say('keep the lock', lambda: lock.refresh())
 soon(lock.release)
-# What its `acquire` does when somebody else has the lock; with today's tenacity that fails in the library.
+# Emulates `acquire` on a held lock. The library's own code for that fails with current tenacity releases.
 say('wait for the lock', lambda: db.watch_once(other.key, timeout=10))
 say('have the lock', lambda: (other.acquire(), lock.is_acquired(), lock.release(), other.release()))
 
@@ -197,7 +197,7 @@ say('put in it', lambda: db.put('/z', '3'))
 say('disarm it', lambda: (len(db.disarm_alarm()), len(list(db.list_alarms()))))
 
 def change(name, action):
-    # etcd forgets a change of the members that comes right behind another one.
+    # etcd drops a membership change that immediately follows another.
     time.sleep(0.3)
     say(name, action)
 change('add no member', lambda: db.add_member(['nonsense']))
@@ -220,7 +220,7 @@ say('nobody', lambda: db.get('/app/a'))
 say('wrong', lambda: client(user='alice', password='no'))
 def login(name):
     it = client(user=name, password='pw')
-    # The library sends the token in two ways, and the first one only over encrypted connections.
+    # The library sends the token in two ways. Disable call credentials, which require TLS.
     it.call_credentials = it.watcher._credentials = None
     return it
 alice, root = login('alice'), login('root')

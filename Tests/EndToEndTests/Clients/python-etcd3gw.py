@@ -1,5 +1,5 @@
-# One session of etcd3gw, OpenStack's library on the API in JSON, on a new server: python-etcd3gw.py PORT.
-# It says what it sees, without what differs between any two servers: ids, terms, times, sizes.
+# Runs a session of etcd3gw, OpenStack's client for the JSON gateway, against a fresh server. Usage: python-etcd3gw.py PORT
+# Prints the results, omitting values that differ between servers: IDs, terms, times and sizes.
 import base64
 import itertools
 import json
@@ -159,7 +159,7 @@ def raw(path, body, method='POST'):
     answer = requests.request(method, db.get_url(path), data=body, timeout=10)
     kind = answer.headers.get('content-type')
     if kind != 'application/json': return answer.status_code, kind, answer.text
-    # What is wrong with a text is said in the words of the language that reads it.
+    # The wording of a parse error depends on the server's JSON parser, so it is omitted.
     return answer.status_code, {name: value for name, value in answer.json().items() if name not in ('error', 'message')}
 say('no JSON', lambda: raw('/kv/range', 'key'))
 say('half of it', lambda: raw('/kv/range', '{"key":"Lw=='))

@@ -1,79 +1,79 @@
 import Foundation
 
-/// Disks without room, and people who look at the files.
+/// Full disks, and external readers of the database files.
 extension FaultScenario {
-    static let ofDisks: [FaultScenario] = [
-        FaultScenario("one full disk after another, the leader's first", .members) { stage, _ in
-            let leader = try stage.cluster.leader()
-            for member in [leader] + stage.cluster.followers(of: leader) {
-                guard let disk = stage.disk(of: member) else {
-                    return print("not tested: full disks (nothing may be mounted here)")
+    static let diskFaults: [FaultScenario] = [
+        FaultScenario("one full disk after another, starting with the leader's", .members) { harness, _ in
+            let leader = try harness.cluster.leader()
+            for member in [leader] + harness.cluster.followers(of: leader) {
+                guard let disk = harness.disk(of: member) else {
+                    return print("not tested: full disks (mounting is not allowed here)")
                 }
-                stage.excuse([member])
+                harness.exempt([member])
                 try fill([(member, disk)])
                 defer { empty([disk]) }
-                // With the leader's: more than its log has room for without growing.
-                let others = stage.cluster.members.filter { $0 !== member }
-                let seconds = member === leader ? stage.scale.gapSecondsMax + 4 : stage.scale.seconds / 2
-                try stage.expectServed(others, seconds: seconds, valueBytes: 900_000)
-                // What was cut from its log before is room, too; how soon that is used up hangs on the machine.
+                // On the leader, write more than its log can hold without growing.
+                let others = harness.cluster.members.filter { $0 !== member }
+                let seconds = member === leader ? harness.scale.maxGapSeconds + 4 : harness.scale.seconds / 2
+                try harness.expectServed(others, seconds: seconds, valueBytes: 900_000)
+                // Pages freed by earlier log compaction are reused first. How soon they run out depends on the host.
                 var rounds = 1
-                while member === leader, try stage.cluster.leader() === leader {
-                    guard rounds < 6 else { throw Failure("\(leader.name) leads on with a full disk") }
+                while member === leader, try harness.cluster.leader() === leader {
+                    guard rounds < 6 else { throw Failure("\(leader.name) is still the leader despite its full disk") }
                     rounds += 1
-                    try stage.expectServed(others, seconds: seconds, valueBytes: 900_000)
+                    try harness.expectServed(others, seconds: seconds, valueBytes: 900_000)
                 }
                 empty([disk])
-                try stage.awaitServed(member)
+                try harness.awaitServed(member)
             }
         },
-        FaultScenario("all disks full at once, then room on one after another", .members) { stage, _ in
-            let all = stage.cluster.members.compactMap { member in stage.disk(of: member).map { (member, $0) } }
-            guard all.count == stage.cluster.members.count else { return }
-            stage.excuse(stage.cluster.members)
-            let before = try leaderChanges(stage)
+        FaultScenario("all disks full at once, then freed one after another", .members) { harness, _ in
+            let all = harness.cluster.members.compactMap { member in harness.disk(of: member).map { (member, $0) } }
+            guard all.count == harness.cluster.members.count else { return }
+            harness.exempt(harness.cluster.members)
+            let before = try leaderChanges(harness)
             try fill(all)
-            // What is acknowledged at all is what the log has room for without growing.
+            // Writes are acknowledged only while they fit into the log without growing it.
             let value = String(repeating: "f", count: 500_000)
             for number in 0..<60 {
-                guard (try? HTTPClient(port: stage.port(number), timeoutSeconds: 2).put("/full", value))?.isSuccess == true else {
+                guard (try? HTTPClient(port: harness.port(number), timeoutSeconds: 2).put("/full", value))?.isSuccess == true else {
                     break
                 }
             }
-            stage.hold(stage.scale.seconds * 2)
-            let elections = try leaderChanges(stage) - before
-            // Two have room: a majority.
+            harness.hold(harness.scale.seconds * 2)
+            let elections = try leaderChanges(harness) - before
+            // Free two disks, which restores a quorum.
             empty([all[1].1])
-            stage.hold(1)
+            harness.hold(1)
             empty([all[2].1])
             defer { empty(all.map(\.1)) }
-            for (member, _) in all.dropFirst() { try stage.awaitServed(member) }
+            for (member, _) in all.dropFirst() { try harness.awaitServed(member) }
             guard elections <= 10 else { throw Failure("\(elections) elections while all disks were full") }
         },
-        FaultScenario("readers that hold transactions on log.db and tree.db", .members) { stage, _ in
-            guard Program.isInstalled("sqlite3") else { return print("not tested: readers (there is no sqlite3 here)") }
+        FaultScenario("readers that hold transactions on log.db and tree.db", .members) { harness, _ in
+            guard Program.isInstalled("sqlite3") else { return print("not tested: readers (sqlite3 is not installed)") }
             var readers: [Child] = []
-            var signs: [String] = []
-            for member in stage.cluster.members {
+            var markers: [String] = []
+            for member in harness.cluster.members {
                 for (file, table) in [("log.db", "entries"), ("tree.db", "nodes")] {
-                    // The shell says that it looks, and then sleeps inside of the transaction.
-                    let sign = stage.place("looks-\(member.name)-\(table)")
-                    Files.remove(sign)
-                    signs.append(sign)
+                    // The shell creates a marker file once it has read, then sleeps inside the transaction.
+                    let marker = harness.testDir("looks-\(member.name)-\(table)")
+                    Files.remove(marker)
+                    markers.append(marker)
                     let file = "\(member.directory)/member/\(file)"
                     let words = [
-                        "-readonly", "-batch", file, "BEGIN", "SELECT count(*) FROM \(table)", ".shell touch \(sign); sleep 12",
+                        "-readonly", "-batch", file, "BEGIN", "SELECT count(*) FROM \(table)", ".shell touch \(marker); sleep 12",
                     ]
-                    readers.append(try Child("sqlite3", words, output: sign + ".out"))
+                    readers.append(try Child("sqlite3", words, output: marker + ".out"))
                 }
             }
-            // Each must be looking before the writes begin that it is to hold on to.
-            let areLooking = eventually(within: 10) { signs.allSatisfy { Files.exists($0) } }
-            guard areLooking else { throw Failure("a reader sees nothing: \(readers.map(\.text))") }
-            let before = stage.probe.ledger.acknowledged
-            try stage.expectServed(stage.cluster.members, seconds: stage.scale.seconds * 2, valueBytes: 900_000)
-            let sizes = stage.cluster.members.map { "\($0.name) \($0.dataBytes >> 20) MB" }.joined(separator: ", ")
-            print("\(stage.probe.ledger.acknowledged - before) small writes beside readers and large ones; \(sizes)")
+            // Every reader must hold its transaction before the writes start.
+            let areReading = eventually(within: 10) { markers.allSatisfy { Files.exists($0) } }
+            guard areReading else { throw Failure("a reader did not start its transaction: \(readers.map(\.text))") }
+            let before = harness.probe.ledger.acknowledged
+            try harness.expectServed(harness.cluster.members, seconds: harness.scale.seconds * 2, valueBytes: 900_000)
+            let sizes = harness.cluster.members.map { "\($0.name) \($0.dataBytes >> 20) MB" }.joined(separator: ", ")
+            print("\(harness.probe.ledger.acknowledged - before) small writes during long reads and large writes; \(sizes)")
             for reader in readers { reader.kill() }
         },
     ]
@@ -86,12 +86,12 @@ extension FaultScenario {
         for disk in disks { Files.remove(disk.path + "/filler") }
     }
 
-    private static func leaderChanges(_ stage: FaultStage) throws -> Int {
+    private static func leaderChanges(_ harness: FaultHarness) throws -> Int {
         var highest = 0
-        for member in stage.cluster.running {
+        for member in harness.cluster.running {
             let text = try member.client().request("GET", "/metrics").text
             guard let match = text.firstMatch(of: /etcd_server_leader_changes_seen_total (\d+)/) else {
-                throw Failure("no count of leaders")
+                throw Failure("the leader change metric is missing")
             }
             highest = max(highest, Int(match.output.1) ?? 0)
         }

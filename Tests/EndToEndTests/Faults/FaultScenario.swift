@@ -1,25 +1,25 @@
 import TestSupport
 
-/// Something that goes wrong for a while beside a cluster's ordinary clients, and is over when `run` returns.
+/// A temporary fault that is injected while ordinary clients use the cluster. The fault is over when `run` returns.
 struct FaultScenario: Sendable {
     enum Kind: Sendable {
-        /// Only clients misbehave: every member serves the others all the time. Any of these may go on beside all others.
+        /// Only clients misbehave, and every member must keep serving the other clients. May run concurrently with any scenario.
         case clients
-        /// Members, their disks or what lies between them: one at a time.
+        /// Members, their disks or the network fail. Only one such scenario runs at a time.
         case members
     }
 
     let name: String
     let kind: Kind
-    let run: @Sendable (FaultStage, inout SeededGenerator) throws -> Void
+    let run: @Sendable (FaultHarness, inout SeededGenerator) throws -> Void
 
-    init(_ name: String, _ kind: Kind, _ run: @escaping @Sendable (FaultStage, inout SeededGenerator) throws -> Void) {
+    init(_ name: String, _ kind: Kind, _ run: @escaping @Sendable (FaultHarness, inout SeededGenerator) throws -> Void) {
         self.name = name
         self.kind = kind
         self.run = run
     }
 
-    static let all: [FaultScenario] = ofReaders + ofSenders + ofManyKeys + ofDisks + ofMembers
-    static let ofClients = all.filter { $0.kind == .clients }
-    static let ofTheRest = all.filter { $0.kind == .members }
+    static let all: [FaultScenario] = readerFaults + senderFaults + manyKeysFaults + diskFaults + memberFaults
+    static let clientScenarios = all.filter { $0.kind == .clients }
+    static let memberScenarios = all.filter { $0.kind == .members }
 }

@@ -3,14 +3,14 @@ import Simulation
 import Synchronization
 import TestSupport
 
-/// A few keys that clients of all members set, compare, delete and read at the same time; what they saw must be what one register
-/// for each key would have shown them.
+/// A linearizability workload. Clients of all members concurrently set, compare-and-swap, delete and read a few keys, and the
+/// history of each key is checked against a register model.
 final class Registers: Sendable {
     private struct State {
         var epoch = 0
         var histories: [String: [KeyOperation]] = [:]
-        /// What each client waits for.
-        var open: [Int: (key: String, operation: KeyOperation)] = [:]
+        /// The in-flight operation of each client.
+        var inFlight: [Int: (key: String, operation: KeyOperation)] = [:]
     }
 
     private let state = Mutex(State())
@@ -19,7 +19,7 @@ final class Registers: Sendable {
 
     private static let keys = 3
     private static let pauseMicroseconds: UInt32 = 15_000
-    /// What nobody knows the outcome of makes the search long.
+    /// Operations with an unknown outcome slow down the search, so clients back off after a failure.
     private static let pauseAfterFailureMicroseconds: UInt32 = 300_000
 
     init(_ ports: [UInt16], seed: UInt64) {
@@ -34,28 +34,28 @@ final class Registers: Sendable {
 
     func stop() throws {
         isStopping.withLock { $0 = true }
-        guard group.wait(timeout: .now() + 60) == .success else { throw Failure("a client of the registers waits for ever") }
+        guard group.wait(timeout: .now() + 60) == .success else { throw Failure("timed out waiting for a register client") }
     }
 
-    /// Begins with fresh keys; the histories of those until now are held against a register's.
-    func turn() -> (complaints: [String], operations: Int, undecided: Int) {
+    /// Switches to fresh keys and checks the histories recorded so far for linearizability.
+    func checkAndReset() -> (complaints: [String], operations: Int, undecided: Int) {
         let histories = state.withLock { state in
             var histories = state.histories
-            for (key, operation) in state.open.values { histories[key, default: []].append(operation) }
-            (state.histories, state.open) = ([:], [:])
+            for (key, operation) in state.inFlight.values { histories[key, default: []].append(operation) }
+            (state.histories, state.inFlight) = ([:], [:])
             state.epoch += 1
             return histories
         }
-        var complaints: [String] = []
+        var violations: [String] = []
         var undecided = 0
         for (key, history) in histories.sorted(by: { $0.key < $1.key }) {
-            switch Linearizability.check(history, configurationsMax: 300_000) {
+            switch Linearizability.check(history, maxConfigurations: 300_000) {
             case .legal: break
             case .undecided: undecided += 1
-            case .illegal: complaints.append("\(key) was no register: \(history.map { "\($0)" }.joined(separator: "\n"))")
+            case .illegal: violations.append("\(key) is not linearizable: \(history.map { "\($0)" }.joined(separator: "\n"))")
             }
         }
-        return (complaints, histories.values.reduce(0) { $0 + $1.count }, undecided)
+        return (violations, histories.values.reduce(0) { $0 + $1.count }, undecided)
     }
 
     private func work(_ number: Int, _ port: UInt16, _ seeded: SeededGenerator) {
@@ -71,15 +71,15 @@ final class Registers: Sendable {
                 let action = action(&generator, "c\(number).\(count)", seen[key])
                 let now = DispatchTime.now().uptimeNanoseconds
                 let operation = KeyOperation(client: number, action, .unknown, called: now, returned: now)
-                state.open[number] = (key, operation)
+                state.inFlight[number] = (key, operation)
                 return (key, operation)
             }
             var operation = begun
             let outcome = outcome(of: operation.action, key, client)
             (operation.outcome, operation.returned) = (outcome, DispatchTime.now().uptimeNanoseconds)
             state.withLock { state in
-                // What is no longer open was judged meanwhile, among what may still happen.
-                if state.open.removeValue(forKey: number) != nil { state.histories[key, default: []].append(operation) }
+                // If the operation is no longer in flight, `checkAndReset` has already checked it with an unknown outcome.
+                if state.inFlight.removeValue(forKey: number) != nil { state.histories[key, default: []].append(operation) }
             }
             if case .value(let value?) = outcome { seen = [key: value] }
             usleep(outcome == .unknown ? Self.pauseAfterFailureMicroseconds : Self.pauseMicroseconds)
@@ -96,7 +96,7 @@ final class Registers: Sendable {
     }
 
     private func outcome(of action: KeyOperation.Action, _ key: String, _ client: HTTPClient) -> KeyOperation.Outcome {
-        // A failed exchange tells nothing, like error 300.
+        // A connection failure leaves the outcome unknown, as does error 300.
         let response: HTTPClient.Response? =
             switch action {
             case .read: try? client.get(key, "quorum=true")
@@ -106,7 +106,7 @@ final class Registers: Sendable {
             }
         guard let response else { return .unknown }
         switch (response.status, action) {
-        case (200, .read): return (try? response.answer().node?.value).map { .value($0) } ?? .unknown
+        case (200, .read): return (try? response.decodeBody().node?.value).map { .value($0) } ?? .unknown
         case (404, .read): return .value(nil)
         case (200...201, _): return .done
         case (404, .compareAndSwap), (404, .delete), (412, .compareAndSwap): return .refused

@@ -1,56 +1,56 @@
 import Foundation
 import TestSupport
 
-/// Clients that send what they should not, too slowly, too much, or nothing.
+/// Clients that send invalid data, send too slowly, send too much, or send nothing.
 extension FaultScenario {
-    /// What the other clients may still connect with, of all a member has.
-    private static let idle = 700
+    /// The number of idle connections per member. It leaves some of the member's descriptors for other clients.
+    private static let idleConnections = 700
 
-    static let ofSenders: [FaultScenario] = [
-        FaultScenario("requests that drip, and some that never end", .clients) { stage, _ in
-            try stage.atEachMember { port in
+    static let senderFaults: [FaultScenario] = [
+        FaultScenario("requests sent byte by byte, some never finished", .clients) { harness, _ in
+            try harness.forEachMemberConcurrently { port in
                 let requests = [
                     RawRequest.put("/drip", "value=" + String(repeating: "x", count: 200)), RawRequest.get("/v2/keys/load"),
                     "PUT /v2/keys/drip HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nffff\r\n"
                         + String(repeating: "y", count: 999),
                 ]
                 let sockets = try (0..<30).map { (try Socket(connectingTo: port), Array(requests[$0 % 3].utf8)) }
-                for number in 0..<Int(stage.scale.seconds) {
+                for number in 0..<Int(harness.scale.seconds) {
                     for (socket, bytes) in sockets where number < bytes.count { try? socket.send([bytes[number]]) }
                     sleep(1)
                 }
             }
         },
-        FaultScenario("hundreds of large requests that lack their last byte", .clients) { stage, _ in
-            try stage.atEachMember { port in
+        FaultScenario("hundreds of large requests that lack their last byte", .clients) { harness, _ in
+            try harness.forEachMemberConcurrently { port in
                 let bytes = Array(RawRequest.put("/lacks", "value=" + String(repeating: "x", count: 1_000_000)).utf8.dropLast())
                 var sockets = try (0..<400).map { _ in
                     (socket: try Socket(connectingTo: port, timeoutSeconds: 1), rest: bytes[...])
                 }
-                // Each sends as much as is taken, and again later.
+                // Each socket repeatedly sends as much as the server accepts.
                 for _ in 0..<8 {
-                    for number in sockets.indices { sockets[number].rest = sockets[number].socket.offer(sockets[number].rest) }
-                    stage.hold(stage.scale.seconds / 8)
+                    for number in sockets.indices { sockets[number].rest = sockets[number].socket.sendNonBlocking(sockets[number].rest) }
+                    harness.hold(harness.scale.seconds / 8)
                 }
                 for (socket, _) in sockets { socket.close() }
             }
         },
-        FaultScenario("many idle connections", .clients) { stage, _ in
-            try stage.atEachMember { port in
+        FaultScenario("many idle connections", .clients) { harness, _ in
+            try harness.forEachMemberConcurrently { port in
                 let starts = [
                     "", "GET /v2/keys/load HTTP/1.1\r\nHo", RawRequest.get("/version"),
                     RawRequest.get("/v2/keys/load?wait=true&recursive=true"),
                 ]
-                let sockets = try (0..<idle).map { try Socket.unreading(port, starts[$0 % starts.count]) }
-                stage.hold()
+                let sockets = try (0..<idleConnections).map { try Socket.sendWithoutReading(port, starts[$0 % starts.count]) }
+                harness.hold()
                 for socket in sockets { socket.close() }
             }
         },
-        FaultScenario("garbage", .clients) { stage, generator in
+        FaultScenario("garbage", .clients) { harness, generator in
             let seed = generator.next()
-            try stage.atEachMember { port in
+            try harness.forEachMemberConcurrently { port in
                 var generator = SeededGenerator(seed: seed &+ UInt64(port))
-                let pieces: [[UInt8]] = [
+                let fragments: [[UInt8]] = [
                     [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03],
                     Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8),
                     Array("ETCLITE/PEER/1\r\n".utf8), Array("GET / HTTP/1.1\r\n".utf8) + Array(repeating: 0x41, count: 70_000),
@@ -61,7 +61,7 @@ extension FaultScenario {
                 for number in 0..<300 {
                     let socket = try Socket(connectingTo: port, timeoutSeconds: 1)
                     let bytes = generator.bytes(generator.below(3000))
-                    try? socket.send(number % 2 == 0 ? bytes : generator.pick(pieces) + bytes)
+                    try? socket.send(number % 2 == 0 ? bytes : generator.pick(fragments) + bytes)
                     switch generator.below(3) {
                     case 0: socket.reset()
                     case 1: socket.finishSending()
@@ -70,11 +70,11 @@ extension FaultScenario {
                 }
             }
         },
-        FaultScenario("paths of thousands of levels", .clients) { stage, _ in
+        FaultScenario("paths of thousands of levels", .clients) { harness, _ in
             let deep = String(repeating: "/a", count: 20_000)
             let longName = "/" + String(repeating: "n", count: 60_000)
             let encoded = String(repeating: "/%61", count: 5000)
-            try stage.atEachMember { port in
+            try harness.forEachMemberConcurrently { port in
                 for path in [deep, longName, encoded] {
                     for method in ["PUT", "POST", "GET", "DELETE"] {
                         let socket = try Socket(connectingTo: port)
@@ -84,7 +84,7 @@ extension FaultScenario {
                             Array(
                                 ("\(method) /v2/keys\(path)\(more) HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n"
                                     + "Content-Length: \(form.utf8.count)\r\n\r\n\(form)").utf8))
-                        let status = socket.status()
+                        let status = socket.receiveStatus()
                         if let status, (200..<300).contains(status) {
                             throw Failure("\(method) of a path of \(path.utf8.count) bytes: \(status)")
                         }
@@ -92,29 +92,29 @@ extension FaultScenario {
                 }
             }
         },
-        FaultScenario("clients that take all descriptors", .clients) { stage, _ in
-            guard Program.isInstalled("prlimit") else { return print("not tested: all descriptors (there is no prlimit here)") }
-            try stage.atEachMember { port in
+        FaultScenario("clients that exhaust all descriptors", .clients) { harness, _ in
+            guard Program.isInstalled("prlimit") else { return print("not tested: all descriptors (prlimit is not installed)") }
+            try harness.forEachMemberConcurrently { port in
                 var sockets: [Socket] = []
-                // The queue of those that wait to be accepted may be full before: then there is no more to take.
-                while sockets.count < FaultStage.descriptorsMax + 100,
-                    let socket = try? Socket.unreading(port, sockets.count % 2 == 0 ? RawRequest.get("/version") : "")
+                // The accept backlog may fill up first, in which case no more connections can be opened.
+                while sockets.count < FaultHarness.maxDescriptors + 100,
+                    let socket = try? Socket.sendWithoutReading(port, sockets.count % 2 == 0 ? RawRequest.get("/version") : "")
                 { sockets.append(socket) }
-                stage.hold(stage.scale.seconds / 2)
+                harness.hold(harness.scale.seconds / 2)
                 for socket in sockets { socket.close() }
             }
         },
-        FaultScenario("values of 1 MB at full speed", .clients) { stage, _ in
+        FaultScenario("values of 1 MB at full speed", .clients) { harness, _ in
             let value = String(repeating: "w", count: 1_000_000)
-            try stage.atEachMember { port in
-                let end = steadySeconds + stage.scale.seconds
+            try harness.forEachMemberConcurrently { port in
+                let end = monotonicSeconds + harness.scale.seconds
                 let client = HTTPClient(port: port)
                 var number = 0
-                while steadySeconds < end {
+                while monotonicSeconds < end {
                     number += 1
-                    let answer = try client.put("/megabytes/\(port)/\(number % 3)", value)
-                    // Refused is well, if it comes to that; it is not what this looks at.
-                    if !answer.isSuccess { usleep(100_000) }
+                    let response = try client.put("/megabytes/\(port)/\(number % 3)", value)
+                    // Rejections are acceptable in this scenario.
+                    if !response.isSuccess { usleep(100_000) }
                 }
             }
         },

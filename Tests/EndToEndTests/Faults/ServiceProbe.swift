@@ -2,17 +2,17 @@ import Foundation
 import Synchronization
 import TestSupport
 
-/// Ordinary clients of each member, who go on whatever happens: what is promised to them stands in a ledger, and how long they
-/// waited is known for each member.
+/// Ordinary clients of each member that keep writing through every fault. They record their writes in a ledger and measure, per
+/// member, how long they wait.
 final class ServiceProbe: Sendable {
-    private struct Figures {
+    private struct GapMetrics {
         var lastAcknowledged = 0.0
         var longestGap = 0.0
     }
 
     private struct State {
-        var figures: [Figures]
-        /// Seconds, of writes since they were last taken.
+        var metrics: [GapMetrics]
+        /// Write latencies in seconds since the last `drainLatencies`.
         var latencies: [Double] = []
     }
 
@@ -21,16 +21,15 @@ final class ServiceProbe: Sendable {
     private let isStopping = Mutex(false)
     private let group = DispatchGroup()
 
-    /// Writers of each member, and the pause between an answer and the next request: they are to notice, not to be a load that
-    /// leaves nothing to others on a small machine.
+    /// The writers per member, and their pause between requests. The probe must detect outages without saturating a small host.
     private static let writers = 2
     private static let pauseMicroseconds: UInt32 = 4000
-    /// Longer than any answer of the server may take.
+    /// Longer than any server-side timeout.
     private static let timeoutSeconds = 20
-    private static let latenciesMax = 200_000
+    private static let maxLatencySamples = 200_000
 
     init(_ ports: [UInt16]) {
-        state = Mutex(State(figures: ports.map { _ in Figures(lastAcknowledged: steadySeconds) }))
+        state = Mutex(State(metrics: ports.map { _ in GapMetrics(lastAcknowledged: monotonicSeconds) }))
         for (member, port) in ports.enumerated() {
             for writer in 0..<Self.writers {
                 group.enter()
@@ -44,26 +43,26 @@ final class ServiceProbe: Sendable {
 
     func stop() throws {
         isStopping.withLock { $0 = true }
-        guard group.wait(timeout: .now() + 60) == .success else { throw Failure("an ordinary client waits for ever") }
+        guard group.wait(timeout: .now() + 60) == .success else { throw Failure("timed out waiting for a probe client") }
     }
 
-    /// Gaps count from now on.
+    /// Restarts the measurement of gaps.
     func reset() {
         state.withLock { state in
-            for member in state.figures.indices { state.figures[member] = Figures(lastAcknowledged: steadySeconds) }
+            for member in state.metrics.indices { state.metrics[member] = GapMetrics(lastAcknowledged: monotonicSeconds) }
         }
     }
 
-    /// The longest time in which no client of this member had a write acknowledged; up to now.
+    /// The longest interval, including the current one, in which the member acknowledged no write.
     func longestGap(of member: Int) -> Double {
-        state.withLock { max($0.figures[member].longestGap, steadySeconds - $0.figures[member].lastAcknowledged) }
+        state.withLock { max($0.metrics[member].longestGap, monotonicSeconds - $0.metrics[member].lastAcknowledged) }
     }
 
-    /// Whether each member's clients had a write acknowledged since that moment; `steadySeconds`.
-    func wereAllServed(since moment: Double) -> Bool { state.withLock { $0.figures.allSatisfy { $0.lastAcknowledged > moment } } }
+    /// Whether every member has acknowledged a write since `moment`, given in `monotonicSeconds`.
+    func wereAllServed(since moment: Double) -> Bool { state.withLock { $0.metrics.allSatisfy { $0.lastAcknowledged > moment } } }
 
-    /// In milliseconds, of the writes since the last call.
-    func takeLatencies() -> (p50: Double, p99: Double) {
+    /// Returns percentiles, in milliseconds, of the write latencies since the last call.
+    func drainLatencies() -> (p50: Double, p99: Double) {
         let sorted = state.withLock { state in
             defer { state.latencies = [] }
             return state.latencies
@@ -72,17 +71,17 @@ final class ServiceProbe: Sendable {
         return (sorted[sorted.count / 2] * 1000, sorted[sorted.count * 99 / 100] * 1000)
     }
 
-    private func note(_ member: Int, _ began: Double) {
-        let now = steadySeconds
+    private func recordAcknowledgement(_ member: Int, _ start: Double) {
+        let now = monotonicSeconds
         state.withLock { state in
-            let gap = now - state.figures[member].lastAcknowledged
-            state.figures[member].longestGap = max(state.figures[member].longestGap, gap)
-            state.figures[member].lastAcknowledged = now
-            if state.latencies.count < Self.latenciesMax { state.latencies.append(now - began) }
+            let gap = now - state.metrics[member].lastAcknowledged
+            state.metrics[member].longestGap = max(state.metrics[member].longestGap, gap)
+            state.metrics[member].lastAcknowledged = now
+            if state.latencies.count < Self.maxLatencySamples { state.latencies.append(now - start) }
         }
     }
 
-    /// A key whose write was not acknowledged is never written again: it may still happen at any later time.
+    /// Never rewrites a key after an unacknowledged write, which may still take effect at any later time.
     private func write(_ member: Int, _ port: UInt16, _ writer: Int) {
         let client = HTTPClient(port: port, timeoutSeconds: Self.timeoutSeconds)
         var generator = SeededGenerator(seed: UInt64(writer))
@@ -92,13 +91,13 @@ final class ServiceProbe: Sendable {
             number += 1
             let key = "/load/s\(writer).\(failures)/k\(generator.below(20))"
             let value = "s\(writer).n\(number)." + String(repeating: "x", count: generator.below(200))
-            let began = steadySeconds
-            ledger.sends(key, value)
-            // A connection that fails is what this is about; the value stays open in the ledger.
+            let start = monotonicSeconds
+            ledger.recordPut(key, value)
+            // Connection failures are expected. The value stays unacknowledged in the ledger.
             let response = try? client.put(key, value)
-            if let response { ledger.receives(key, value, response) }
+            if let response { ledger.recordPutResponse(key, value, response) }
             if response?.isSuccess == true {
-                note(member, began)
+                recordAcknowledgement(member, start)
                 usleep(Self.pauseMicroseconds)
             } else {
                 failures += 1

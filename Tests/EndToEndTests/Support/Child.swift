@@ -1,27 +1,27 @@
 import Foundation
 import Synchronization
 
-/// A child process; standard output and error go to one file. It does not outlive this object.
+/// A child process whose standard output and standard error go to one file. The process is killed on deinit.
 final class Child: Sendable {
-    enum Ending: Equatable, Sendable {
+    enum Termination: Equatable, Sendable {
         case exit(Int32)
         case signal(Int32)
     }
 
-    /// As `/proc` calls it.
+    /// A memory statistic. The raw value is the field name in `/proc/<pid>/status`.
     enum Memory: String {
         case resident = "VmRSS"
-        /// The most of it so far.
+        /// Peak resident size.
         case peak = "VmHWM"
-        /// What the process has written to: without pages of its program, which come and go with the system's cache.
-        case own = "RssAnon"
+        /// Anonymous memory. Excludes the pages of the executable, whose residency depends on the page cache.
+        case anonymous = "RssAnon"
     }
 
     let pid: pid_t
     private let output: String
-    private let ending = Mutex<Ending?>(nil)
+    private let cachedTermination = Mutex<Termination?>(nil)
 
-    /// Bytes; throws when it has ended.
+    /// Returns the statistic in bytes. Throws if the process has exited.
     func bytes(of memory: Memory) throws -> Int {
         let text = try String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)
         guard let line = text.split(separator: "\n").first(where: { $0.hasPrefix(memory.rawValue + ":") }), let match = line.firstMatch(of: /(\d+) kB/),
@@ -31,8 +31,8 @@ final class Child: Sendable {
     }
 
     /// - Parameters:
-    ///   - environment: added to that of the tests, from which everything that configures the server is taken away.
-    ///   - output: the file, made anew.
+    ///   - environment: Added to the environment of the test process, after removing every variable that configures the server.
+    ///   - output: The path of the output file, which is created or truncated.
     init(
         _ program: String, _ arguments: [String], environment: [String: String] = [:], output: String
     ) throws {
@@ -69,43 +69,43 @@ final class Child: Sendable {
 
     deinit { _ = kill() }
 
-    /// What it has printed so far.
+    /// The output so far.
     var text: String { String(decoding: (try? Files.read(output)) ?? [], as: UTF8.self) }
 
-    /// How it ended; nil while it runs.
-    var ended: Ending? {
-        ending.withLock { ending in
-            if let ending { return ending }
+    /// The exit code or terminating signal; nil while the process is running.
+    var termination: Termination? {
+        cachedTermination.withLock { termination in
+            if let termination { return termination }
             var status: Int32 = 0
             guard waitpid(pid, &status, WNOHANG) == pid else { return nil }
             let signal = status & 0x7f
-            ending = signal == 0 ? .exit(status >> 8 & 0xff) : .signal(signal)
-            return ending
+            termination = signal == 0 ? .exit(status >> 8 & 0xff) : .signal(signal)
+            return termination
         }
     }
 
-    /// Nil when it still runs after that time.
-    func wait(seconds: Double) -> Ending? {
-        _ = eventually(within: seconds) { ended != nil }
-        return ended
+    /// Waits for the process to terminate. Returns nil on timeout.
+    func wait(seconds: Double) -> Termination? {
+        _ = eventually(within: seconds) { termination != nil }
+        return termination
     }
 
     func send(_ signal: Int32) {
-        // Not after it was waited for: the pid may be somebody else's by then.
-        ending.withLock { if $0 == nil { _ = Glibc.kill(pid, signal) } }
+        // Never signal a reaped process: its pid may have been reused.
+        cachedTermination.withLock { if $0 == nil { _ = Glibc.kill(pid, signal) } }
     }
 
-    /// `kill -9`, and waits for the end.
+    /// Sends SIGKILL and waits for the process to terminate.
     @discardableResult
-    func kill() -> Ending? {
+    func kill() -> Termination? {
         send(SIGKILL)
         return wait(seconds: 10)
     }
 }
 
-/// Runs a program to its end.
+/// Runs a program to completion and captures its output.
 struct Run {
-    let ending: Child.Ending
+    let termination: Child.Termination
     let text: String
 
     init(
@@ -114,24 +114,24 @@ struct Run {
         let output = FileManager.default.temporaryDirectory.path + "/etclite-e2e-run-\(UUID().uuidString)"
         defer { Files.remove(output) }
         let child = try Child(program, arguments, environment: environment, output: output)
-        guard let ending = child.wait(seconds: seconds) else {
+        guard let termination = child.wait(seconds: seconds) else {
             child.kill()
-            throw Failure("\(program) \(arguments) still runs after \(seconds) s; it said: \(child.text)")
+            throw Failure("\(program) \(arguments) is still running after \(seconds) s; output: \(child.text)")
         }
-        self.ending = ending
+        self.termination = termination
         text = child.text
     }
 
-    var isClean: Bool { ending == .exit(0) }
+    var succeeded: Bool { termination == .exit(0) }
 }
 
-/// The programs under test, and the tools that look at what they leave.
+/// The programs under test, and the tools used to inspect their files.
 enum Program {
     static let server = path("etclite")
     static let offlineTool = path("etcliteutl")
     static let client = path("etclitectl")
 
-    /// `ETCLITE_BIN`, or the directory that the tests themselves were built into.
+    /// Looks in `ETCLITE_BIN` if it is set, otherwise in the directory of the test executable.
     private static func path(_ name: String) -> String {
         if let directory = ProcessInfo.processInfo.environment["ETCLITE_BIN"] { return directory + "/" + name }
         let tests = (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? CommandLine.arguments[0]
@@ -142,7 +142,7 @@ enum Program {
         try Run(offlineTool, arguments, environment: environment)
     }
 
-    /// A plain SQLite shell, which knows nothing of us.
+    /// Runs the stock `sqlite3` shell, without etclite's VFS.
     static func sqlite3(_ file: String, _ sql: String, mode: String = "-list") throws -> Run {
         try Run("sqlite3", ["-batch", mode, file, sql])
     }
@@ -155,17 +155,17 @@ enum Program {
 }
 
 extension Program {
-    /// The interpreter that Debian's Python packages belong to, wherever another one comes first on the path.
+    /// The system interpreter, which sees Debian's Python packages even if another one comes first in `PATH`.
     struct Python: Sendable {
         let path = "/usr/bin/python3"
 
-        func has(_ module: String) -> Bool { (try? Run(path, ["-c", "import \(module)"]))?.isClean ?? false }
+        func has(_ module: String) -> Bool { (try? Run(path, ["-c", "import \(module)"]))?.succeeded ?? false }
     }
 
     static let python = Python()
 
-    /// A real etcd to compare with: 3.4, the last one that serves the v2 API from its own store.
-    static func speaksV2(_ etcd: String) -> Bool {
+    /// Whether `etcd` is installed and is version 3.4, the last one that serves the v2 API from its own store.
+    static func isEtcd34(_ etcd: String) -> Bool {
         isInstalled(etcd) && ((try? Run(etcd, ["--version"]))?.text.contains("etcd Version: 3.4.") ?? false)
     }
 }

@@ -2,22 +2,22 @@ import Foundation
 import TestCertificates
 import Testing
 
-/// Kubernetes without machines: its API server on a store of ours, and what makes pods out of deployments.
+/// A Kubernetes control plane without nodes: kube-apiserver backed by etclite, and kube-controller-manager.
 final class ControlPlane {
-    /// Where `tools/setup` puts what Debian lacks.
-    private static let programs =
-        URL(fileURLWithPath: #filePath).pathComponents.dropLast(4).joined(separator: "/").dropFirst() + "/.build-clients/kubernetes/bin/"
+    /// The directory in which `tools/setup` installs the Kubernetes binaries, which Debian does not package.
+    private static let binDirectory =
+        Repository.root + "/.build-clients/kubernetes/bin/"
 
-    static var isPossible: Bool { access(programs + "kube-apiserver", X_OK) == 0 && access(programs + "kubectl", X_OK) == 0 }
+    static var isAvailable: Bool { access(binDirectory + "kube-apiserver", X_OK) == 0 && access(binDirectory + "kubectl", X_OK) == 0 }
 
     private let directory: String
     private let configuration: String
     private let server: Child
     private var controllers: Child?
 
-    /// - Parameter ports: of the store's members, for clients.
-    init(in place: Workplace, store ports: [UInt16], flags: [String] = []) throws {
-        directory = place("kubernetes")
+    /// - Parameter ports: The client ports of the etclite members.
+    init(in testDir: TestDirectory, store ports: [UInt16], flags: [String] = []) throws {
+        directory = testDir("kubernetes")
         configuration = directory + "/kubectl.yml"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         try TestAuthority().issue("tokens").write(to: directory, as: "tokens")
@@ -34,19 +34,19 @@ final class ControlPlane {
             """.write(toFile: configuration, atomically: true, encoding: .utf8)
         let key = directory + "/tokens-key.pem"
         server = try Child(
-            Self.programs + "kube-apiserver",
+            Self.binDirectory + "kube-apiserver",
             [
                 "--etcd-servers=" + ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ","), "--bind-address=127.0.0.1", "--secure-port=\(port)",
                 "--cert-dir=\(directory)", "--service-cluster-ip-range=10.0.0.0/24", "--service-account-issuer=https://kubernetes.default",
                 "--service-account-key-file=\(directory)/tokens.pem", "--service-account-signing-key-file=\(key)", "--token-auth-file=\(directory)/users.csv",
                 "--authorization-mode=RBAC",
             ] + flags, output: directory + "/server.log")
-        guard try eventually(within: 240, { try control("get", "--raw", "/readyz").text == "ok" }) else {
+        guard try eventually(within: 240, { try kubectl("get", "--raw", "/readyz").text == "ok" }) else {
             throw Failure("kube-apiserver is not ready: \(log)")
         }
-        // They give up soon when there is nobody to talk to.
+        // Start the controllers last: they exit soon if the API server is unreachable.
         controllers = try Child(
-            Self.programs + "kube-controller-manager", ["--kubeconfig=\(configuration)", "--service-account-private-key-file=\(key)", "--secure-port=0"],
+            Self.binDirectory + "kube-controller-manager", ["--kubeconfig=\(configuration)", "--service-account-private-key-file=\(key)", "--secure-port=0"],
             output: directory + "/controllers.log")
     }
 
@@ -57,28 +57,28 @@ final class ControlPlane {
 
     var log: String { "\(server.text.suffix(3000))\n\(controllers?.text.suffix(3000) ?? "")" }
 
-    func control(_ arguments: String...) throws -> Run {
-        try Run(Self.programs + "kubectl", ["--kubeconfig", configuration, "--request-timeout=60s"] + arguments, seconds: 120)
+    func kubectl(_ arguments: String...) throws -> Run {
+        try Run(Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "--request-timeout=60s"] + arguments, seconds: 120)
     }
 
-    /// What `kubectl` prints of objects, a line for each.
+    /// The output of `kubectl get -o name`, one element per object.
     func names(_ arguments: String...) throws -> [String] {
-        let run = try Run(Self.programs + "kubectl", ["--kubeconfig", configuration, "get", "-o", "name"] + arguments, seconds: 120)
-        guard run.isClean else { throw Failure("\(arguments): \(run.text)\n\(log)") }
+        let run = try Run(Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", "-o", "name"] + arguments, seconds: 120)
+        guard run.succeeded else { throw Failure("\(arguments): \(run.text)\n\(log)") }
         return run.text.split(separator: "\n").map(String.init)
     }
 
-    /// Objects of one kind with such names, made by one call.
+    /// Creates objects of one kind with the given names in a single `kubectl` call.
     func create(_ kind: String, _ names: [String]) throws {
         let objects = names.map { #"{"apiVersion":"v1","kind":"\#(kind)","metadata":{"name":"\#($0)"},"data":{"name":"\#($0)"}}"# }
         let file = directory + "/objects.json"
         try #"{"apiVersion":"v1","kind":"List","items":[\#(objects.joined(separator: ","))]}"#.write(toFile: file, atomically: true, encoding: .utf8)
-        let run = try control("create", "-f", file)
-        guard run.isClean else { throw Failure("\(run.text.suffix(2000))\n\(log)") }
+        let run = try kubectl("create", "-f", file)
+        guard run.succeeded else { throw Failure("\(run.text.suffix(2000))\n\(log)") }
     }
 
-    /// Goes on until it is ended.
+    /// Starts a watch that runs until the returned process is killed.
     func watch(_ kind: String) throws -> Child {
-        try Child(Self.programs + "kubectl", ["--kubeconfig", configuration, "get", kind, "--watch-only", "-o", "name"], output: directory + "/watch.log")
+        try Child(Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", kind, "--watch-only", "-o", "name"], output: directory + "/watch.log")
     }
 }

@@ -1,7 +1,7 @@
 import Foundation
 import TestCertificates
 
-/// A member with encrypted ports, and its certificates in a directory of its own: `ca.pem`, `member.pem`, `member-key.pem`.
+/// A member that uses TLS on both ports. Its certificate directory holds `ca.pem`, `member.pem` and `member-key.pem`.
 final class EncryptedMember {
     let name: String
     let directory: String
@@ -13,11 +13,11 @@ final class EncryptedMember {
     private let program: String
     private(set) var child: Child?
 
-    init(_ name: String, in place: Workplace, flags: [String] = [], program: String = Program.server) throws {
+    init(_ name: String, in testDir: TestDirectory, flags: [String] = [], program: String = Program.server) throws {
         self.name = name
         self.program = program
-        directory = place(name)
-        certificates = place("certificates-" + name)
+        directory = testDir(name)
+        certificates = testDir("certificates-" + name)
         (port, peerPort) = (try Ports.free(), try Ports.free())
         self.flags = flags
         try FileManager.default.createDirectory(atPath: certificates, withIntermediateDirectories: true)
@@ -36,11 +36,11 @@ final class EncryptedMember {
         try authority.issue(name, hosts: ["localhost", "127.0.0.1"]).write(to: certificates, as: "member")
     }
 
-    /// The flags for a pair of its own and the authority, for clients, or for peers with `peer-`.
-    func files(_ prefix: String = "", requires: Bool = true) -> [String] {
+    /// The flags for the member's key pair and trusted CA: for the client port, or for the peer port with the prefix `peer-`.
+    func tlsFlags(_ prefix: String = "", requiresCertificate: Bool = true) -> [String] {
         [
             "--\(prefix)cert-file", certificates + "/member.pem", "--\(prefix)key-file", certificates + "/member-key.pem",
-        ] + (requires ? ["--\(prefix)trusted-ca-file", certificates + "/ca.pem", "--\(prefix)client-cert-auth"] : [])
+        ] + (requiresCertificate ? ["--\(prefix)trusted-ca-file", certificates + "/ca.pem", "--\(prefix)client-cert-auth"] : [])
     }
 
     func spawn() throws {
@@ -53,8 +53,8 @@ final class EncryptedMember {
     }
 
     func awaitReady() throws {
-        let isReady = eventually(within: Server.startSeconds) { log.contains("ready to serve client requests") || child?.ended != nil }
-        guard isReady, child?.ended == nil else { throw Failure("\(name) did not start: \(log)") }
+        let isReady = eventually(within: Server.startSeconds) { log.contains("ready to serve client requests") || child?.termination != nil }
+        guard isReady, child?.termination == nil else { throw Failure("\(name) did not start: \(log)") }
     }
 
     func start() throws {
@@ -63,18 +63,18 @@ final class EncryptedMember {
     }
 
     func awaitLog(_ text: String, within seconds: Double = 20) throws {
-        guard eventually(within: seconds, { log.contains(text) }) else { throw Failure("\(name) does not say '\(text)': \(log)") }
+        guard eventually(within: seconds, { log.contains(text) }) else { throw Failure("\(name) did not log '\(text)': \(log)") }
     }
 
     func stop() throws {
         child?.send(SIGTERM)
-        guard child?.wait(seconds: 20) == .signal(SIGTERM) else { throw Failure("\(name) does not stop: \(log)") }
+        guard child?.wait(seconds: 20) == .signal(SIGTERM) else { throw Failure("\(name) did not stop: \(log)") }
     }
 
-    /// `curl` that trusts the authority, and shows a certificate if there is one: status, a newline, the body.
+    /// Runs `curl` against this member, trusting its CA and presenting the client certificate `pair` unless it is nil.
     func curl(_ path: String, _ arguments: [String] = [], as pair: String? = "member", in other: String? = nil) throws -> Run {
         let directory = other ?? certificates
-        let shown = pair.map { ["--cert", "\(directory)/\($0).pem", "--key", "\(directory)/\($0)-key.pem"] } ?? []
-        return try Run("curl", ["-sS", "-m", "20", "--cacert", directory + "/ca.pem"] + shown + arguments + [url + path], seconds: 40)
+        let certificateFlags = pair.map { ["--cert", "\(directory)/\($0).pem", "--key", "\(directory)/\($0)-key.pem"] } ?? []
+        return try Run("curl", ["-sS", "-m", "20", "--cacert", directory + "/ca.pem"] + certificateFlags + arguments + [url + path], seconds: 40)
     }
 }

@@ -1,29 +1,29 @@
 import Foundation
 import Synchronization
 
-/// TCP proxies before the peer ports of a cluster's members, which lose connections and hold bytes back as they are told.
+/// TCP proxies in front of the members' peer ports that inject faults: dropped connections, stalls and delays.
 ///
-/// A member dials another one for what it has to say, and hears nothing but acknowledgements on that connection; so a fault from one
-/// member to another is one of the connections that the first has dialled.
+/// A member sends its messages on connections that it dials, and receives only acknowledgements on them. A fault from one member
+/// to another therefore applies to the connections that the first one dialed.
 final class FaultNetwork: Sendable {
     enum Fault: Equatable, Sendable {
-        /// Connections are closed, and new ones are too.
+        /// Existing connections are closed, and new ones are closed immediately.
         case cut
-        /// Connections stay open and nothing comes through, as when packets are lost on their way: until the fault is gone.
+        /// Connections stay open but deliver nothing until the fault is removed, as with packet loss.
         case stall
-        /// Bytes come later.
+        /// Bytes are delivered late.
         case delay(milliseconds: UInt32)
     }
 
-    private struct Way: Hashable {
+    private struct MemberPair: Hashable {
         var from: String
         var to: String
     }
 
     private struct State {
-        var faults: [Way: Fault] = [:]
+        var faults: [MemberPair: Fault] = [:]
         var names: [UInt64: String] = [:]
-        /// Where the proxies lead to.
+        /// The port that each member's proxy forwards to.
         var targets: [String: UInt16] = [:]
     }
 
@@ -32,12 +32,12 @@ final class FaultNetwork: Sendable {
     private let connections = Mutex<[ObjectIdentifier: ProxiedConnection]>([:])
 
     deinit {
-        for listener in listeners.withLock({ $0 }) { listener.socket.end() }
-        for connection in connections.withLock({ Array($0.values) }) { connection.end() }
+        for listener in listeners.withLock({ $0 }) { listener.socket.shutDown() }
+        for connection in connections.withLock({ Array($0.values) }) { connection.close() }
     }
 
-    /// A port that leads to `target`, the peer port of the member of that name.
-    func proxy(of name: String, before target: UInt16) throws -> UInt16 {
+    /// Starts a proxy for `target`, the peer port of the named member, and returns the proxy's port.
+    func proxy(of name: String, forwardingTo target: UInt16) throws -> UInt16 {
         let port = try Ports.free()
         let listener = SharedSocket(try Socket(listeningOn: port))
         listeners.withLock { $0.append(listener) }
@@ -46,28 +46,29 @@ final class FaultNetwork: Sendable {
         Thread.detachNewThread {
             while let accepted = listener.socket.accept() {
                 guard let network = network.value else { return }
-                network.take(SharedSocket(accepted), to: name)
+                network.addConnection(SharedSocket(accepted), to: name)
             }
         }
         return port
     }
 
+    /// Associates a hexadecimal member ID with a member name.
     func name(_ id: String, _ name: String) {
         guard let id = UInt64(id, radix: 16) else { return }
         state.withLock { $0.names[id] = name }
     }
 
-    /// What one member says to another.
+    /// Sets or clears the fault in one direction between two members.
     func set(_ fault: Fault?, from: String, to: String) {
-        state.withLock { $0.faults[Way(from: from, to: to)] = fault }
+        state.withLock { $0.faults[MemberPair(from: from, to: to)] = fault }
         if fault == .cut {
             let all = connections.withLock { Array($0.values) }
-            for connection in all where connection.to == to && name(of: connection) == from { connection.end() }
+            for connection in all where connection.to == to && name(of: connection) == from { connection.close() }
         }
     }
 
-    /// What these members and the others say to each other.
-    func separate(_ some: [String], from others: [String], _ fault: Fault = .cut) {
+    /// Sets the fault in both directions between two groups of members.
+    func partition(_ some: [String], from others: [String], _ fault: Fault = .cut) {
         for one in some {
             for other in others {
                 set(fault, from: one, to: other)
@@ -76,17 +77,17 @@ final class FaultNetwork: Sendable {
         }
     }
 
-    /// Whoever dials this member reaches another port from now on.
+    /// Forwards connections for the named member to another port, and closes the existing ones.
     func redirect(_ name: String, to target: UInt16) {
         state.withLock { $0.targets[name] = target }
-        for connection in connections.withLock({ Array($0.values) }) where connection.to == name { connection.end() }
+        for connection in connections.withLock({ Array($0.values) }) where connection.to == name { connection.close() }
     }
 
     func heal() { state.withLock { $0.faults = [:] } }
 
     // MARK: Connections
 
-    private func take(_ accepted: SharedSocket, to name: String) {
+    private func addConnection(_ accepted: SharedSocket, to name: String) {
         guard let target = state.withLock({ $0.targets[name] }) else { return }
         let connection = ProxiedConnection(accepted, to: name, target)
         connections.withLock { $0[ObjectIdentifier(connection)] = connection }
@@ -98,13 +99,13 @@ final class FaultNetwork: Sendable {
     }
 
     private func name(of connection: ProxiedConnection) -> String? {
-        guard let id = connection.dialler else { return nil }
+        guard let id = connection.dialerID else { return nil }
         return state.withLock { $0.names[id] }
     }
 
     private func fault(of connection: ProxiedConnection) -> Fault? {
         guard let from = name(of: connection) else { return nil }
-        return state.withLock { $0.faults[Way(from: from, to: connection.to)] }
+        return state.withLock { $0.faults[MemberPair(from: from, to: connection.to)] }
     }
 }
 
@@ -115,89 +116,91 @@ private final class WeakNetwork: @unchecked Sendable {
     init(_ value: FaultNetwork) { self.value = value }
 }
 
-/// `@unchecked Sendable`: one thread sends, one receives, and any may `end`; the descriptor goes with the last of them.
+/// `@unchecked Sendable`: one thread sends, one receives, and any thread may call `shutDown`. The descriptor is closed when the
+/// last reference is released.
 private final class SharedSocket: @unchecked Sendable {
     let socket: Socket
 
     init(_ socket: Socket) { self.socket = socket }
 }
 
-/// One connection of a member through a proxy.
+/// A peer connection that passes through a proxy.
 private final class ProxiedConnection: Sendable {
     let to: String
-    private let near: SharedSocket
+    private let downstream: SharedSocket
     private let target: UInt16
 
     private struct State {
-        var dialler: UInt64?
-        var far: SharedSocket?
-        var isOver = false
+        var dialerID: UInt64?
+        var upstream: SharedSocket?
+        var isClosed = false
     }
 
     private let state = Mutex(State())
 
     init(_ accepted: SharedSocket, to: String, _ target: UInt16) {
-        near = accepted
+        downstream = accepted
         self.to = to
         self.target = target
     }
 
-    /// The id of the member that has dialled; nil for one who is none, or has not said it.
-    var dialler: UInt64? { state.withLock { $0.dialler } }
+    /// The ID of the dialing member; nil if the dialer is not a member or has not sent its handshake yet.
+    var dialerID: UInt64? { state.withLock { $0.dialerID } }
 
-    func end() {
-        let far = state.withLock { state in
-            state.isOver = true
-            return state.far
+    func close() {
+        let upstream = state.withLock { state in
+            state.isClosed = true
+            return state.upstream
         }
-        near.socket.end()
-        far?.socket.end()
+        downstream.socket.shutDown()
+        upstream?.socket.shutDown()
     }
 
-    private var isOver: Bool { state.withLock { $0.isOver } }
+    private var isClosed: Bool { state.withLock { $0.isClosed } }
 
-    /// Returns when the connection is over.
+    /// Forwards bytes in both directions until the connection closes.
     func run(_ fault: @escaping @Sendable () -> FaultNetwork.Fault?) {
-        defer { end() }
-        guard let first = try? near.socket.receive(), !first.isEmpty else { return }
-        let id = Self.dialler(first)
-        state.withLock { $0.dialler = id }
+        defer { close() }
+        guard let first = try? downstream.socket.receive(), !first.isEmpty else { return }
+        let id = Self.dialerID(first)
+        state.withLock { $0.dialerID = id }
         guard fault() != .cut, let socket = try? Socket(connectingTo: target, timeoutSeconds: 0) else { return }
-        let far = SharedSocket(socket)
-        state.withLock { $0.far = far }
-        guard pass(first, to: far, fault) else { return }
-        let near = near
+        let upstream = SharedSocket(socket)
+        state.withLock { $0.upstream = upstream }
+        guard forward(first, to: upstream, fault) else { return }
+        let downstream = downstream
         let back = DispatchGroup()
         back.enter()
         Thread.detachNewThread {
-            self.pump(far, near, fault)
+            self.pump(upstream, downstream, fault)
             back.leave()
         }
-        pump(near, far, fault)
+        pump(downstream, upstream, fault)
         back.wait()
     }
 
     private func pump(_ source: SharedSocket, _ target: SharedSocket, _ fault: () -> FaultNetwork.Fault?) {
         while let bytes = try? source.socket.receive(), !bytes.isEmpty {
-            guard pass(bytes, to: target, fault) else { return end() }
+            guard forward(bytes, to: target, fault) else { return close() }
         }
         target.socket.finishSending()
     }
 
-    /// False when the connection is over.
-    private func pass(_ bytes: [UInt8], to target: SharedSocket, _ fault: () -> FaultNetwork.Fault?) -> Bool {
+    /// Returns false if the connection is closed.
+    private func forward(_ bytes: [UInt8], to target: SharedSocket, _ fault: () -> FaultNetwork.Fault?) -> Bool {
         if case .delay(let milliseconds) = fault() { usleep(milliseconds * 1000) }
         while fault() == .stall {
-            if isOver { return false }
+            if isClosed { return false }
             usleep(5000)
         }
-        return !isOver && (try? target.socket.send(bytes)) != nil
+        return !isClosed && (try? target.socket.send(bytes)) != nil
     }
 
-    /// Where a hello says whose it is: behind the preface (16 bytes), a frame's head (8), kind, version, purpose and cluster.
-    private static func dialler(_ bytes: [UInt8]) -> UInt64? {
-        let place = 16 + 8 + 3 + 8
-        guard bytes.count >= place + 8, bytes.starts(with: Array("ETCLITE/PEER/1\r\n".utf8)) else { return nil }
-        return bytes[place..<place + 8].reversed().reduce(0) { $0 << 8 | UInt64($1) }
+    /// Extracts the member ID from the handshake. It follows the preface (16 bytes), the frame header (8), kind, version and
+    /// purpose (3), and the cluster ID (8).
+    private static func dialerID(_ bytes: [UInt8]) -> UInt64? {
+        let offset = 16 + 8 + 3 + 8
+        guard bytes.count >= offset + 8, bytes.starts(with: Array("ETCLITE/PEER/1\r\n".utf8)) else { return nil }
+        return bytes[offset..<offset + 8].reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
 }

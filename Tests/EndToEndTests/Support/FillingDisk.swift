@@ -1,35 +1,35 @@
 import Foundation
 import Testing
 
-/// A disk that is full from one exact step of a server on, which a `SmallDisk` cannot be. No write to the member's files works then, not
-/// even over what they hold, as on a file system that copies on write.
+/// Simulates a disk that becomes full at an exact step of the server, which `SmallDisk` cannot do. From then on every write to
+/// the member's files fails, including overwrites, as on a copy-on-write file system.
 struct FillingDisk {
-    /// For the server.
+    /// The environment to start the server with.
     let environment: [String: String]
-    private let armed: String
-    private let full: String
+    private let armedMarker: String
+    private let fullMarker: String
 
     /// - Parameters:
-    ///   - file: in the member's folder. The disk is full with a write to it, or when it has got another name.
-    ///   - steps: so many of these go well before.
-    init(at file: String, after steps: Int = 0, in place: Workplace) throws {
-        try Files.write(Array(Self.shim.utf8), to: place("filling.c"))
-        let compiled = try Run("clang", ["-shared", "-fPIC", "-o", place("filling.so"), place("filling.c"), "-ldl"])
-        guard compiled.isClean else { throw Failure(compiled.text) }
-        armed = place("armed")
-        full = place("full")
+    ///   - file: A file in the `member` directory. Each write to it, or rename of it, is one step.
+    ///   - steps: The number of steps that succeed before the disk becomes full.
+    init(at file: String, after steps: Int = 0, in testDir: TestDirectory) throws {
+        try Files.write(Array(Self.shim.utf8), to: testDir("filling.c"))
+        let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("filling.so"), testDir("filling.c"), "-ldl"])
+        guard compiled.succeeded else { throw Failure(compiled.text) }
+        armedMarker = testDir("armed")
+        fullMarker = testDir("full")
         environment = [
-            "LD_PRELOAD": place("filling.so"), "TEST_FULL_FILE": "/member/" + file, "TEST_FULL_STEPS": "\(steps)", "TEST_FULL_ARMED": armed,
-            "TEST_FULL_MARK": full,
+            "LD_PRELOAD": testDir("filling.so"), "TEST_FULL_FILE": "/member/" + file, "TEST_FULL_STEPS": "\(steps)", "TEST_FULL_ARMED": armedMarker,
+            "TEST_FULL_MARK": fullMarker,
         ]
     }
 
-    var isFull: Bool { Files.exists(full) }
+    var isFull: Bool { Files.exists(fullMarker) }
 
-    /// Steps count from now on.
-    func arm() throws { try Files.write([], to: armed) }
+    /// Starts counting steps.
+    func arm() throws { try Files.write([], to: armedMarker) }
 
-    func makeRoom() { Files.remove(full) }
+    func freeSpace() { Files.remove(fullMarker) }
 
     private static let shim = """
         #define _GNU_SOURCE
@@ -70,30 +70,30 @@ struct FillingDisk {
 }
 
 extension FillingDisk {
-    /// Writes until the disk is full and that is told. Then there is room again, for this process or, after `kill -9`, for the next one:
-    /// it must go on, with all that was acknowledged.
-    func requireSurvival(of server: Server, _ ledger: Ledger, isKilled: Bool, whileFull: () throws -> Void = {}) throws {
+    /// Writes until the server logs that the disk is full, then frees the space. The same process, or with `isKilled` its
+    /// successor after `kill -9`, must resume with every acknowledged write intact.
+    func expectRecovery(of server: Server, _ ledger: Ledger, isKilled: Bool, whileFull: () throws -> Void = {}) throws {
         try arm()
         let load = Load(
-            on: server.port, ledger, .init(writers: 4, keysOfWriter: 30, valueBytesMax: 60_000, toleratesRefusals: true, round: 1))
-        let isTold = eventually(within: 120) { server.log.contains("no space left on the device") || server.child.ended != nil }
-        try #require(isTold && isFull && server.child.ended == nil, "\(server.log.suffix(1000))")
+            on: server.port, ledger, .init(writers: 4, keysPerWriter: 30, maxValueBytes: 60_000, toleratesRejections: true, round: 1))
+        let isLogged = eventually(within: 120) { server.log.contains("no space left on the device") || server.child.termination != nil }
+        try #require(isLogged && isFull && server.child.termination == nil, "\(server.log.suffix(1000))")
         #expect(try server.client().put("/full", "1").status == 500)
         #expect(try server.client().get("/load").isSuccess)
         try whileFull()
         if isKilled { server.kill() }
-        makeRoom()
+        freeSpace()
         try load.stop()
         if isKilled { try server.restart() }
         #expect(try eventually(within: 60) { try server.client().put("/room", "1").isSuccess }, "\(server.log.suffix(1000))")
-        try ledger.requireNoComplaints(about: server)
+        try ledger.expectNoViolations(on: server)
 
         server.kill()
         try server.restart()
-        try ledger.requireNoComplaints(about: server)
-        #expect(try server.client().get("/room").answer().node?.value == "1")
+        try ledger.expectNoViolations(on: server)
+        #expect(try server.client().get("/room").decodeBody().node?.value == "1")
         try server.stop()
         let check = try Program.etcliteutl("check", server.directory)
-        #expect(check.isClean, "\(check.text)")
+        #expect(check.succeeded, "\(check.text)")
     }
 }

@@ -1,10 +1,10 @@
 import Foundation
 
-/// A small blocking HTTP/1.1 client on one kept connection: what it sends and receives is all there is.
+/// A minimal blocking HTTP/1.1 client on one persistent connection. It never retries or follows redirects.
 final class HTTPClient {
     struct Response {
         var status = 0
-        /// Names in lower case.
+        /// Header names are lowercase.
         var headers: [String: String] = [:]
         var body: [UInt8] = []
 
@@ -12,17 +12,17 @@ final class HTTPClient {
         var index: UInt64 { headers["x-etcd-index"].flatMap { UInt64($0) } ?? 0 }
         var isSuccess: Bool { status == 200 || status == 201 }
 
-        /// The body as an answer of the keys API.
-        func answer() throws -> Answer {
-            do { return try JSONDecoder().decode(Answer.self, from: Data(body)) } catch {
-                throw Failure("status \(status), no answer of the keys API: \(text.prefix(300))")
+        /// Decodes the body as a response of the v2 keys API.
+        func decodeBody() throws -> KeysResponseBody {
+            do { return try JSONDecoder().decode(KeysResponseBody.self, from: Data(body)) } catch {
+                throw Failure("status \(status), not a keys API response: \(text.prefix(300))")
             }
         }
     }
 
     private let port: UInt16
     private let timeoutSeconds: Int
-    /// `name:password` for HTTP Basic.
+    /// `name:password` for HTTP Basic authentication.
     var user: String?
     private var socket: Socket?
     private var buffer: [UInt8] = []
@@ -32,7 +32,7 @@ final class HTTPClient {
         self.timeoutSeconds = timeoutSeconds
     }
 
-    /// A failed exchange closes the connection; the next one makes another.
+    /// Sends a request. A failure closes the connection, and the next request opens a new one.
     func request(_ method: String, _ target: String, _ form: [String: String]? = nil) throws -> Response {
         try exchange(method, target, form.map { Body($0) })
     }
@@ -75,25 +75,25 @@ final class HTTPClient {
         try request("PUT", "/v2/keys" + key, more.merging(["value": value]) { $1 })
     }
 
-    /// All files of the key tree below `key`, and the index of that moment.
-    func files(_ key: String, _ query: String) throws -> (files: [String: Answer.Node], index: UInt64) {
+    /// Returns all file nodes of the v2 tree below `key`, and the etcd index of the response.
+    func files(_ key: String, _ query: String) throws -> (files: [String: KeysResponseBody.Node], index: UInt64) {
         let response = try get(key, query)
         if response.status == 404 { return ([:], response.index) }
-        let answer = try response.answer()
-        guard let node = answer.node else { throw Failure("listing \(key): \(response.text.prefix(300))") }
+        let decoded = try response.decodeBody()
+        guard let node = decoded.node else { throw Failure("listing \(key): \(response.text.prefix(300))") }
         return (node.files, response.index)
     }
 
-    /// Sends a watch and reads its head; `nextEvent` reads on.
+    /// Starts a watch and reads the response head. Use `nextEvent` to read the events.
     func watch(_ key: String, _ query: String) throws -> Response {
         try send("GET", "/v2/keys\(key)?wait=true&\(query)", nil)
         return try receiveHead()
     }
 
-    /// The next chunk of a watch; nil at its end.
-    func nextEvent() throws -> Answer? {
+    /// Reads the next event of a watch. Returns nil when the watch ends.
+    func nextEvent() throws -> KeysResponseBody? {
         guard let chunk = try receiveChunk() else { return nil }
-        return try JSONDecoder().decode(Answer.self, from: Data(chunk))
+        return try JSONDecoder().decode(KeysResponseBody.self, from: Data(chunk))
     }
 
     func close() {
@@ -102,7 +102,7 @@ final class HTTPClient {
         buffer = []
     }
 
-    // MARK: The wire
+    // MARK: Wire format
 
     private func send(_ method: String, _ target: String, _ body: Body?) throws {
         var head = "\(method) \(target) HTTP/1.1\r\nHost: 127.0.0.1:\(port)\r\n"
@@ -118,7 +118,7 @@ final class HTTPClient {
         let line = try receiveLine()
         let words = line.split(separator: " ")
         guard words.count >= 2, words[0].hasPrefix("HTTP/1."), let status = Int(words[1]) else {
-            throw Failure("not an HTTP answer: \(line)")
+            throw Failure("not an HTTP response: \(line)")
         }
         response.status = status
         while true {
@@ -179,8 +179,8 @@ final class HTTPClient {
     }
 }
 
-/// An answer or an error of the keys API (v2-keys.md §5 and §6).
-struct Answer: Decodable {
+/// The JSON body of a v2 keys API response or error.
+struct KeysResponseBody: Decodable {
     struct Node: Decodable, Equatable {
         var key: String?
         var value: String?
@@ -191,9 +191,9 @@ struct Answer: Decodable {
         var ttl: Int?
         var expiration: String?
 
-        /// Itself and everything below it.
+        /// This node and all its descendants.
         var all: [Node] { [self] + (nodes ?? []).flatMap(\.all) }
-        /// Everything below it that is a file, by key.
+        /// The file nodes in this subtree, by key.
         var files: [String: Node] {
             Dictionary(all.filter { $0.dir != true }.compactMap { node in node.key.map { ($0, node) } }) { first, _ in first }
         }

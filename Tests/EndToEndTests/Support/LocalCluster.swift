@@ -1,22 +1,22 @@
 import Foundation
 import Testing
 
-/// Members of one cluster, started as people start etcd.
+/// A cluster of local etclite processes, started with etcd's static bootstrap flags.
 final class LocalCluster {
     final class Member: KeyReader {
         let name: String
         let directory: String
         let port: UInt16
-        /// What the others are told.
+        /// The advertised peer URL.
         let peerURL: String
         let listenPeerPort: UInt16
         var initialCluster: [String] = []
-        /// For the next starts.
+        /// Flags for subsequent starts.
         var flags: [String]
         var environment: [String: String] = [:]
-        /// A program, and its arguments, that becomes the member.
+        /// A wrapper command and its arguments, such as `prlimit`, that execs the server.
         var launcher: [String] = []
-        /// For a test's own use.
+        /// A flag that tests may use freely.
         var isMarked = false
         private(set) var child: Child?
 
@@ -32,11 +32,11 @@ final class LocalCluster {
         }
 
         var log: String { child?.text ?? "" }
-        var isRunning: Bool { child.map { $0.ended == nil } ?? false }
+        var isRunning: Bool { child.map { $0.termination == nil } ?? false }
 
-        /// Starts it and does not wait.
+        /// Starts the process without waiting for it to become ready.
         func spawn() throws {
-            if isRunning { throw Failure("\(name) still runs") }
+            if isRunning { throw Failure("\(name) is still running") }
             let client = "http://127.0.0.1:\(port)"
             let command = launcher + [
                 Program.server, "--name", name, "--data-dir", directory, "--listen-client-urls", client, "--advertise-client-urls", client,
@@ -48,7 +48,7 @@ final class LocalCluster {
 
         func awaitReady() throws {
             let isReady = eventually(within: Server.startSeconds) {
-                log.contains("ready to serve client requests") || child?.ended != nil
+                log.contains("ready to serve client requests") || child?.termination != nil
             }
             guard isReady, isRunning else { throw Failure("\(name) did not start: \(log)") }
         }
@@ -59,22 +59,22 @@ final class LocalCluster {
         }
 
         func awaitLog(_ text: String, within seconds: Double = 20) throws {
-            guard eventually(within: seconds, { log.contains(text) }) else { throw Failure("\(name) does not say '\(text)': \(log)") }
+            guard eventually(within: seconds, { log.contains(text) }) else { throw Failure("\(name) did not log '\(text)': \(log)") }
         }
 
         func kill() { child?.kill() }
 
         @discardableResult
-        func stop() throws -> Child.Ending {
+        func stop() throws -> Child.Termination {
             child?.send(SIGTERM)
-            guard let ending = child?.wait(seconds: 20) else { throw Failure("\(name) does not stop: \(log)") }
-            return ending
+            guard let termination = child?.wait(seconds: 20) else { throw Failure("\(name) did not stop: \(log)") }
+            return termination
         }
 
         func client(timeoutSeconds: Int = 20) -> HTTPClient { HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
 
-        /// What a majority vouches for, read here.
-        func files(_ key: String = "/") throws -> (files: [String: Answer.Node], index: UInt64) {
+        /// Lists the file nodes below `key` with a quorum read through this member.
+        func files(_ key: String = "/") throws -> (files: [String: KeysResponseBody.Node], index: UInt64) {
             try client().files(key, "recursive=true&quorum=true")
         }
 
@@ -83,20 +83,20 @@ final class LocalCluster {
             return response?.text.contains("\"state\":\"StateLeader\"") == true
         }
 
-        /// Hexadecimal, as people see it.
+        /// The member ID in hexadecimal.
         func id() throws -> String {
             let text = try client().request("GET", "/v2/stats/self").text
             guard let match = text.firstMatch(of: /"id":"([0-9a-f]+)"/) else { throw Failure("no id in \(text)") }
             return String(match.1)
         }
 
-        /// How far the log and the tree are.
+        /// The Raft index and the etcd index.
         fileprivate func position() throws -> String {
             let response = try client(timeoutSeconds: 5).get("/")
             return "\(response.headers["x-raft-index"] ?? "?") \(response.headers["x-etcd-index"] ?? "?")"
         }
 
-        /// The contents of the files, with the committed entries of the log applied.
+        /// The state hash of the data directory, with all committed log entries applied.
         func stateHash() throws -> String {
             let status = try Program.etcliteutl("status", directory)
             guard let line = status.text.split(separator: "\n").first(where: { $0.contains("state hash") }) else {
@@ -108,27 +108,27 @@ final class LocalCluster {
 
     private(set) var members: [Member] = []
     let network: FaultNetwork?
-    private let place: Workplace
+    private let testDir: TestDirectory
     private let token: String
 
     /// - Parameters:
-    ///   - flags: of every member.
-    ///   - isFaulty: the members talk through `network`.
-    ///   - directories: for members whose data must not lie in `place`.
+    ///   - flags: Flags for every member.
+    ///   - usesFaultNetwork: Whether peer traffic passes through `network`.
+    ///   - directories: Data directories, by name, of members that must not be stored in `testDir`.
     init(
-        _ names: [String], in place: Workplace, flags: [String] = [], isFaulty: Bool = false, token: String = "three",
+        _ names: [String], in testDir: TestDirectory, flags: [String] = [], usesFaultNetwork: Bool = false, token: String = "three",
         directories: [String: String] = [:]
     ) throws {
-        self.place = place
+        self.testDir = testDir
         self.token = token
-        network = isFaulty ? FaultNetwork() : nil
-        members = try names.map { try make($0, directories[$0] ?? place($0), flags) }
+        network = usesFaultNetwork ? FaultNetwork() : nil
+        members = try names.map { try makeMember($0, directories[$0] ?? testDir($0), flags) }
         for member in members { member.initialCluster = members.map { "\($0.name)=\($0.peerURL)" } }
     }
 
-    private func make(_ name: String, _ directory: String, _ flags: [String]) throws -> Member {
+    private func makeMember(_ name: String, _ directory: String, _ flags: [String]) throws -> Member {
         let listen = try Ports.free()
-        let peer = try network.map { try $0.proxy(of: name, before: listen) } ?? listen
+        let peer = try network.map { try $0.proxy(of: name, forwardingTo: listen) } ?? listen
         return Member(
             name, in: directory, port: try Ports.free(), peerPort: peer, listenPeerPort: listen,
             ["--initial-cluster-token", token] + flags)
@@ -136,7 +136,7 @@ final class LocalCluster {
 
     subscript(_ name: String) -> Member {
         get throws {
-            guard let member = members.first(where: { $0.name == name }) else { throw Failure("there is no \(name)") }
+            guard let member = members.first(where: { $0.name == name }) else { throw Failure("no member named \(name)") }
             return member
         }
     }
@@ -147,11 +147,11 @@ final class LocalCluster {
     func start() throws {
         for member in members { try member.spawn() }
         for member in members { try member.awaitReady() }
-        try tellNetwork()
+        try registerMembersWithNetwork()
     }
 
-    /// The network knows members by the ids that they say on their connections.
-    private func tellNetwork() throws {
+    /// The network identifies members by the IDs in their handshakes.
+    private func registerMembersWithNetwork() throws {
         guard let network else { return }
         for member in running { network.name(try member.id(), member.name) }
     }
@@ -168,68 +168,68 @@ final class LocalCluster {
 
     func followers(of leader: Member) -> [Member] { running.filter { $0 !== leader } }
 
-    // MARK: Members that come and go
+    // MARK: Membership changes
 
-    /// `POST /v2/members` (a learner by the v3 API), and the member to start; it is not in `members` before `join`.
+    /// Adds a member with `POST /v2/members`, or a learner through the v3 API. Returns the new member, which is not started yet.
     func add(_ name: String, by member: Member, flags: [String] = [], isLearner: Bool = false) throws -> Member {
-        let new = try make(name, place(name), flags + ["--initial-cluster-state", "existing"])
+        let new = try makeMember(name, testDir(name), flags + ["--initial-cluster-state", "existing"])
         let (path, more, success) = isLearner ? ("/v3/cluster/member/add", ",\"isLearner\":true", 200) : ("/v2/members", "", 201)
-        var answer = HTTPClient.Response()
-        // Refused for five seconds after a member has come.
+        var response = HTTPClient.Response()
+        // The request is rejected for five seconds after a member has connected.
         _ = try eventually(within: 20) {
-            answer = try member.client().request("POST", path, json: "{\"peerURLs\":[\"\(new.peerURL)\"]\(more)}")
-            return answer.status == success
+            response = try member.client().request("POST", path, json: "{\"peerURLs\":[\"\(new.peerURL)\"]\(more)}")
+            return response.status == success
         }
-        guard answer.status == success else { throw Failure("member add: \(answer.status) \(answer.text)") }
+        guard response.status == success else { throw Failure("member add: \(response.status) \(response.text)") }
         let all = members + [new]
         new.initialCluster = all.map { "\($0.name)=\($0.peerURL)" }
         members = all
         return new
     }
 
-    /// `DELETE /v2/members/<id>`; a member that runs is waited for.
+    /// Removes a member with `DELETE /v2/members/<id>` and drops it from `members`.
     func remove(_ member: Member, _ id: String, by other: Member) throws {
-        let answer = try other.client().request("DELETE", "/v2/members/\(id)")
-        guard answer.status == 204 else { throw Failure("member remove: \(answer.status) \(answer.text)") }
+        let response = try other.client().request("DELETE", "/v2/members/\(id)")
+        guard response.status == 204 else { throw Failure("member remove: \(response.status) \(response.text)") }
         members.removeAll { $0 === member }
     }
 
-    /// It is no longer of interest.
+    /// Kills the member and drops it from `members`, without a membership change.
     func forget(_ member: Member) {
         member.kill()
         members.removeAll { $0 === member }
     }
 
-    // MARK: The end
+    // MARK: Final verification
 
-    /// Every member has all promises kept, and in the end all have the same state. Stops them.
-    func complaints(_ ledger: Ledger? = nil) throws -> [String] {
-        var complaints: [String] = []
+    /// Checks every running member against the ledger, stops the members, and checks that all have the same state hash.
+    func stopAndFindViolations(_ ledger: Ledger? = nil) throws -> [String] {
+        var violations: [String] = []
         for member in running {
             do {
-                let found = try ledger?.complaints(about: member) ?? []
-                complaints += found.prefix(3).map { "\(member.name): \($0)" }
+                let found = try ledger?.violations(on: member) ?? []
+                violations += found.prefix(3).map { "\(member.name): \($0)" }
             } catch {
-                complaints.append("\(member.name): \(error); \(member.log.suffix(1000))")
+                violations.append("\(member.name): \(error); \(member.log.suffix(1000))")
             }
         }
         var positions: Set<String> = []
-        let areLevel = try eventually(within: 20) {
+        let haveConverged = try eventually(within: 20) {
             positions = Set(try running.map { try $0.position() })
             return positions.count == 1
         }
-        if !areLevel { complaints.append("the members do not come to the same position: \(positions)") }
+        if !haveConverged { violations.append("the members did not converge: \(positions)") }
         let stopped = running
         for member in stopped { member.child?.send(SIGTERM) }
-        for member in stopped where try member.stop() != .signal(SIGTERM) { complaints.append("\(member.name) stopped as it should not") }
+        for member in stopped where try member.stop() != .signal(SIGTERM) { violations.append("\(member.name) did not exit by SIGTERM") }
         var hashes: [String: [String]] = [:]
         for member in members { hashes[try member.stateHash(), default: []].append(member.name) }
-        if hashes.count != 1 || hashes.keys.contains("") { complaints.append("the states are not the same: \(hashes)") }
-        return complaints
+        if hashes.count != 1 || hashes.keys.contains("") { violations.append("the state hashes differ: \(hashes)") }
+        return violations
     }
 
-    func requireNoComplaints(_ ledger: Ledger, sourceLocation: SourceLocation = #_sourceLocation) throws {
-        let complaints = try complaints(ledger)
-        #expect(complaints == [], sourceLocation: sourceLocation)
+    func stopAndExpectNoViolations(_ ledger: Ledger, sourceLocation: SourceLocation = #_sourceLocation) throws {
+        let violations = try stopAndFindViolations(ledger)
+        #expect(violations == [], sourceLocation: sourceLocation)
     }
 }

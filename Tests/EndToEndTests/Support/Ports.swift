@@ -1,10 +1,9 @@
 import Foundation
 import Synchronization
 
-/// Free TCP ports of 127.0.0.1, each given out once.
+/// Allocates free TCP ports on 127.0.0.1, each only once.
 ///
-/// They lie below those that the system gives to outgoing connections: otherwise a client could sit on the port of a server that
-/// is being restarted.
+/// The ports are below the ephemeral range. Otherwise an outgoing connection could take the port of a server that is restarting.
 enum Ports {
     private static let next = Mutex<UInt16>(UInt16(15_000 + Int(getpid()) * 37 % 16_000))
 
@@ -23,7 +22,7 @@ enum Ports {
     }
 }
 
-/// A blocking TCP socket with time limits.
+/// A blocking TCP socket with timeouts.
 final class Socket {
     private(set) var descriptor: Int32
 
@@ -58,19 +57,19 @@ final class Socket {
 
     deinit { close() }
 
-    /// The next connection to this port; nil when there will be none.
+    /// Accepts the next connection. Returns nil once the listener is shut down.
     func accept() -> Socket? {
         let accepted = Glibc.accept(descriptor, nil, nil)
         guard accepted >= 0 else { return nil }
-        // Children that are started meanwhile would keep it open.
+        // Child processes spawned later would otherwise inherit the descriptor and keep the connection open.
         _ = fcntl(accepted, F_SETFD, FD_CLOEXEC)
         var one: Int32 = 1
         setsockopt(accepted, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
         return Socket(accepted)
     }
 
-    /// Wakes whoever waits for it, and makes nothing come or go any more.
-    func end() { if descriptor >= 0 { shutdown(descriptor, Int32(SHUT_RDWR)) } }
+    /// Shuts down both directions, which wakes any thread blocked on the socket.
+    func shutDown() { if descriptor >= 0 { shutdown(descriptor, Int32(SHUT_RDWR)) } }
 
     func close() {
         if descriptor >= 0 { _ = Glibc.close(descriptor) }
@@ -86,7 +85,7 @@ final class Socket {
         }
     }
 
-    /// Empty at the end of the stream.
+    /// Returns an empty array at the end of the stream.
     func receive() throws -> [UInt8] {
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
         let count = recv(descriptor, &buffer, buffer.count, 0)
@@ -94,7 +93,7 @@ final class Socket {
         return Array(buffer[..<count])
     }
 
-    /// No more will be sent; answers can still come.
+    /// Half-closes the connection. Responses can still be received.
     func finishSending() { shutdown(descriptor, Int32(SHUT_WR)) }
 
     private static func withAddress<Result>(

@@ -1,61 +1,61 @@
 import Foundation
 import Synchronization
 
-/// Data directories that many tests start from: made once by a real server that was killed, and copied for each test.
+/// Data directories shared by many tests. Each is written once by a real server that is then killed, and copied for each test.
 final class Sample: Sendable {
-    private let place: Workplace
-    private let promises: Ledger.Snapshot
+    private let testDir: TestDirectory
+    private let ledgerSnapshot: Ledger.Snapshot
 
-    private static let made = Mutex<[Int: Sample]>([:])
+    private static let cache = Mutex<[Int: Sample]>([:])
 
-    /// A few hundred writes, some of them in the database files and some in the WAL files only.
+    /// A few hundred writes, some in the database files and some only in the WAL files.
     static func short() throws -> Sample { try sample(writes: 700) }
 
-    /// So many commits that the WAL of the log has begun anew, and most rows stand in the database file alone.
+    /// Enough commits for the WAL of `log.db` to have been reset, so that most rows exist only in the database file.
     static func medium() throws -> Sample { try sample(writes: 2400, writers: 3) }
 
-    /// So many writes that a small `--snapshot-count` makes the log be cut.
+    /// Enough writes for a small `--snapshot-count` to trigger log compaction.
     static func long() throws -> Sample { try sample(writes: 7500) }
 
     private static func sample(writes: Int, writers: Int = 16) throws -> Sample {
-        try made.withLock { made in
-            if let sample = made[writes] { return sample }
-            // Nobody lets go of them before the end of the process.
-            if made.isEmpty { atexit { Sample.made.withLock { $0 = [:] } } }
+        try cache.withLock { cache in
+            if let sample = cache[writes] { return sample }
+            // The cache keeps samples alive, so release them at exit to delete their directories.
+            if cache.isEmpty { atexit { Sample.cache.withLock { $0 = [:] } } }
             let sample = try Sample(writes: writes, writers: writers)
-            made[writes] = sample
+            cache[writes] = sample
             return sample
         }
     }
 
     private init(writes: Int, writers: Int) throws {
-        place = try Workplace()
+        testDir = try TestDirectory()
         let ledger = Ledger()
-        let server = try Server(place("data"))
-        try Sample.write(writes * 2 / 3, server, ledger, .init(writers: writers, keysOfWriter: 12, round: 901))
-        // A stop in order copies everything into the database files; the rest stays in the WAL files.
+        let server = try Server(testDir("data"))
+        try Sample.write(writes * 2 / 3, server, ledger, .init(writers: writers, keysPerWriter: 12, round: 901))
+        // A clean shutdown checkpoints everything into the database files. The later writes stay in the WAL files.
         try server.stop()
         try server.restart()
-        try Sample.write(writes / 3, server, ledger, .init(writers: writers, keysOfWriter: 12, round: 902))
+        try Sample.write(writes / 3, server, ledger, .init(writers: writers, keysPerWriter: 12, round: 902))
         server.kill()
-        promises = ledger.snapshot
+        ledgerSnapshot = ledger.snapshot
     }
 
-    private static func write(_ writes: Int, _ server: Server, _ ledger: Ledger, _ shape: Load.Shape) throws {
+    private static func write(_ writes: Int, _ server: Server, _ ledger: Ledger, _ configuration: Load.LoadSettings) throws {
         let target = ledger.acknowledged + writes
-        let load = Load(on: server.port, ledger, shape)
-        _ = eventually(within: 60) { ledger.acknowledged >= target || server.child.ended != nil }
+        let load = Load(on: server.port, ledger, configuration)
+        _ = eventually(within: 60) { ledger.acknowledged >= target || server.child.termination != nil }
         try load.stop()
         guard ledger.acknowledged >= target else { throw Failure("the sample was not written: \(server.log)") }
     }
 
-    /// The directory, and what clients were told of it.
+    /// Copies the directory, and returns it with a ledger of its acknowledged writes.
     func copy(to path: String) throws -> (directory: String, ledger: Ledger) {
-        try Files.copy(place("data"), to: path)
-        return (path, Ledger(promises))
+        try Files.copy(testDir("data"), to: path)
+        return (path, Ledger(ledgerSnapshot))
     }
 
-    /// Size and contents of the files that hold data; `-shm` files are for those who look.
+    /// A hash of the size and contents of each data file. `-shm` files are excluded because readers modify them.
     static func fingerprint(_ directory: String) throws -> [String: Int] {
         var result: [String: Int] = [:]
         for name in Files.names(directory + "/member") where name.hasSuffix(".db") || name.hasSuffix("-wal") {

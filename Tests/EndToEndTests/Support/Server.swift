@@ -1,6 +1,6 @@
 import Foundation
 
-/// A running `etclite` on a data directory; ended the hard way when this object goes.
+/// A single-member `etclite` process on a data directory. The process is killed on deinit.
 final class Server: KeyReader {
     let directory: String
     let port: UInt16
@@ -9,10 +9,10 @@ final class Server: KeyReader {
     private let output: String
     private(set) var child: Child
 
-    /// How long a start may take here, whatever else runs.
+    /// The start-up timeout, generous enough for a loaded host.
     static let startSeconds = 30.0
 
-    /// Starts it and does not wait.
+    /// Starts the server without waiting.
     init(spawning directory: String, flags: [String] = [], environment: [String: String] = [:], port: UInt16? = nil) throws {
         self.directory = directory
         self.flags = flags
@@ -22,7 +22,7 @@ final class Server: KeyReader {
         child = try Server.spawn(directory, flags, environment, self.port, peerPort, output)
     }
 
-    /// Starts it and waits until it serves clients.
+    /// Starts the server and waits until it serves clients.
     convenience init(_ directory: String, flags: [String] = [], environment: [String: String] = [:], port: UInt16? = nil) throws {
         try self.init(spawning: directory, flags: flags, environment: environment, port: port)
         try waitUntilReady()
@@ -42,10 +42,10 @@ final class Server: KeyReader {
             ] + flags, environment: environment, output: output)
     }
 
-    /// Standard output and error of the present process.
+    /// Standard output and standard error of the current process.
     var log: String { child.text }
 
-    /// The text of each log line, without time, level and package.
+    /// The log lines without their timestamp and level.
     var messages: [String] {
         log.split(separator: "\n").map { line in
             line.range(of: " | ").map { String(line[$0.upperBound...]) } ?? String(line)
@@ -54,39 +54,39 @@ final class Server: KeyReader {
 
     func waitUntilReady() throws {
         let isReady = eventually(within: Server.startSeconds) {
-            log.contains("ready to serve client requests") || child.ended != nil
+            log.contains("ready to serve client requests") || child.termination != nil
         }
-        guard isReady, child.ended == nil else {
-            throw Failure("the server did not start (\(child.ended.map { "\($0)" } ?? "it still runs")): \(log)")
+        guard isReady, child.termination == nil else {
+            throw Failure("the server did not start (\(child.termination.map { "\($0)" } ?? "still running")): \(log)")
         }
     }
 
-    /// Starts another process on the same directory and ports; the present one must have ended.
+    /// Starts a new process on the same directory and ports. The previous process must have exited.
     func restart(environment: [String: String] = [:], moreFlags: [String] = []) throws {
         try respawn(environment: environment, moreFlags: moreFlags)
         try waitUntilReady()
     }
 
     func respawn(environment: [String: String] = [:], moreFlags: [String] = []) throws {
-        guard child.ended != nil else { throw Failure("the server still runs") }
+        guard child.termination != nil else { throw Failure("the server is still running") }
         child = try Server.spawn(directory, flags + moreFlags, environment, port, peerPort, output)
     }
 
-    /// `kill -9`.
+    /// Sends SIGKILL and waits for the process to terminate.
     func kill() { child.kill() }
 
-    /// SIGTERM; how it ended.
+    /// Sends SIGTERM and waits for the process to terminate.
     @discardableResult
-    func stop() throws -> Child.Ending {
+    func stop() throws -> Child.Termination {
         child.send(SIGTERM)
-        guard let ending = child.wait(seconds: 20) else { throw Failure("the server does not stop: \(log)") }
-        return ending
+        guard let termination = child.wait(seconds: 20) else { throw Failure("the server did not stop: \(log)") }
+        return termination
     }
 
     func client(timeoutSeconds: Int = 20) -> HTTPClient { HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
 
-    /// A plain read: what was acknowledged must show in it.
-    func files(_ key: String = "/") throws -> (files: [String: Answer.Node], index: UInt64) {
+    /// Uses a non-quorum read, which must reflect every acknowledged write.
+    func files(_ key: String = "/") throws -> (files: [String: KeysResponseBody.Node], index: UInt64) {
         try client().files(key, "recursive=true")
     }
 }

@@ -1,10 +1,10 @@
 import Foundation
 import Testing
 
-/// Threads for tests that block: they wait for processes and sockets, which must not hold the threads of Swift's own pool,
-/// where the tests of other targets run. Two, so that one test works while another waits, and timing still means something.
+/// Dedicated threads for tests that block on processes and sockets, so that they do not starve Swift's cooperative pool, which
+/// runs the tests of other targets. With two threads, one test can work while another waits, and timing stays meaningful.
 ///
-/// `@unchecked Sendable`: `jobs` is touched only while `condition` is held.
+/// `@unchecked Sendable`: `condition` guards `jobs`.
 final class TestThreads: TaskExecutor, @unchecked Sendable {
     static let shared = TestThreads(count: 2)
 
@@ -34,7 +34,7 @@ final class TestThreads: TaskExecutor, @unchecked Sendable {
     }
 }
 
-/// Gives the tests of a suite `TestThreads`.
+/// Runs the tests of a suite on `TestThreads`.
 struct BlockingTrait: SuiteTrait, TestTrait, TestScoping {
     var isRecursive: Bool { true }
 
@@ -46,6 +46,6 @@ struct BlockingTrait: SuiteTrait, TestTrait, TestScoping {
 }
 
 extension Trait where Self == BlockingTrait {
-    /// The tests block their thread.
+    /// Marks tests that block their thread.
     static var blocking: Self { BlockingTrait() }
 }

@@ -6,73 +6,73 @@ import TLS
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Make a backup: one SQLite file, verified after it is written.",
+        commandName: "backup", abstract: "Back up a data directory or a running server to a single, verified SQLite file.",
         usage: "etcliteutl backup <dir> <file>\n       etcliteutl backup --endpoint <url> <file>",
         discussion: """
-            From a data directory, on which a server may be running, or over HTTP from a running server. Entries that are not \
-            known to be committed are left out, with a note.
+            Reads a data directory, on which a server may be running, or downloads the backup from --endpoint. Log entries \
+            that are not known to be committed are omitted, and a note reports them.
             """)
 
     @OptionGroup var common: CommonOptions
 
-    @Option(help: "Take it from the server at this URL: http://127.0.0.1:2379")
+    @Option(help: "Download the backup from the server at this URL, for example http://127.0.0.1:2379.")
     var endpoint: String?
 
-    @Option(name: .customLong("ca-file"), help: "Trust servers with certificates of this authority.")
-    var authorityFile: String?
+    @Option(name: .customLong("ca-file"), help: "Verify the server's TLS certificate with this CA bundle.")
+    var caFile: String?
 
-    @Option(name: .customLong("cert-file"), help: "The certificate to show to the server.")
+    @Option(name: .customLong("cert-file"), help: "TLS client certificate to present to the server. Requires --key-file.")
     var certificateFile: String?
 
-    @Option(name: .customLong("key-file"), help: "The key of that certificate.")
+    @Option(name: .customLong("key-file"), help: "Private key of the TLS client certificate. Requires --cert-file.")
     var keyFile: String?
 
     @Option(
         name: [.customLong("username"), .customShort("u")],
-        help: "A user with the role root and the password, name:password; or in the variable ETCDCTL_USERNAME, which other users of the computer do not see.")
+        help: "name:password of a user with the root role, for --endpoint. Defaults to ETCDCTL_USERNAME, which is hidden from other users of the host.")
     var username: String?
 
-    @Flag(help: "Copy the stored keys alone, when the log cannot be read. The last changes may be missing.")
+    @Flag(help: "Back up only the state database (tree.db), for when the log is unreadable. The latest writes may be missing.")
     var treeOnly = false
 
-    @Argument(help: ArgumentHelp("The data directory (without --endpoint), and the file to make.", valueName: "dir file"))
+    @Argument(help: ArgumentHelp("The data directory (omitted with --endpoint) and the backup file to create.", valueName: "dir file"))
     var paths: [String]
 
     func validate() throws {
         guard paths.count == (endpoint == nil ? 2 : 1) else {
-            throw ValidationError(endpoint == nil ? "give a data directory and a file" : "give one file")
+            throw ValidationError(endpoint == nil ? "expected a data directory and a backup file" : "expected only a backup file with --endpoint")
         }
-        guard endpoint == nil || !treeOnly else { throw ValidationError("--tree-only is for a data directory") }
-        guard (certificateFile == nil) == (keyFile == nil) else { throw ValidationError("give --cert-file and --key-file together") }
-        guard endpoint == nil || credentials?.contains(":") != false else { throw ValidationError("give the user as name:password") }
+        guard endpoint == nil || !treeOnly else { throw ValidationError("--tree-only cannot be used with --endpoint") }
+        guard (certificateFile == nil) == (keyFile == nil) else { throw ValidationError("--cert-file and --key-file must be used together") }
+        guard endpoint == nil || credentials?.contains(":") != false else { throw ValidationError("--username and ETCDCTL_USERNAME must have the form name:password") }
     }
 
-    /// As etcdctl has it, so that one variable serves both.
+    /// Falls back to etcdctl's environment variable, so that one setting serves both tools.
     private var credentials: String? {
         [username, ProcessInfo.processInfo.environment["ETCDCTL_USERNAME"]].compactMap { $0 }.first { !$0.isEmpty }
     }
 
     func run() async throws {
         let manifest: BackupManifest
-        var leftOut: UncommittedTail?
+        var omittedTail: UncommittedTail?
         if let endpoint {
             var tls = TLSSettings()
-            (tls.trustedCAFile, tls.certificateFile, tls.keyFile) = (authorityFile, certificateFile, keyFile)
-            manifest = try await BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials).run(to: paths[0], progress: common.report())
+            (tls.trustedCAFile, tls.certificateFile, tls.keyFile) = (caFile, certificateFile, keyFile)
+            manifest = try await BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials).run(to: paths[0], progress: common.progressReporter())
         } else if treeOnly {
-            manifest = try Backup.make(ofTreeIn: paths[0], to: paths[1], progress: common.report())
-            Output.standardError("note: the log was not read; writes after index \(manifest.applied.index) are left out")
+            manifest = try Backup.make(ofStateIn: paths[0], to: paths[1], progress: common.progressReporter())
+            Output.standardError("note: the log was not read; writes after index \(manifest.applied.index) are omitted")
         } else {
-            manifest = try Backup.make(of: paths[0], to: paths[1], progress: common.report(), leftOut: { leftOut = $0 })
+            manifest = try Backup.make(of: paths[0], to: paths[1], progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
         }
-        if let leftOut { Output.standardError("note: \(leftOut.leftOutNotice)") }
+        if let omittedTail { Output.standardError("note: \(omittedTail.omissionNotice)") }
         let file = paths[paths.count - 1]
-        if common.json { return Output.print(json: BackupJSON(manifest, file: file, leftOut: leftOut)) }
+        if common.json { return Output.print(json: BackupJSON(manifest, file: file, omittedTail: omittedTail)) }
         Output.print(table: [
-            ("backup", file), ("of member", "\(manifest.member) of cluster \(manifest.cluster)"),
+            ("backup", file), ("source member", "\(manifest.member) of cluster \(manifest.cluster)"),
             ("applied", "\(manifest.applied.index), term \(manifest.applied.term)"), ("v2 index", "\(manifest.keysIndex)"),
-            ("last entry", manifest.time == 0 ? "no time known" : TimeText.format(manifest.time)),
-            ("keys", "\(manifest.nodes) nodes"), ("v3 keys", "\(manifest.keys)"), ("state hash", manifest.stateHash),
+            ("last entry", manifest.time == 0 ? "unknown" : TimestampFormat.format(manifest.time)),
+            ("v2 keys", "\(manifest.nodes) nodes"), ("v3 keys", "\(manifest.keys)"), ("state hash", manifest.stateHash),
             ("size", "\(FileOperations.size(file) ?? 0) bytes"),
         ])
     }
@@ -84,9 +84,9 @@ struct BackupJSON: Encodable {
     let lastEntryTime: String?
     let schema, nodes, keys, bytes: Int
 
-    init(_ manifest: BackupManifest, file: String, leftOut: UncommittedTail?) {
+    init(_ manifest: BackupManifest, file: String, omittedTail: UncommittedTail?) {
         self.file = file
-        uncommittedEntries = leftOut?.count ?? 0
+        uncommittedEntries = omittedTail?.count ?? 0
         memberID = manifest.member.description
         clusterID = manifest.cluster.description
         stateHash = manifest.stateHash
@@ -94,7 +94,7 @@ struct BackupJSON: Encodable {
         appliedIndex = manifest.applied.index.value
         appliedTerm = manifest.applied.term.value
         keysIndex = manifest.keysIndex
-        lastEntryTime = manifest.time == 0 ? nil : TimeText.format(manifest.time)
+        lastEntryTime = manifest.time == 0 ? nil : TimestampFormat.format(manifest.time)
         schema = manifest.schema
         nodes = manifest.nodes
         keys = manifest.keys

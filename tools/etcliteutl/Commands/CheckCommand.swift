@@ -4,22 +4,22 @@ import Storage
 
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "check", abstract: "Check everything in a data directory.",
+        commandName: "check", abstract: "Verify the integrity of a data directory.",
         discussion: """
-            The chain of checksums over every entry, SQLite's structure and the checksum of every page, the schema, every node \
-            and the state hash, events, positions. While the log reaches back to its beginning the tree is made from it once \
-            more and compared. Exits with 1 when something is wrong.
+            Verifies the checksum chain of the Raft log, SQLite's structure and page checksums, the schema, every node, the \
+            state hash, the event history and the log positions. If the log has never been compacted, also replays it and \
+            compares the result with the state database. Exits with status 1 if it finds a problem.
             """)
 
     @OptionGroup var target: DirectoryArgument
     @OptionGroup var common: CommonOptions
 
     func run() throws {
-        let result = try Check.run(target.directory, progress: common.report())
+        let result = try Check.run(target.directory, progress: common.progressReporter())
         if common.json {
             Output.print(json: CheckJSON(result, directory: target.directory))
         } else {
-            for finding in result.findings { Output.print("wrong: " + Output.visible(Array(finding.description.utf8))) }
+            for finding in result.findings { Output.print("error: " + Output.escaped(Array(finding.description.utf8))) }
             for note in result.notes { Output.print("note: " + note) }
             if result.findings.isEmpty { Output.print(summary(result)) }
         }
@@ -30,7 +30,7 @@ struct CheckCommand: ParsableCommand {
         var text = "clean: \(result.entries) entries, \(result.nodes) nodes, \(result.keys) v3 keys, \(result.events) events"
         if let applied = result.applied { text += ", applied \(applied)" }
         if let hash = result.stateHash { text += ", state hash \(hash.hex)" }
-        return text + (result.isProvenByLog ? ", the same as the log makes it" : "")
+        return text + (result.isVerifiedByReplay ? ", matches a replay of the log" : "")
     }
 }
 
@@ -51,7 +51,7 @@ private struct CheckJSON: Encodable {
     init(_ result: FullVerification, directory: String) {
         self.directory = directory
         clean = result.findings.isEmpty
-        findings = result.findings.map { FindingJSON(file: $0.file, place: $0.place, problem: $0.problem) }
+        findings = result.findings.map { FindingJSON(file: $0.file, place: $0.location, problem: $0.problem) }
         notes = result.notes
         entries = result.entries
         nodes = result.nodes
@@ -62,6 +62,6 @@ private struct CheckJSON: Encodable {
         commitIndex = result.commit?.value
         appliedIndex = result.applied?.value
         stateHash = result.stateHash?.hex
-        provenByLog = result.isProvenByLog
+        provenByLog = result.isVerifiedByReplay
     }
 }

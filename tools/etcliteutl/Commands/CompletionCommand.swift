@@ -3,21 +3,21 @@ import Manual
 
 struct CompletionCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "completion", abstract: "Print a shell's completion script (bash, zsh, fish), or the page of the manual (man).")
+        commandName: "completion", abstract: "Print a shell completion script (bash, zsh, fish) or the manual page (man).")
 
     @Argument(help: ArgumentHelp("bash, zsh, fish or man.", valueName: "shell"))
     var shell: String
 
     func run() throws {
         if let known = CompletionShell(rawValue: shell) { return Output.print(Etcliteutl.completionScript(for: known)) }
-        guard let text = Self.manual.text(for: shell) else { throw ValidationError("give the name of a shell: bash, zsh or fish (or man)") }
+        guard let text = Self.manual.text(for: shell) else { throw ValidationError("expected bash, zsh, fish or man") }
         Output.print(text)
     }
 
-    /// The help texts as they are.
+    /// The manual page, which consists of the unmodified help texts.
     private static var manual: ProgramManual {
         ProgramManual(
-            name: "etcliteutl", summary: "looks into the data directory of etclite, and makes new ones from it", version: "1", chapter: 1,
+            name: "etcliteutl", summary: "inspect, back up, restore and rebuild etclite data directories", version: "1", chapter: 1,
             synopsis: ["etcliteutl <subcommand> [options]"],
             sections: [ProgramManual.Section("Description", [Etcliteutl.helpMessage(columns: 78)], isPreformatted: true)]
                 + Etcliteutl.configuration.subcommands.map { command in

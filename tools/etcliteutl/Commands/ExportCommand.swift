@@ -3,24 +3,24 @@ import Recovery
 
 struct ExportCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Write the keys of the v3 API as a snapshot of etcd, which etcd's own tools read and restore.",
+        commandName: "export", abstract: "Export the v3 keys as an etcd snapshot that etcd's tools can read and restore.",
         discussion: """
-            The source is a backup or a data directory, on which a server may be running. Revisions, history and leases are as they were; nodes of the v2 API \
-            are not in a snapshot of etcd, and users and roles are to be made anew.
+            The source is a backup or a data directory, on which a server may be running. Revisions, history and leases are \
+            preserved. v2 keys are not exported, because etcd snapshots cannot hold them. Users and roles must be recreated.
             """)
 
     @OptionGroup var common: CommonOptions
 
-    @Argument(help: ArgumentHelp("The backup or data directory.", valueName: "source"))
+    @Argument(help: ArgumentHelp("The backup file or data directory to export.", valueName: "source"))
     var source: String
 
-    @Argument(help: ArgumentHelp("The snapshot to make.", valueName: "file"))
+    @Argument(help: ArgumentHelp("The snapshot file to create.", valueName: "file"))
     var file: String
 
     func run() throws {
-        let report = try EtcdExport.run(source, to: file, progress: common.report())
-        if report.backup.nodes > 0 { Output.standardError("note: nodes of the v2 API stay behind (\(report.backup.nodes)): no snapshot of etcd has them") }
-        if let tail = report.leftOut { Output.standardError("note: \(tail.leftOutNotice)") }
+        let report = try EtcdExport.run(source, to: file, progress: common.progressReporter())
+        if report.backup.nodes > 0 { Output.standardError("note: v2 nodes are not exported (\(report.backup.nodes) omitted), because etcd snapshots cannot hold them") }
+        if let tail = report.omittedTail { Output.standardError("note: \(tail.omissionNotice)") }
         let summary = report.summary
         if common.json { return Output.print(json: ExportJSON(file: file, revision: report.revision, keys: report.backup.keys, hash: Int(summary.hash), bytes: summary.bytes)) }
         Output.print(table: [

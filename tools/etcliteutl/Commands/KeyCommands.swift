@@ -1,94 +1,94 @@
 import ArgumentParser
-import Keyspace
+import V2Store
 import Recovery
-import Revisions
+import MVCC
 import Storage
 
-/// Where keys are looked for.
+/// The arguments that select the data directory or backup, and the store to read.
 struct KeySource: ParsableArguments {
-    @Argument(help: "The data directory, or a backup.")
+    @Argument(help: "A data directory or a backup file.")
     var source: String
 
-    @Flag(name: .customLong("v3"), help: "Keys of the v3 API instead of the v2 API. One that is no text is shown, and given, as X'00FF'.")
+    @Flag(name: .customLong("v3"), help: "Use the v3 keys instead of the v2 keys. Binary keys are printed and entered as X'00FF'.")
     var isV3 = false
 
-    /// Opens the source, and reports the entries of its log that are left out.
-    func open(progress: @escaping ProgressReport) throws -> TreeListing {
-        let listing = try TreeListing(source, progress: progress)
-        if let tail = listing.uncommittedTail { Output.standardError("note: \(tail.leftOutNotice)") }
+    /// Opens the source, and reports the log entries that are omitted.
+    func open(progress: @escaping ProgressReport) throws -> KeyListing {
+        let listing = try KeyListing(source, progress: progress)
+        if let tail = listing.uncommittedTail { Output.standardError("note: \(tail.omissionNotice)") }
         return listing
     }
 }
 
 struct ListCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "ls", abstract: "List keys (--v3: of the v3 API), as far as they are known to be committed.",
-        discussion: "A path a line, directories with a slash at the end. With --json an object a line.")
+        commandName: "ls", abstract: "List v2 keys, or v3 keys with --v3.",
+        discussion: "Prints one key per line; directories end with a slash. With --json, prints one object per line. Only writes that are known to be committed are included.")
 
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
 
-    @Argument(help: "Where to begin, / unless it is given. With --v3 a prefix: all keys that begin with it are listed.")
+    @Argument(help: "The v2 directory to list (default: /). With --v3, the prefix of the keys to list.")
     var path: String?
 
-    @Flag(name: .shortAndLong, help: "Also what is below the directories.")
+    @Flag(name: .shortAndLong, help: "List v2 directories recursively.")
     var recursive = false
 
-    @Flag(help: "Also hidden keys, whose name begins with an underscore.")
+    @Flag(help: "Include hidden v2 keys, whose names begin with an underscore.")
     var hidden = false
 
     func run() throws {
-        let listing = try target.open(progress: common.report())
-        let (start, prefix) = (treePath(path ?? "/"), KeyText.parse(path ?? ""))
+        let listing = try target.open(progress: common.progressReporter())
+        let (start, prefix) = (treePath(path ?? "/"), KeyFormat.parse(path ?? ""))
         if target.isV3 { return try listKeys(listing, prefix, orHintAt: start) }
-        if try listing.hasKeys(prefix: prefix) { Output.standardError("etcliteutl: there are keys of the v3 API here; --v3 lists them") }
+        if try listing.hasKeys(prefix: prefix) { Output.standardError("etcliteutl: there are also matching v3 keys; --v3 lists them") }
         try listing.visit(start, recursive: recursive, hidden: hidden) { path, node in
             if common.json {
                 Output.print(json: NodeJSON(path, node))
             } else {
-                Output.print(Output.visible(path) + (node.isDirectory ? "/" : ""))
+                Output.print(Output.escaped(path) + (node.isDirectory ? "/" : ""))
             }
         }
     }
 
-    private func listKeys(_ listing: TreeListing, _ prefix: [UInt8], orHintAt start: TreePath) throws {
+    private func listKeys(_ listing: KeyListing, _ prefix: [UInt8], orHintAt start: TreePath) throws {
         try listing.visitKeys(prefix: prefix, withValues: common.json) { state in
-            if common.json { Output.print(json: KeyJSON(state)) } else { Output.print(KeyText.format(state.key)) }
+            if common.json { Output.print(json: KeyJSON(state)) } else { Output.print(KeyFormat.format(state.key)) }
         }
         if try !listing.hasKeys(prefix: prefix), try listing.node(at: start) != nil {
-            Output.standardError("etcliteutl: the v2 API has this key; leave out --v3")
+            Output.standardError("etcliteutl: this key exists in the v2 store; omit --v3")
         }
     }
 }
 
 struct GetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "get", abstract: "Print the value of a key (--v3: of the v3 API), as far as it is known to be committed.",
-        discussion: "The bytes of the value and a line break, escaped on a terminal if they are no text; with --json all that is known of the key.")
+        commandName: "get", abstract: "Print the value of a v2 key, or of a v3 key with --v3.",
+        discussion: "Prints the raw value and a newline; binary values are escaped on a terminal. With --json, also prints the key's metadata. Only writes that are known to be committed are included.")
 
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
 
-    @Argument(help: "The key.")
+    @Argument(help: "The key to read.")
     var path: String
 
     func run() throws {
-        let listing = try target.open(progress: common.report())
-        let (path, key) = (treePath(self.path), KeyText.parse(self.path))
+        let listing = try target.open(progress: common.progressReporter())
+        let (path, key) = (treePath(self.path), KeyFormat.parse(self.path))
         if target.isV3 {
             guard let state = try listing.state(of: key) else {
-                let hint = try listing.node(at: path) == nil ? "" : "; the v2 API has it: leave out --v3"
-                throw RecoveryError.refused("\(KeyText.format(key)): key not found\(hint)")
+                let hint = try listing.node(at: path) == nil ? "" : "; it exists in the v2 store: omit --v3"
+                throw RecoveryError.rejected("\(KeyFormat.format(key)): key not found\(hint)")
             }
             if common.json { return Output.print(json: KeyJSON(state)) }
             return Output.print(value: state.value)
         }
         guard let node = try listing.node(at: path) else {
-            if try listing.state(of: key) != nil { throw RecoveryError.refused("\(KeyText.format(key)): key not found; the v3 API has it: add --v3") }
-            throw RecoveryError.refused(path.isRoot ? "/: is a directory" : "\(path.text): key not found")
+            if try listing.state(of: key) != nil { throw RecoveryError.rejected("\(KeyFormat.format(key)): key not found; it exists in the v3 store: add --v3") }
+            throw RecoveryError.rejected(path.isRoot ? "/: is a directory" : "\(path.text): key not found")
         }
         if common.json { return Output.print(json: NodeJSON(path, node)) }
-        guard !node.isDirectory else { throw RecoveryError.refused("\(path.text): is a directory") }
+        guard !node.isDirectory else { throw RecoveryError.rejected("\(path.text): is a directory") }
         Output.print(value: node.value)
     }
 }
@@ -113,7 +113,7 @@ private struct NodeJSON: Encodable {
         valueBase64 = value.base64
         createdIndex = node.created
         modifiedIndex = node.modified
-        expiration = node.expiration.map(TimeText.format)
+        expiration = node.expiration.map(TimestampFormat.format)
     }
 }
 
@@ -121,7 +121,7 @@ private struct KeyJSON: Encodable {
     let key, value: String
     let keyBase64, valueBase64: String?
     let createRevision, modRevision, version: Int64
-    /// In 16 hexadecimal digits, as etcdctl writes it.
+    /// The lease ID in 16 hexadecimal digits, as etcdctl prints it.
     let lease: String?
 
     init(_ state: KeyValue) {

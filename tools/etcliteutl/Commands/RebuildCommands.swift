@@ -4,73 +4,73 @@ import Storage
 
 struct ReplayCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "replay", abstract: "Make the tree once more from the log, in a new directory.",
+        commandName: "replay", abstract: "Rebuild the state database (tree.db) from the Raft log, in a new directory.",
         discussion: """
-            A log that reaches back to its first entry is applied from there, also when tree.db is lost or damaged, and on the way \
-            the state hash must be that of the stored tree. Of a log that was cut only the end can be applied: the stored tree is \
-            taken and proven, and what follows it in the log is applied; earlier states are out of reach.
-            Only entries known to be committed are applied. The new directory is the same member, with the whole log, so its \
-            server must be stopped. With --to it is the only member of a new cluster, with new ids.
+            A complete log is replayed from its first entry, even if tree.db is missing or corrupt. If tree.db is readable, \
+            the replay must reproduce its state hash. If the log has been compacted, replay verifies tree.db and applies only \
+            the entries after it; earlier states cannot be recovered.
+            Only entries that are known to be committed are applied. The new directory keeps the member's identity and the \
+            whole log, so the server must be stopped. With --to, it becomes the only member of a new cluster, with new IDs.
             """)
 
     @OptionGroup var target: DirectoryArgument
     @OptionGroup var common: CommonOptions
 
-    @Option(help: ArgumentHelp("The directory to make.", valueName: "dir"))
+    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
-    @Option(help: "The last entry to apply. Later entries are dropped, and the new directory gets new member and cluster ids.")
+    @Option(help: "The last log index to apply. Later entries are dropped, and the new directory gets new member and cluster IDs.")
     var to: UInt64?
 
     func run() throws {
-        let report = try Replay(to: to).run(target.directory, into: into, progress: common.report())
+        let report = try Replay(to: to).run(target.directory, into: into, progress: common.progressReporter())
         if common.json { return Output.print(json: ReplayJSON(report)) }
         let start =
             switch report.start {
             case .empty: "the first entry"
-            case .storedTree(let index): "the stored tree at entry \(index): the log was cut"
+            case .storedState(let index): "the state database at index \(index), because the log was compacted"
             }
-        let proof =
+        let verification =
             switch (report.isSameAsSource, report.start) {
-            case (true?, _): "at its applied index, state hash and counters are the same as the stored tree's"
-            case (_, .storedTree): "not compared: the replay started from the stored tree, whose keys match its state hash"
-            case (_, .empty): "not compared: the stored tree is missing, empty, unreadable or further on"
+            case (true?, _): "the state hash and counters match the source's state database at its applied index"
+            case (_, .storedState): "not compared: the replay started from the state database, whose keys match its state hash"
+            case (_, .empty): "not compared: the source's state database is missing, empty, unreadable or ahead of the replay"
             }
         let ids = to == nil ? "" : " (new)"
         Output.print(table: [
             ("replayed", report.directory), ("member", "\(report.identity.member)\(ids)"),
             ("cluster", "\(report.identity.cluster)\(ids)"), ("from", start), ("entries applied", "\(report.replayed)"),
             ("applied", "\(report.state.applied.index)"), ("v2 index", "\(report.state.keysIndex)"),
-            ("state hash", report.state.hash.hex), ("proof", proof),
+            ("state hash", report.state.hash.hex), ("verification", verification),
         ])
-        printKept(report.uncommittedTail)
+        printRetainedTail(report.uncommittedTail)
     }
 }
 
-private func printKept(_ tail: UncommittedTail?) {
+private func printRetainedTail(_ tail: UncommittedTail?) {
     if let tail { Output.print("note: \(tail): kept in the log, not applied") }
 }
 
 struct CompactCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "compact", abstract: "Make a small copy: the same identity and tree, without the log that led to it.",
-        discussion: "The server must be stopped. Entries not known to be committed stay in the log, unapplied.")
+        commandName: "compact", abstract: "Copy a data directory with the same identity and state, but without the applied log entries.",
+        discussion: "The server must be stopped. Entries that are not known to be committed stay in the log and are not applied.")
 
     @OptionGroup var target: DirectoryArgument
     @OptionGroup var common: CommonOptions
 
-    @Option(help: ArgumentHelp("The directory to make.", valueName: "dir"))
+    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
     func run() throws {
-        let report = try Compaction.run(target.directory, into: into, progress: common.report())
+        let report = try Compaction.run(target.directory, into: into, progress: common.progressReporter())
         if common.json { return Output.print(json: CompactJSON(report)) }
         Output.print(table: [
             ("compacted", report.directory), ("applied", "\(report.state.applied.index)"),
-            ("v2 index", "\(report.state.keysIndex)"), ("state hash", "\(report.state.hash.hex), before and after"),
-            ("entries cut", "\(report.entriesCut)"), ("bytes", "\(report.bytesBefore) before, \(report.bytesAfter) after"),
+            ("v2 index", "\(report.state.keysIndex)"), ("state hash", "\(report.state.hash.hex) (unchanged)"),
+            ("entries removed", "\(report.compactedEntries)"), ("bytes", "\(report.bytesBefore) before, \(report.bytesAfter) after"),
         ])
-        printKept(report.uncommittedTail)
+        printRetainedTail(report.uncommittedTail)
     }
 }
 
@@ -83,7 +83,7 @@ private struct ReplayJSON: Encodable {
         directory = report.directory
         switch report.start {
         case .empty: (start, startIndex) = ("empty", 0)
-        case .storedTree(let index): (start, startIndex) = ("storedTree", index.value)
+        case .storedState(let index): (start, startIndex) = ("storedTree", index.value)
         }
         stateHash = report.state.hash.hex
         replayed = report.replayed
@@ -106,7 +106,7 @@ private struct CompactJSON: Encodable {
         stateHash = report.state.hash.hex
         appliedIndex = report.state.applied.index.value
         keysIndex = report.state.keysIndex
-        entriesCut = report.entriesCut
+        entriesCut = report.compactedEntries
         uncommittedEntries = report.uncommittedTail?.count ?? 0
         bytesBefore = report.bytesBefore
         bytesAfter = report.bytesAfter

@@ -3,36 +3,37 @@ import Recovery
 
 struct RestoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Make a data directory from a backup, or from what an etcd has kept: a new cluster of one new member.",
+        commandName: "restore", abstract: "Create a data directory for a new single-member cluster from a backup or from etcd's data.",
         discussion: """
-            The source is a backup of etclite, a snapshot of etcd, or the data directory of an etcd that is stopped: then the keys of both APIs come \
-            with their indexes and revisions, leases and times to live; users and roles do not.
-            Keys, indexes and terms go on from the backup; the history of events is dropped, so watchers of the old cluster are \
-            told that their index is cleared (error 401).
+            The source is an etclite backup, an etcd snapshot, or the data directory of a stopped etcd. From an etcd data \
+            directory, both v2 and v3 keys are imported with their indexes, revisions, leases and TTLs. etcd's users and roles \
+            are not imported.
+            Keys, indexes and terms continue from the backup. The event history is dropped, so v2 watchers of the old cluster \
+            get error 401 (event index cleared).
             """)
 
-    @Argument(help: ArgumentHelp("The backup, snapshot or directory of etcd.", valueName: "source"))
+    @Argument(help: ArgumentHelp("The etclite backup, etcd snapshot or etcd data directory.", valueName: "source"))
     var file: String
 
-    @Option(help: ArgumentHelp("The directory to make.", valueName: "dir"))
+    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var dataDir: String
 
-    @Option(help: "The name of the member: \"default\", or as in the directory of etcd, when not given.")
+    @Option(help: "The member name. Defaults to the name in the etcd data directory, or else \"default\".")
     var name: String?
 
-    @Option(help: "Makes the identities, so that a restoration can be repeated. Drawn at random when not given.")
+    @Option(help: "Token from which the member and cluster IDs are derived, to make a restore repeatable. Random by default.")
     var initialClusterToken: String?
 
-    @Option(help: "URLs for its peers, joined by commas: http://localhost:2380, or as in the directory of etcd, when not given.")
+    @Option(help: "Comma-separated peer URLs of the member. Defaults to those in the etcd data directory, or else http://localhost:2380.")
     var initialAdvertisePeerUrls: String?
 
-    @Flag(help: "Take a snapshot of etcd though it is not what its digest says.")
+    @Flag(help: "Do not verify the SHA-256 digest of an etcd snapshot.")
     var skipHashCheck = false
 
-    @Flag(help: "Make a cluster of one member from the directory of an etcd that has several members.")
+    @Flag(help: "Create a single-member cluster from the data directory of a multi-member etcd cluster.")
     var singleMember = false
 
-    @Option(help: "Add this to the v2 index, when clients have seen higher ones than the backup has.")
+    @Option(help: "Add this amount to the v2 index and the v3 revision, for when clients have seen higher values than the backup has.")
     var bumpIndex: UInt64 = 0
 
     @OptionGroup var common: CommonOptions
@@ -48,7 +49,7 @@ struct RestoreCommand: ParsableCommand {
 
     func run() throws {
         let token = initialClusterToken ?? Restore.randomToken()
-        var restore = Restore(name: name, peerURLs: peerURLs, token: token, indexesSkipped: bumpIndex)
+        var restore = Restore(name: name, peerURLs: peerURLs, token: token, indexBump: bumpIndex)
         restore.skipsDigest = skipHashCheck
         restore.isMembershipExplicit = singleMember
         let report = try restore.run(file, into: dataDir)
@@ -58,7 +59,7 @@ struct RestoreCommand: ParsableCommand {
             ("restored", report.directory), ("member", report.identity.member.description),
             ("cluster", report.identity.cluster.description), ("origin", report.identity.origin),
             ("applied", "\(report.backup.applied.index)"), ("v2 index", "\(report.keysIndex)"),
-            ("keys", "\(report.backup.nodes) nodes"), ("v3 keys", "\(report.backup.keys)"), ("state hash", report.backup.stateHash),
+            ("v2 keys", "\(report.backup.nodes) nodes"), ("v3 keys", "\(report.backup.keys)"), ("state hash", report.backup.stateHash),
         ])
     }
 }

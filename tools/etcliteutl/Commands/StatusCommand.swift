@@ -4,49 +4,49 @@ import Storage
 
 struct StatusCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Say what a data directory is and how far it has come.",
-        discussion: "Entries beyond the stored tree are applied in memory, as far as they are known to be committed.")
+        commandName: "status", abstract: "Show identity, indexes and sizes of a data directory.",
+        discussion: "Log entries that are not yet in the state database are applied in memory, if they are known to be committed.")
 
     @OptionGroup var target: DirectoryArgument
     @OptionGroup var common: CommonOptions
 
     func run() throws {
-        let status = try DirectoryStatus(target.directory, progress: common.report())
+        let status = try DirectoryStatus(target.directory, progress: common.progressReporter())
         if common.json { return Output.print(json: StatusJSON(status)) }
         Output.print(table: rows(status))
     }
 
     private func rows(_ status: DirectoryStatus) -> [(String, String)] {
         let first = status.first.map { "\($0)" } ?? "none"
-        let unstored = status.applied.index.value - status.stored.value
+        let unflushed = status.applied.index.value - status.stored.value
         let uncommitted = status.uncommittedTail.map { "; \($0)" } ?? ""
         var rows = [
             ("directory", status.path), ("member", status.identity.member.description),
             ("cluster", status.identity.cluster.description), ("origin", status.identity.origin),
-            ("server", server(status.holder)), ("cluster version", status.clusterVersion),
+            ("server", describeServer(status.holder)), ("cluster version", status.clusterVersion),
             ("term", "\(status.term)"), ("log", "\(status.entries) entries, \(first) to \(status.last)"),
             ("committed", "at least \(status.commit)\(uncommitted)"),
-            ("applied", "\(status.applied.index)" + (unstored > 0 ? " (\(unstored) of it in the log only)" : "")),
+            ("applied", "\(status.applied.index)" + (unflushed > 0 ? " (\(unflushed) not yet in the state database)" : "")),
             ("v2 index", "\(status.keysIndex)"), ("v3 revision", "\(status.revisions.current), compacted up to \(status.revisions.compacted)"),
             ("state hash", status.stateHash.hex),
-            ("last entry", status.lastTime.map(TimeText.format) ?? "no time known"),
-            ("keys", "\(status.nodes) nodes, \(status.directories) of them directories"),
-            ("v3 keys", "\(status.keys), and \(status.leases) leases"), ("events", "\(status.events)"),
-            ("schema", "log \(status.logSchema), tree \(status.treeSchema)"),
+            ("last entry", status.lastTime.map(TimestampFormat.format) ?? "unknown"),
+            ("v2 keys", "\(status.nodes) nodes, including \(status.directories) directories"),
+            ("v3 keys", "\(status.keys) keys, \(status.leases) leases"), ("events", "\(status.events)"),
+            ("schema", "log.db \(status.logSchema), tree.db \(status.treeSchema)"),
         ]
         for member in status.members where !member.isRemoved {
-            let name = member.name.isEmpty ? "not started" : Output.visible(Array(member.name.utf8))
+            let name = member.name.isEmpty ? "not started" : Output.escaped(Array(member.name.utf8))
             rows.append(("member \(member.id)", "\(name), \(member.peerURLs.joined(separator: ","))"))
         }
         for file in status.files { rows.append((file.name, "\(file.bytes) bytes")) }
         return rows
     }
 
-    private func server(_ holder: DataDirectory.Holder) -> String {
+    private func describeServer(_ holder: DataDirectory.LockHolder) -> String {
         switch holder {
-        case .nobody: "not running"
+        case .unlocked: "not running"
         case .process(let pid): "running, pid \(pid.map(String.init) ?? "unknown")"
-        case .unknown: "unknown: this system does not list its locks"
+        case .unknown: "unknown: the operating system does not report file locks"
         }
     }
 }
@@ -72,7 +72,7 @@ private struct StatusJSON: Encodable {
     }
 
     struct ServerJSON: Encodable {
-        /// Absent when the system does not say.
+        /// Absent if the operating system does not report file locks.
         let running: Bool?
         let pid: Int?
     }
@@ -97,7 +97,7 @@ private struct StatusJSON: Encodable {
         clusterVersion = status.clusterVersion
         stateHash = status.stateHash.hex
         switch status.holder {
-        case .nobody: server = ServerJSON(running: false, pid: nil)
+        case .unlocked: server = ServerJSON(running: false, pid: nil)
         case .process(let pid): server = ServerJSON(running: true, pid: pid)
         case .unknown: server = ServerJSON(running: nil, pid: nil)
         }
@@ -114,7 +114,7 @@ private struct StatusJSON: Encodable {
         appliedIndex = status.applied.index.value
         appliedTerm = status.applied.term.value
         keysIndex = status.keysIndex
-        lastEntryTime = status.lastTime.map(TimeText.format)
+        lastEntryTime = status.lastTime.map(TimestampFormat.format)
         nodes = status.nodes
         directories = status.directories
         entries = status.entries

@@ -2,18 +2,18 @@ import ArgumentParser
 import Recovery
 import Storage
 
-/// What every command takes.
+/// The options that the commands share.
 struct CommonOptions: ParsableArguments {
-    @Flag(help: "Print JSON with stable keys instead of text.")
+    @Flag(help: "Print JSON with stable field names instead of text.")
     var json = false
 
-    @Flag(help: "Report progress on standard error also when it is not a terminal.")
+    @Flag(help: "Report progress on standard error even if it is not a terminal.")
     var progress = false
 
-    func report() -> ProgressReport { ProgressPrinter(isWanted: progress).report }
+    func progressReporter() -> ProgressReport { ProgressPrinter(isEnabled: progress).report }
 }
 
-/// A directory to look at.
+/// The argument that names the input data directory.
 struct DirectoryArgument: ParsableArguments {
     @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
     var directory: String

@@ -1,18 +1,18 @@
 import Foundation
-import Keyspace
+import V2Store
 import Recovery
 
-/// Where everything that is printed goes through.
+/// Writes all of the tool's output.
 enum Output {
     static func print(_ text: String) { write(Array((text + "\n").utf8)) }
 
-    /// The bytes and a line break. For a terminal they are escaped, unless they are lines of text.
+    /// Prints the bytes and a newline. On a terminal, they are escaped unless they are printable text.
     static func print(value: [UInt8]) {
-        if isatty(STDOUT_FILENO) != 0, !KeyText.isText(value, allowing: ["\n", "\t"]) { return print(visible(value)) }
+        if isatty(STDOUT_FILENO) != 0, !KeyFormat.isText(value, allowing: ["\n", "\t"]) { return print(escaped(value)) }
         write(value + [UInt8(ascii: "\n")])
     }
 
-    /// Ends the process with 2 when they cannot be written: a full disk must not make half of an answer look like all of it.
+    /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look complete.
     static func write(_ bytes: [UInt8]) {
         let code = write(bytes, to: STDOUT_FILENO)
         guard code != 0 else { return }
@@ -20,10 +20,10 @@ enum Output {
         exit(2)
     }
 
-    /// Where errors are told may be full or gone: there is nobody else to tell.
+    /// Writes a line to standard error. Failures are ignored, because they cannot be reported anywhere.
     static func standardError(_ text: String) { _ = write(Array((text + "\n").utf8), to: STDERR_FILENO) }
 
-    /// 0, or the reason of the system.
+    /// Returns 0 on success, or `errno`.
     private static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
         var rest = bytes[...]
         while !rest.isEmpty {
@@ -31,7 +31,7 @@ enum Output {
             if count > 0 {
                 rest = rest.dropFirst(count)
             } else if errno == EAGAIN {
-                // Somebody who shares the pipe or terminal has told it not to wait.
+                // Another process that shares the pipe or terminal made it non-blocking.
                 var ready = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
                 _ = poll(&ready, 1, -1)
             } else if errno != EINTR {
@@ -41,23 +41,23 @@ enum Output {
         return 0
     }
 
-    /// One object on one line; keys are sorted.
+    /// Prints one JSON object on one line, with sorted keys.
     static func print(json value: some Encodable) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        guard let data = try? encoder.encode(value) else { return standardError("etcliteutl: cannot encode its own output") }
+        guard let data = try? encoder.encode(value) else { return standardError("etcliteutl: cannot encode the output as JSON") }
         write(Array(data) + [UInt8(ascii: "\n")])
     }
 
     static func fail(_ error: RecoveryError) -> Never {
         standardError("etcliteutl: \(error)")
         switch error {
-        case .refused: exit(1)
-        case .cannotLook: exit(2)
+        case .rejected: exit(1)
+        case .inaccessible: exit(2)
         }
     }
 
-    /// Lines of `name: value`, aligned.
+    /// Prints aligned `name: value` lines.
     static func print(table rows: [(String, String)]) {
         let width = rows.map(\.0.count).max() ?? 0
         for (name, value) in rows {
@@ -65,8 +65,8 @@ enum Output {
         }
     }
 
-    /// Bytes for a terminal: what is no text, or would move the cursor, is escaped.
-    static func visible(_ bytes: [UInt8]) -> String {
+    /// Makes bytes safe for a terminal: escapes control and format characters, and replaces invalid UTF-8.
+    static func escaped(_ bytes: [UInt8]) -> String {
         var text = ""
         for scalar in String(decoding: bytes, as: UTF8.self).unicodeScalars {
             switch scalar {
@@ -81,10 +81,10 @@ enum Output {
         return text
     }
 
-    static func visible(_ path: TreePath) -> String { path.isRoot ? "/" : visible(path.bytes) }
+    static func escaped(_ path: TreePath) -> String { path.isRoot ? "/" : escaped(path.bytes) }
 }
 
-/// Bytes in JSON: as text, and beside it in base 64 when the text does not say it all.
+/// The JSON form of a byte string: text, plus base64 if the bytes are not valid UTF-8.
 struct BytesJSON {
     let text: String
     let base64: String?
@@ -95,7 +95,7 @@ struct BytesJSON {
     }
 }
 
-/// `write(2)`, under a name that the methods above do not hide.
+/// `write(2)`, under a name that `Output.write` does not shadow.
 private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
     write(descriptor, bytes, count)
 }

@@ -1,0 +1,30 @@
+/// A client command: its help text, flags and action.
+struct Command: Sendable {
+    enum Action: Sendable {
+        case v2(@Sendable (Invocation) async throws -> Void)
+        case v3(@Sendable (V3.Invocation) async throws -> Void)
+        case group([Command])
+        /// Parsed, then rejected with an error.
+        case unsupported
+    }
+
+    let name: String
+    let usage: String
+    /// The arguments as shown in the help. A single space means that there are none, as in etcdctl.
+    var argumentsUsage = ""
+    var description: String?
+    var flags: [Flag] = []
+    /// See `FlagParser.parseAnywhere`.
+    var operandsBeforeRest = Int.max
+    let action: Action
+}
+
+/// The flags, options and environment of a running v2 command.
+struct Invocation: Sendable {
+    let flags: ParsedFlags
+    let options: GlobalOptions
+    let context: ControlContext
+
+    var arguments: [String] { flags.arguments }
+    var console: Console { context.console }
+}

@@ -1,0 +1,56 @@
+/// A command-line flag: its names, value type and help text.
+struct Flag: Sendable {
+    enum Kind: Sendable {
+        case bool
+        /// A Boolean flag that defaults to true.
+        case boolDefaultTrue
+        case string(default: String = "")
+        /// A string flag that may be repeated.
+        case strings
+        case int
+        case number(default: Int64)
+        /// `default` is in nanoseconds; `text` is the same value as shown in the help.
+        case duration(default: Int64, text: String)
+    }
+
+    /// The first name is the key in `ParsedFlags`.
+    let names: [String]
+    let kind: Kind
+    let usage: String
+    /// The placeholder for the value in the help.
+    let placeholder: String
+
+    init(_ names: String..., kind: Kind, placeholder: String = "value", usage: String) {
+        self.names = names
+        self.kind = kind
+        self.usage = usage
+        self.placeholder = placeholder
+    }
+
+    static let help = Flag("help", "h", kind: .bool, usage: "show help")
+
+    var isBool: Bool {
+        switch kind {
+        case .bool, .boolDefaultTrue: true
+        case .string, .strings, .int, .number, .duration: false
+        }
+    }
+
+    /// All names as shown in the help, such as `--ttl value`.
+    var helpNames: String {
+        names.map { name in
+            (name.count == 1 ? "-" : "--") + name + (isBool ? "" : " " + placeholder)
+        }.joined(separator: ", ")
+    }
+
+    var helpUsage: String {
+        switch kind {
+        case .bool, .strings: usage
+        case .boolDefaultTrue: "\(usage) (default: true)"
+        case .number(let value): "\(usage) (default: \(value))"
+        case .string(let value): value.isEmpty ? usage : "\(usage) (default: \"\(value)\")"
+        case .int: "\(usage) (default: 0)"
+        case .duration(_, let text): "\(usage) (default: \(text))"
+        }
+    }
+}

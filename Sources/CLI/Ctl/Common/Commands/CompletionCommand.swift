@@ -1,0 +1,71 @@
+import Manual
+
+/// The `completion` command: generates shell completion scripts and the manual page from the flag and command tables.
+enum CompletionCommand {
+    @Sendable static func run(_ invocation: Invocation) async throws {
+        guard invocation.arguments.count == 1, let text = invocation.arguments.first.flatMap(manual.text) else {
+            throw CommandError(lines: "Provide a shell name (bash, zsh or fish), or man for the manual page")
+        }
+        invocation.console.out(text)
+    }
+
+    private static var manual: ProgramManual {
+        ProgramManual(
+            name: "etclitectl", aliases: ["etcdctl"], summary: "a command line client for etclite and etcd", version: HelpText.version, chapter: 1,
+            synopsis: ["etclitectl [global options] command [command options] [arguments...]"],
+            options: [
+                ("Global options", (GlobalOptions.flags + CommandLineRunner.programFlags).map(describe)),
+                ("Global options of API 3", V3.Options.flags.filter { !isV2GlobalFlag($0) }.map(describe)),
+            ],
+            commands: merged(CommandTable.commands.map(describe), V3.CommandTable.commands.map(describe)),
+            sections: [
+                ProgramManual.Section(
+                    "Description", [
+                        "Reads, writes and watches the keys of a cluster, and manages its members, users and roles, as etcdctl does.",
+                        "If ETCDCTL_API is set, it selects the API version for all commands. Otherwise, a command that exists in only one version uses that version (2: set, mk, ls; 3: put, txn, lease), and a command that exists in both (get, watch, member, user, role, auth) uses version 2.",
+                    ]),
+                ProgramManual.Section(
+                    "Environment",
+                    ["ETCDCTL_ENDPOINTS, ETCDCTL_USERNAME, ETCDCTL_CERT_FILE, ETCDCTL_KEY_FILE, ETCDCTL_CA_FILE and similar variables set the global options of the same name. NO_COLOR disables colours."]),
+                ProgramManual.Section(
+                    "Exit status", ["0: success. 1: invalid arguments. 2: connection failure. 3: unknown command. 4: server error. 5: the cluster is not healthy."]),
+            ], seeAlso: ["etclite (8)", "etcliteutl (1)"])
+    }
+
+    private static func isV2GlobalFlag(_ flag: Flag) -> Bool { GlobalOptions.flags.contains { $0.names.first == flag.names.first } }
+
+    /// Merges two command lists. A command that exists in both appears once, with the union of its options.
+    private static func merged(_ primary: [ProgramManual.Command], _ secondary: [ProgramManual.Command]) -> [ProgramManual.Command] {
+        let both = primary.map { command in
+            guard let counterpart = secondary.first(where: { $0.name == command.name }) else { return command }
+            let extraOptions = counterpart.options.filter { option in !command.options.contains { $0.names.first == option.names.first } }
+            let operands = counterpart.operands.isEmpty || counterpart.operands == command.operands ? command.operands : "\(command.operands) | \(counterpart.operands)"
+            return ProgramManual.Command(
+                command.name, command.summary, operands: command.operands.isEmpty ? counterpart.operands : operands, options: command.options + extraOptions,
+                commands: merged(command.commands, counterpart.commands), words: command.words)
+        }
+        return both + secondary.filter { command in !primary.contains { $0.name == command.name } }
+    }
+
+    private static func describe(_ flag: Flag) -> ProgramManual.Option {
+        let isFile = ["file", "snap", "cert", "key", "cacert"].contains { flag.names.first?.hasSuffix($0) == true }
+        let value: ProgramManual.Option.Value =
+            switch flag.kind {
+            case .bool, .boolDefaultTrue: .none
+            case .string where flag.names.first == "write-out": .words(["fields", "json", "protobuf", "simple", "table"])
+            case .string where flag.names.first == "output": .words(["simple", "extended", "json"])
+            case .string where flag.names.first?.hasSuffix("-dir") == true: .directory
+            case .string: isFile ? .file : .any
+            case .strings, .int, .number, .duration: .any
+            }
+        return ProgramManual.Option(flag.names.map { ($0.count == 1 ? "-" : "--") + $0 }, value, flag.helpUsage)
+    }
+
+    private static func describe(_ command: Command) -> ProgramManual.Command {
+        var members: [Command] = []
+        if case .group(let commands) = command.action { members = commands }
+        return ProgramManual.Command(
+            command.name, command.usage, operands: command.argumentsUsage, options: command.flags.map(describe), commands: members.map(describe),
+            words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [])
+    }
+}

@@ -1,0 +1,33 @@
+/// An error that ends a command, with its stderr text and exit status.
+struct CommandError: Error, Equatable {
+    static let badArguments: Int32 = 1
+    static let badConnection: Int32 = 2
+    static let noSuchCommand: Int32 = 3
+    static let serverError: Int32 = 4
+    static let clusterNotHealthy: Int32 = 5
+
+    let text: String
+    let status: Int32
+
+    /// Prints the text followed by a newline.
+    init(lines: String, status: Int32 = badArguments) {
+        text = lines + "\n"
+        self.status = status
+    }
+
+    /// Prints the text without adding a newline.
+    init(text: String, status: Int32) {
+        self.text = text
+        self.status = status
+    }
+
+    /// The format of the v2 key commands: `Error:` and two spaces.
+    init(error: String, status: Int32) {
+        self.init(lines: "Error:  \(error)", status: status)
+    }
+
+    /// The same format for a failed request, followed by the list of attempts if every endpoint was tried.
+    init(_ failure: ClusterError, status: Int32) {
+        self.init(text: "Error:  \(failure.description)\n" + (failure.detail.map { $0 + "\n" } ?? ""), status: status)
+    }
+}

@@ -1,0 +1,115 @@
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Musl)
+import Musl
+#endif
+
+/// The standard streams of a command. Tests substitute closures that collect the output.
+struct Console: Sendable {
+    let out: @Sendable (String) -> Void
+    let err: @Sendable (String) -> Void
+    /// Reads all of stdin as raw bytes.
+    let readInput: @Sendable () -> [UInt8]
+    /// Reads one line without echo; returns nil at the end of the input.
+    let readPassword: @Sendable (_ prompt: String) -> String?
+    /// The style of the text written to `out`.
+    var style = OutputStyle.plain
+    /// Writes raw bytes to stdout; nil if the console collects only text.
+    var rawOut: (@Sendable ([UInt8]) -> Void)?
+    /// Reads the next line of stdin, including its newline if it has one; returns an empty array at the end of the input. Blocks,
+    /// and does not read past the line.
+    var readInputLine: @Sendable () -> [UInt8] = { [] }
+
+    func line(_ text: String) { out(text + "\n") }
+    func errorLine(_ text: String) { err(text + "\n") }
+
+    /// Returns the next line of stdin without its newline; nil if there is no newline-terminated line.
+    func readCompleteLine() -> [UInt8]? {
+        let line = readInputLine()
+        return line.last == UInt8(ascii: "\n") ? line.dropLast() : nil
+    }
+
+    /// The process's own streams. Output is unbuffered, so that a reader sees each watch event immediately and a signal loses
+    /// nothing.
+    static func standard(style: OutputStyle) -> Console {
+        Console(
+            out: { write($0, to: STDOUT_FILENO) },
+            err: { write($0, to: STDERR_FILENO) },
+            readInput: readAll,
+            readPassword: readLineWithoutEcho,
+            style: style,
+            rawOut: { write($0, to: STDOUT_FILENO) },
+            readInputLine: readLineOfBytes)
+    }
+
+    private static func write(_ text: String, to descriptor: Int32) { write(Array(text.utf8), to: descriptor) }
+
+    private static func write(_ bytes: [UInt8], to descriptor: Int32) {
+        var rest = bytes[...]
+        while !rest.isEmpty {
+            let written = rest.withUnsafeBytes { systemWrite(descriptor, $0.baseAddress, $0.count) }
+            if written > 0 {
+                rest = rest.dropFirst(written)
+            } else if errno == EPIPE {
+                // SwiftNIO ignores SIGPIPE for the whole process, but a watch piped into `head` must still exit.
+                signal(SIGPIPE, SIG_DFL)
+                raise(SIGPIPE)
+            } else if errno == EAGAIN {
+                // Another process that shares the pipe or terminal made it non-blocking.
+                var ready = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+                _ = poll(&ready, 1, -1)
+            } else if errno != EINTR {
+                return
+            }
+        }
+    }
+
+    private static func readAll() -> [UInt8] {
+        var all: [UInt8] = []
+        var chunk = [UInt8](repeating: 0, count: 64 << 10)
+        while true {
+            let count = chunk.withUnsafeMutableBytes { read(STDIN_FILENO, $0.baseAddress, $0.count) }
+            if count > 0 {
+                all += chunk.prefix(count)
+            } else if count == 0 || errno != EINTR {
+                return all
+            }
+        }
+    }
+
+    private static func readLineOfBytes() -> [UInt8] {
+        var line: [UInt8] = []
+        var byte: UInt8 = 0
+        while true {
+            let count = read(STDIN_FILENO, &byte, 1)
+            if count == 1 {
+                line.append(byte)
+                if byte == UInt8(ascii: "\n") { return line }
+            } else if count == 0 || errno != EINTR {
+                return line
+            }
+        }
+    }
+
+    /// Keeps input that was typed before the prompt, because it often comes from a script.
+    private static func readLineWithoutEcho(prompt: String) -> String? {
+        write(prompt, to: STDOUT_FILENO)
+        var saved = termios()
+        let isTerminal = tcgetattr(STDIN_FILENO, &saved) == 0
+        if isTerminal {
+            var noEcho = saved
+            noEcho.c_lflag &= ~tcflag_t(ECHO)
+            tcsetattr(STDIN_FILENO, TCSANOW, &noEcho)
+        }
+        defer {
+            if isTerminal { tcsetattr(STDIN_FILENO, TCSANOW, &saved) }
+            write("\n", to: STDOUT_FILENO)
+        }
+        return readLine(strippingNewline: true)
+    }
+}
+
+/// `write(2)`, under a name that `Console.write` does not shadow.
+private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
+    write(descriptor, bytes, count)
+}

@@ -1,0 +1,183 @@
+import HTTPTransport
+
+/// The v2 API client. Like etcd's Go client, it tries the endpoints in random order and then prefers the one that responded.
+struct ClusterClient: Sendable {
+    /// Large, because a recursive listing contains a whole subtree.
+    private static let maxBodyBytes = 1 << 30
+    private static let maxRedirects = 10
+
+    private(set) var endpoints: [HTTPURL]
+    /// The index of the endpoint that responded last.
+    private var preferred = 0
+    private let http: HTTPClient
+    private let options: GlobalOptions
+    private let console: Console
+    private let authorization: String?
+
+    /// - Parameter authorization: The value of the Authorization header, if a user is configured.
+    init(
+        endpoints: [HTTPURL], http: HTTPClient, options: GlobalOptions, console: Console, authorization: String?
+    ) {
+        self.endpoints = endpoints.shuffled()
+        self.http = http
+        self.options = options
+        self.console = console
+        self.authorization = authorization
+    }
+
+    /// Formats the endpoints for messages.
+    func endpointList(separator: String = ",") -> String {
+        endpoints.map(\.text).joined(separator: separator)
+    }
+
+    /// Replaces the endpoints with the client URLs that the members publish, unless they are the same.
+    ///
+    /// - Throws: `UnexpectedResponse`, or `ClusterError`, which includes the case that no URL is published.
+    mutating func sync(before deadline: ContinuousClock.Instant?) async throws {
+        let published = try await members(before: deadline).flatMap(\.clientURLs)
+        guard published.sorted() != endpoints.map(\.text).sorted() else { return }
+        guard !published.isEmpty else { throw ClusterError.noEndpoints }
+        endpoints = try published.map { url throws(HTTPClientError) in try HTTPURL(parsing: url) }.shuffled()
+        preferred = 0
+    }
+
+    /// - Parameter deadline: The deadline for all attempts together; nil for none.
+    /// - Throws: `ClusterError`.
+    mutating func response(
+        to request: ClusterRequest, before deadline: ContinuousClock.Instant?
+    ) async throws -> HTTPClientResponse {
+        var attempts: [ClusterError.Attempt] = []
+        for offset in endpoints.indices {
+            let index = (preferred + offset) % endpoints.count
+            let endpoint = endpoints[index]
+            do {
+                let response = try await followingRedirects(request, at: endpoint, before: deadline)
+                let isFinal = request.acceptsErrorMessage && Self.isFinalRejection(response)
+                guard !isFinal, let text = Self.serverErrorText(response.status, at: endpoint) else {
+                    preferred = index
+                    return response
+                }
+                attempts.append(ClusterError.Attempt(text: text, isConnectionError: false))
+                if request.isAtMostOnce { break }
+            } catch let error as HTTPClientError {
+                if case .timedOut(.total, _) = error { throw ClusterError.deadlineExceeded }
+                attempts.append(Self.attempt(error, at: endpoint))
+                // A request that was never sent can be retried elsewhere, even if it is not idempotent.
+                if request.isAtMostOnce, !error.isConnectFailure { break }
+            } catch let failure as ClusterError {
+                guard case .notRetried(let attempt) = failure else { throw failure }
+                attempts.append(attempt)
+                if request.isAtMostOnce { break }
+            }
+        }
+        if request.isAtMostOnce, let last = attempts.last { throw ClusterError.notRetried(last) }
+        throw attempts.isEmpty ? ClusterError.noEndpoints : ClusterError.unavailable(attempts)
+    }
+
+    private func followingRedirects(
+        _ request: ClusterRequest, at endpoint: HTTPURL, before deadline: ContinuousClock.Instant?
+    ) async throws -> HTTPClientResponse {
+        func failure(_ text: String) -> ClusterError {
+            .notRetried(ClusterError.Attempt(text: text, isConnectionError: false))
+        }
+        var url = endpoint.with(target: request.target(below: endpoint.target))
+        for _ in 0...Self.maxRedirects {
+            let response = try await send(request, to: url, endpoint: endpoint, before: deadline)
+            guard response.status / 100 == 3 else { return response }
+            guard let location = response.headers["Location"] else { throw failure("location header not set") }
+            do {
+                url = try HTTPURL(parsing: location)
+            } catch {
+                throw failure("location header not valid URL: \(location)")
+            }
+        }
+        throw failure("client: too many redirects")
+    }
+
+    private func send(
+        _ request: ClusterRequest, to url: HTTPURL, endpoint: HTTPURL, before deadline: ContinuousClock.Instant?
+    ) async throws -> HTTPClientResponse {
+        let body = request.bodyText
+        if options.isDebug {
+            let data = body.map { " -d \"\($0)\"" } ?? ""
+            console.errorLine("cURL Command: curl -X \(request.method) \(Self.displayURL(url, at: endpoint))\(data)")
+        }
+        var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
+        if request.method != "GET" {
+            headers.append("Content-Type", request.json == nil ? "application/x-www-form-urlencoded" : "application/json")
+        }
+        if let authorization { headers.append("Authorization", authorization) }
+        var deadlines = HTTPClientDeadlines()
+        if let deadline { deadlines.total = ContinuousClock.now.duration(to: deadline) }
+        if !request.isLongPoll, options.requestTimeout > .zero { deadlines.head = options.requestTimeout }
+        return try await http.response(
+            to: HTTPClientRequest(
+                method: request.method, url: url, headers: headers, body: body.map { Array($0.utf8) },
+                deadlines: deadlines),
+            maxBodyBytes: Self.maxBodyBytes)
+    }
+
+    /// Streams a response of any length to `consume`. Tries the next endpoint only after a failure to connect.
+    ///
+    /// - Throws: `ClusterError`, or any error that `consume` throws.
+    func withStreamedResponse<Value: Sendable>(
+        to path: String, _ consume: (HTTPClientResponseHead, HTTPClientBody) async throws -> Value
+    ) async throws -> Value {
+        var attempts: [ClusterError.Attempt] = []
+        for endpoint in endpoints {
+            var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
+            if let authorization { headers.append("Authorization", authorization) }
+            do {
+                return try await http.withResponse(
+                    to: HTTPClientRequest(method: "GET", url: endpoint.with(target: path), headers: headers), consume)
+            } catch let error as HTTPClientError {
+                attempts.append(Self.attempt(error, at: endpoint))
+                guard error.isConnectFailure else { break }
+            }
+        }
+        throw ClusterError.unavailable(attempts)
+    }
+
+    private static func displayURL(_ url: HTTPURL, at endpoint: HTTPURL) -> String {
+        switch url.address {
+        case .host: "\(url.scheme)://\(url.hostHeader)\(url.target)"
+        case .unixSocket: endpoint.text + url.target
+        }
+    }
+
+    private static func attempt(_ error: HTTPClientError, at endpoint: HTTPURL) -> ClusterError.Attempt {
+        switch error {
+        case .timedOut(.head, _):
+            let text = "client: endpoint \(endpoint.text) exceeded header timeout"
+            return ClusterError.Attempt(text: text, isConnectionError: false)
+        // As in Go, a TLS alert is not a connection error.
+        case .connectionBroken(let reason) where reason.hasPrefix("remote error: tls"):
+            return ClusterError.Attempt(text: error.description, isConnectionError: false)
+        case .connectFailed, .timedOut(.connect, _), .connectionBroken:
+            return ClusterError.Attempt(text: error.description, isConnectionError: true)
+        default: return ClusterError.Attempt(text: error.description, isConnectionError: false)
+        }
+    }
+
+    /// Returns etcdctl's error text for a 5xx status; nil for any other status.
+    private static func serverErrorText(_ status: Int, at endpoint: HTTPURL) -> String? {
+        switch status {
+        case 500, 503: "client: etcd member \(endpoint.text) has no leader"
+        case 500..<600: "client: etcd member \(endpoint.text) returns server error [\(reason(of: status))]"
+        default: nil
+        }
+    }
+
+    /// Go's `http.StatusText` for other common 5xx statuses.
+    private static func reason(of status: Int) -> String {
+        switch status {
+        case 501: "Not Implemented"
+        case 502: "Bad Gateway"
+        case 504: "Gateway Timeout"
+        case 505: "HTTP Version Not Supported"
+        case 507: "Insufficient Storage"
+        case 511: "Network Authentication Required"
+        default: ""
+        }
+    }
+}

@@ -1,0 +1,64 @@
+/// A v2 request that got no usable response from any endpoint.
+enum ClusterError: Error, Equatable, CustomStringConvertible {
+    /// The failure at one endpoint.
+    struct Attempt: Equatable {
+        let text: String
+        /// True if the endpoint was unreachable. Determines the exit status of a failed sync.
+        let isConnectionError: Bool
+    }
+
+    /// Every endpoint failed.
+    case unavailable([Attempt])
+    /// A request that must not be retried failed at one endpoint.
+    case notRetried(Attempt)
+    case deadlineExceeded
+    case noEndpoints
+
+    var isConnectionError: Bool {
+        switch self {
+        case .unavailable(let attempts): attempts.allSatisfy(\.isConnectionError)
+        case .notRetried(let attempt): attempt.isConnectionError
+        case .deadlineExceeded: true
+        case .noEndpoints: false
+        }
+    }
+
+    var description: String {
+        switch self {
+        case .unavailable(let attempts):
+            "client: etcd cluster is unavailable or misconfigured"
+                + attempts.enumerated().map { "; error #\($0): \($1.text)\n" }.joined()
+        case .notRetried(let attempt): attempt.text
+        case .deadlineExceeded: "context deadline exceeded"
+        case .noEndpoints: "client: no endpoints available"
+        }
+    }
+
+    /// The attempts, one per line, as etcdctl repeats them below its error line.
+    var detail: String? {
+        guard case .unavailable(let attempts) = self else { return nil }
+        return attempts.enumerated().map { "error #\($0): \($1.text)\n" }.joined()
+    }
+}
+
+/// An error response, or a response that cannot be decoded.
+enum UnexpectedResponse: Error, Equatable, CustomStringConvertible {
+    /// etcd's v2 error object.
+    case etcdError(code: Int, message: String, cause: String, index: UInt64)
+    /// A rejection with the server's message.
+    case serverMessage(String)
+    case unexpectedStatus(Int)
+    case emptyBody
+    case invalidJSON
+
+    var description: String {
+        switch self {
+        case .etcdError(let code, let message, let cause, let index): "\(code): \(message) (\(cause)) [\(index)]"
+        case .serverMessage(let reason): reason
+        case .unexpectedStatus(let status): "unexpected status code \(status)"
+        case .emptyBody: "client: response body is empty"
+        case .invalidJSON:
+            "client: response is invalid json. The endpoint is probably not valid etcd cluster endpoint"
+        }
+    }
+}

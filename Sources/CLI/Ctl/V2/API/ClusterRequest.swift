@@ -1,0 +1,92 @@
+import Foundation
+import HTTPTransport
+
+/// A v2 API request, independent of the endpoint.
+struct ClusterRequest: Equatable, Sendable {
+    let method: String
+    /// The path, before percent-encoding.
+    let path: String
+    var query: [String: String] = [:]
+    /// The form body; nil sends none. Values are bytes, because they may come from stdin.
+    var form: [String: [UInt8]]?
+    /// A JSON body instead of a form.
+    var json: String?
+    /// Treats a 500 response with an error message as final. etcd's own client reports every 500 as a missing leader.
+    var acceptsErrorMessage = false
+    /// Disables retries after the request was sent, because a retry could apply it twice.
+    var isAtMostOnce = false
+    /// The response arrives only when an event occurs, so only connecting has a timeout.
+    var isLongPoll = false
+
+    /// Returns the request target: the endpoint's base path, this path, and the query sorted by name.
+    func target(below base: String) -> String {
+        let joined = GoText.pathEscaped(path)
+        let prefix = base.hasSuffix("/") ? String(base.dropLast()) : base
+        let parameters = query.sorted { $0.key < $1.key }
+        guard !parameters.isEmpty else { return prefix + joined }
+        return prefix + joined + "?"
+            + parameters.map { "\($0.key)=\(GoText.queryEscaped($0.value.utf8))" }.joined(separator: "&")
+    }
+
+    /// The encoded form or JSON body.
+    var bodyText: String? {
+        json ?? form.map { fields in
+            fields.sorted { $0.key < $1.key }.map { "\($0.key)=\(GoText.queryEscaped($0.value))" }
+                .joined(separator: "&")
+        }
+    }
+}
+
+extension ClusterRequest {
+    static let members = ClusterRequest(method: "GET", path: "/v2/members")
+    static let leader = ClusterRequest(method: "GET", path: "/v2/members/leader")
+
+    static func addMember(peerURLs: [String]) -> ClusterRequest {
+        ClusterRequest(method: "POST", path: "/v2/members", json: body(peerURLs), acceptsErrorMessage: true)
+    }
+
+    static func removeMember(_ id: String) -> ClusterRequest {
+        ClusterRequest(method: "DELETE", path: "/v2/members/" + id, acceptsErrorMessage: true)
+    }
+
+    static func updateMember(_ id: String, peerURLs: [String]) -> ClusterRequest {
+        ClusterRequest(method: "PUT", path: "/v2/members/" + id, json: body(peerURLs), acceptsErrorMessage: true)
+    }
+
+    private static func body(_ peerURLs: [String]) -> String {
+        let urls = (try? JSONEncoder().encode(peerURLs)).map { String(decoding: $0, as: UTF8.self) } ?? "[]"
+        return "{\"peerURLs\":\(urls.replacing("\\/", with: "/"))}"
+    }
+
+    static func get(_ key: String, recursive: Bool = false, sorted: Bool, quorum: Bool) -> ClusterRequest {
+        ClusterRequest(
+            method: "GET", path: path(of: key),
+            query: ["recursive": "\(recursive)", "sorted": "\(sorted)", "quorum": "\(quorum)"])
+    }
+
+    /// - Parameter waitIndex: The first index to report; 0 waits for the next change.
+    static func wait(_ key: String, waitIndex: UInt64, recursive: Bool) -> ClusterRequest {
+        ClusterRequest(
+            method: "GET", path: path(of: key),
+            query: ["wait": "true", "waitIndex": "\(waitIndex)", "recursive": "\(recursive)"], isLongPoll: true)
+    }
+
+    static func put(
+        _ key: String, form: [String: [UInt8]], query: [String: String] = [:], isAtMostOnce: Bool = false
+    ) -> ClusterRequest {
+        ClusterRequest(method: "PUT", path: path(of: key), query: query, form: form, isAtMostOnce: isAtMostOnce)
+    }
+
+    static func post(_ directory: String, form: [String: [UInt8]]) -> ClusterRequest {
+        ClusterRequest(method: "POST", path: path(of: directory), form: form, isAtMostOnce: true)
+    }
+
+    static func delete(_ key: String, query: [String: String]) -> ClusterRequest {
+        ClusterRequest(method: "DELETE", path: path(of: key), query: query, isAtMostOnce: true)
+    }
+
+    /// The key is cleaned before the prefix is added, so that `..` cannot escape `/v2/keys`.
+    private static func path(of key: String) -> String {
+        key.isEmpty ? "/v2/keys" : "/v2/keys" + GoText.cleaned(path: key)
+    }
+}

@@ -1,0 +1,82 @@
+import Foundation
+import HTTPTransport
+
+/// A v2 node in a response. Absent fields get Go's zero values, because etcdctl prints them.
+struct KeyNode: Decodable, Equatable, Sendable {
+    var key = ""
+    var isDirectory = false
+    var value = ""
+    var nodes: [KeyNode]?
+    var createdIndex: UInt64 = 0
+    var modifiedIndex: UInt64 = 0
+    /// An RFC 3339 timestamp with fractional seconds, as sent by the server.
+    var expiration: String?
+    /// The remaining TTL in seconds.
+    var ttl: Int64 = 0
+
+    private enum Key: String, CodingKey {
+        case key, dir, value, nodes, createdIndex, modifiedIndex, expiration, ttl
+    }
+
+    init() {}
+
+    init(from decoder: any Decoder) throws {
+        let fields = try decoder.container(keyedBy: Key.self)
+        key = try fields.decodeIfPresent(String.self, forKey: .key) ?? ""
+        isDirectory = try fields.decodeIfPresent(Bool.self, forKey: .dir) ?? false
+        value = try fields.decodeIfPresent(String.self, forKey: .value) ?? ""
+        nodes = try fields.decodeIfPresent([KeyNode].self, forKey: .nodes)
+        createdIndex = try fields.decodeIfPresent(UInt64.self, forKey: .createdIndex) ?? 0
+        modifiedIndex = try fields.decodeIfPresent(UInt64.self, forKey: .modifiedIndex) ?? 0
+        expiration = try fields.decodeIfPresent(String.self, forKey: .expiration)
+        ttl = try fields.decodeIfPresent(Int64.self, forKey: .ttl) ?? 0
+    }
+}
+
+/// A successful response from `/v2/keys`.
+struct KeyResponse: Equatable, Sendable {
+    let action: String
+    let node: KeyNode
+    let previous: KeyNode?
+    /// The v2 index from the `X-Etcd-Index` header; 0 if the header is missing.
+    let index: UInt64
+
+    init(action: String, node: KeyNode, previous: KeyNode? = nil, index: UInt64) {
+        self.action = action
+        self.node = node
+        self.previous = previous
+        self.index = index
+    }
+
+    private struct SuccessBody: Decodable {
+        let action: String
+        let node: KeyNode
+        let prevNode: KeyNode?
+    }
+
+    private struct V2ErrorBody: Decodable {
+        let errorCode: Int
+        let message: String
+        let cause: String?
+        let index: UInt64?
+    }
+
+    /// - Throws: `UnexpectedResponse`.
+    init(_ response: HTTPClientResponse) throws {
+        let body = Data(response.body)
+        guard response.status == 200 || response.status == 201 else {
+            guard let errorBody = try? JSONDecoder().decode(V2ErrorBody.self, from: body) else {
+                throw UnexpectedResponse.invalidJSON
+            }
+            throw UnexpectedResponse.etcdError(
+                code: errorBody.errorCode, message: errorBody.message, cause: errorBody.cause ?? "",
+                index: errorBody.index ?? 0)
+        }
+        guard !body.isEmpty else { throw UnexpectedResponse.emptyBody }
+        guard let success = try? JSONDecoder().decode(SuccessBody.self, from: body) else {
+            throw UnexpectedResponse.invalidJSON
+        }
+        let index = response.headers["X-Etcd-Index"].flatMap { UInt64($0) } ?? 0
+        self.init(action: success.action, node: success.node, previous: success.prevNode, index: index)
+    }
+}

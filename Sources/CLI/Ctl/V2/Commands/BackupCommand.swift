@@ -1,0 +1,41 @@
+import HTTPTransport
+import Recovery
+
+/// The `backup` command: copies the keys into a data directory for a single member with new IDs.
+enum BackupCommand {
+    @Sendable static func run(_ invocation: Invocation) async throws {
+        let flags = invocation.flags
+        for name in ["wal-dir", "backup-wal-dir"] where !flags.string(name).isEmpty {
+            throw CommandError(lines: "--\(name) is not supported, because etclite keeps the log in the data directory; omit the flag")
+        }
+        let (source, target) = (flags.string("data-dir"), flags.string("backup-dir"))
+        guard !target.isEmpty else { throw CommandError(lines: "no backup directory provided (use --backup-dir)") }
+        let report: Restore.Report
+        do {
+            report = source.isEmpty ? try await download(invocation, into: target) : try Restore.backUp(source, into: target)
+        } catch let error as RecoveryError {
+            throw CommandError(lines: error.description)
+        } catch let failure as ClusterError {
+            throw CommandError(failure, status: CommandError.serverError)
+        }
+        for notice in report.notices { invocation.console.errorLine("note: \(notice)") }
+        let backup = report.backup
+        invocation.console.errorLine(
+            "backed up member \(backup.member) of cluster \(backup.cluster) at index \(backup.applied.index) to \(target), "
+                + "as member \(report.identity.member) of cluster \(report.identity.cluster)")
+    }
+
+    /// Downloads from the first reachable endpoint. There is no timeout, because the duration is unpredictable.
+    private static func download(_ invocation: Invocation, into target: String) async throws -> Restore.Report {
+        let client = try await invocation.connectWithoutSync()
+        return try await Restore.backUp(into: target) { incoming in
+            try await client.withStreamedResponse(to: "/etclite/backup") { head, body in
+                guard head.status == 200 else {
+                    throw CommandError(lines: "backup request failed: the server returned \(head.status) \(head.reason)")
+                }
+                for try await chunk in body { try incoming.append(chunk) }
+                return head.headers["X-Etclite-State-Hash"]
+            }
+        }
+    }
+}

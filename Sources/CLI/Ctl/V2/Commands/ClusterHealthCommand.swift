@@ -1,0 +1,100 @@
+import Foundation
+import HTTPTransport
+
+/// The `cluster-health` command: lists the members, then queries each member's `/health`.
+enum ClusterHealthCommand {
+    private static let checkInterval = Duration.seconds(10)
+
+    private enum Health {
+        case healthy, unhealthy
+    }
+
+    @Sendable static func run(_ invocation: Invocation) async throws {
+        let isForever = invocation.flags.bool("forever")
+        if isForever { invocation.context.exitOnInterrupt() }
+        var client = try await invocation.connectWithoutSync()
+        let members = try await memberList(invocation, &client)
+        while true {
+            var healthyCount = 0
+            for member in members where await isHealthy(member, invocation) { healthyCount += 1 }
+            let verdict =
+                healthyCount == 0 ? "unavailable" : healthyCount == members.count ? "healthy" : "degraded"
+            let colour: OutputStyle.Colour = verdict == "healthy" ? .green : verdict == "degraded" ? .yellow : .red
+            invocation.console.line(invocation.console.style.paint("cluster is \(verdict)", colour))
+            guard isForever else {
+                if healthyCount == 0 || healthyCount < members.count {
+                    throw CommandError(text: "", status: CommandError.clusterNotHealthy)
+                }
+                return
+            }
+            invocation.console.out("\nnext check after 10 second...\n\n")
+            try await Task.sleep(for: checkInterval)
+        }
+    }
+
+    private static func memberList(
+        _ invocation: Invocation, _ client: inout ClusterClient
+    ) async throws -> [Member] {
+        do {
+            return try await client.members(before: nil)
+        } catch {
+            invocation.console.line("cluster may be unhealthy: failed to list members")
+            guard let failure = error as? ClusterError else {
+                throw CommandError(error: "\(error)", status: CommandError.serverError)
+            }
+            throw CommandError(failure, status: CommandError.serverError)
+        }
+    }
+
+    /// Tries the member's client URLs in order until one responds, and prints the result.
+    private static func isHealthy(_ member: Member, _ invocation: Invocation) async -> Bool {
+        let console = invocation.console
+        guard !member.clientURLs.isEmpty else {
+            console.line("\(console.style.paint("member \(member.id) is unreachable", .red)): no available published client urls")
+            return false
+        }
+        for url in member.clientURLs {
+            do {
+                let health = try await health(at: url, invocation)
+                let word = health == .healthy ? "healthy" : "unhealthy"
+                let painted = console.style.paint("member \(member.id) is \(word)", health == .healthy ? .green : .red)
+                console.line("\(painted): got \(word) result from \(url)")
+                return health == .healthy
+            } catch {
+                console.line("failed to check the health of member \(member.id) on \(url): \(error)")
+            }
+        }
+        let urls = member.clientURLs.joined(separator: " ")
+        console.line("\(console.style.paint("member \(member.id) is unreachable", .red)): [\(urls)] are all unreachable")
+        return false
+    }
+
+    /// Unlike etcdctl, uses a timeout, so that a member that accepts connections but never responds cannot hang the check.
+    private static func health(at url: String, _ invocation: Invocation) async throws -> Health {
+        let timeout = invocation.options.requestTimeout
+        let deadlines = HTTPClientDeadlines(head: timeout > .zero ? timeout : nil)
+        do {
+            let response = try await invocation.context.http.response(
+                to: HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url + "/health"), deadlines: deadlines))
+            return try health(in: response.body)
+        } catch let error as HTTPClientError {
+            throw HealthError(description: "Get \"\(url)/health\": \(error)")
+        }
+    }
+
+    /// Parses `{"health":"true"}`. Older servers send a JSON Boolean instead of a string.
+    private static func health(in body: [UInt8]) throws -> Health {
+        let data = Data(body)
+        if let fields = try? JSONDecoder().decode([String: String].self, from: data) {
+            return fields["health"] == "true" ? .healthy : .unhealthy
+        }
+        if let fields = try? JSONDecoder().decode([String: Bool].self, from: data) {
+            return fields["health"] == true ? .healthy : .unhealthy
+        }
+        throw UnexpectedResponse.invalidJSON
+    }
+
+    private struct HealthError: Error, CustomStringConvertible {
+        let description: String
+    }
+}

@@ -1,0 +1,74 @@
+extension V3 {
+    /// A lease that is kept alive, and that owns lock and election keys.
+    struct Session: Sendable {
+        let gateway: Gateway
+        let lease: Int64
+        private let seconds: Int64
+
+        init(_ gateway: Gateway, seconds: Int64) async throws {
+            self.gateway = gateway
+            let response = try await gateway.call(.leaseGrant, ["TTL": .int(seconds)])
+            lease = response.int("ID")
+            self.seconds = max(response.int("TTL"), 1)
+        }
+
+        /// Renews the lease periodically. Returns only if the lease expires.
+        func keepAlive() async throws {
+            var lastRenewal = ContinuousClock.now
+            while true {
+                try await Task.sleep(for: .milliseconds(seconds * 1000 / 3))
+                do {
+                    guard try await gateway.call(.leaseKeepAlive, ["ID": .int(lease)]).int("TTL") > 0 else { return }
+                    lastRenewal = .now
+                } catch is CallError {
+                    if lastRenewal.duration(to: .now) > .seconds(seconds) { return }
+                }
+            }
+        }
+
+        /// Revokes the lease, which deletes its keys.
+        func close() async throws { _ = try await gateway.call(.leaseRevoke, ["ID": .int(lease)]) }
+
+        /// Creates a key under `name/`, and waits until all keys created there before it are deleted.
+        ///
+        /// - Returns: The key, and the header of the last response.
+        func acquire(_ name: String, value: [UInt8] = []) async throws -> (key: [UInt8], header: Message) {
+            let prefix = Array("\(name)/".utf8)
+            let key = prefix + Array(GoFormat.hex(UInt64(bitPattern: lease)).utf8)
+            let response = try await gateway.call(
+                .transaction,
+                [
+                    "compare": .list([.message(["key": .bytes(key), "target": .int(1), "create_revision": .int(0)])]),
+                    "success": .list([
+                        .message(["request_put": .message(["key": .bytes(key), "value": .bytes(value), "lease": .int(lease)])])
+                    ]),
+                ])
+            guard response.bool("succeeded") else { throw CommandError(v3: "the key \(String(decoding: key, as: UTF8.self)) was created by another client") }
+            let created = response.revision
+            while true {
+                // Watch only the immediate predecessor, so that each release wakes a single waiter.
+                var request = KeyRange.prefix(prefix).fields
+                request["max_create_revision"] = .int(created - 1)
+                request["sort_target"] = .int(2)
+                request["sort_order"] = .int(2)
+                request["limit"] = .int(1)
+                let earlier = try await gateway.call(.range, request)
+                guard let predecessor = earlier.messages("kvs").first else { return (key, earlier.header) }
+                var watch = Watch(gateway: gateway, range: KeyRange(key: predecessor.bytes("key")), revision: earlier.revision)
+                try await watch.run { message in
+                    !message.bool("canceled") && !message.messages("events").contains { $0.int("type") == 1 }
+                }
+            }
+        }
+    }
+
+    /// Returns the result of the first operation to finish, and cancels the others.
+    static func race<Value: Sendable>(_ operations: (@Sendable () async throws -> Value)...) async throws -> Value {
+        try await withThrowingTaskGroup(of: Value.self) { group in
+            for operation in operations { group.addTask { try await operation() } }
+            defer { group.cancelAll() }
+            guard let value = try await group.next() else { throw CancellationError() }
+            return value
+        }
+    }
+}

@@ -1,0 +1,85 @@
+extension V3 {
+    /// The v3 help pages, in etcdctl's layout. Columns are aligned to multiples of eight.
+    struct HelpPages: Sendable {
+        static let version = "3.4"
+
+        /// The name under which the program was invoked.
+        let program: String
+
+        func application(_ commands: [Command]) -> String {
+            let rows = commands.flatMap { Self.rows(of: $0, path: $0.name) } + [("help", "Help about any command")]
+            return """
+                NAME:
+                \t\(program) - A simple command line client for etcd3.
+
+                USAGE:
+                \t\(program) [flags]
+
+                VERSION:
+                \t\(HelpText.version)
+
+                API VERSION:
+                \t\(Self.version)
+
+
+                COMMANDS:
+                \(Self.aligned(rows.sorted { $0.0 < $1.0 }, indent: "\t"))
+                OPTIONS:
+                \(Self.flags(Options.flags + [Self.help(for: program)]))
+
+                """
+        }
+
+        /// - Parameters:
+        ///   - path: The command name, preceded by the names of its parent commands.
+        ///   - inherited: The flags of the parent commands.
+        func command(_ command: Command, path: String, inherited: [Flag] = []) -> String {
+            var text = "NAME:\n\t\(path) - \(command.usage)\n\nUSAGE:\n\t\(program) \(path)"
+            text += (command.argumentsUsage.isEmpty ? "" : " " + command.argumentsUsage) + " [flags]\n"
+            if case .group(let members) = command.action {
+                text += "\nAPI VERSION:\n\t\(Self.version)\n\n\nCOMMANDS:\n"
+                text += Self.aligned(members.map { ($0.name, $0.usage) }.sorted { $0.0 < $1.0 }, indent: "\t")
+            }
+            if let description = command.description {
+                text += "\nDESCRIPTION:\n" + description.split(separator: "\n", omittingEmptySubsequences: false).map { "\t\($0)\n" }.joined()
+            }
+            text += "\nOPTIONS:\n" + Self.flags(command.flags + [Self.help(for: command.name)])
+            return text + "\nGLOBAL OPTIONS:\n" + Self.flags(Options.flags + inherited) + "\n"
+        }
+
+        static func help(for name: String) -> Flag { Flag("help", "h", kind: .bool, usage: "help for \(name)") }
+
+        private static func rows(of command: Command, path: String) -> [(String, String)] {
+            guard case .group(let members) = command.action else { return [(path, command.usage)] }
+            return members.map { ("\(path) \($0.name)", $0.usage) }
+        }
+
+        private static func flags(_ flags: [Flag]) -> String {
+            let rows = flags.sorted { ($0.names.first ?? "") < ($1.names.first ?? "") }.map { flag in
+                let letter = flag.names.count > 1 ? "  -\(flag.names[1]), " : "      "
+                return ("\(letter)--\(flag.names.first ?? "")\(value(of: flag))", flag.usage)
+            }
+            return aligned(rows, indent: "")
+        }
+
+        private static func value(of flag: Flag) -> String {
+            switch flag.kind {
+            case .bool: "[=false]"
+            case .boolDefaultTrue: "[=true]"
+            case .string(let value): "=\"\(value)\""
+            case .strings: "=\(flag.placeholder)"
+            case .int: "=0"
+            case .number(let value): "=\(value)"
+            case .duration(_, let text): "=\(text)"
+            }
+        }
+
+        /// Formats the rows as two columns separated by tabs.
+        private static func aligned(_ rows: [(String, String)], indent: String) -> String {
+            let width = ((rows.map(\.0.count).max() ?? 0) / 8 + 1) * 8
+            return rows.map { left, right in
+                indent + left + String(repeating: "\t", count: (width - left.count + 7) / 8) + right + "\n"
+            }.joined()
+        }
+    }
+}

@@ -1,0 +1,196 @@
+import Discovery
+import Foundation
+import HTTPTransport
+import NIOPosix
+import TLS
+
+extension V3 {
+    /// The global v3 options, from flags or from their environment variables.
+    struct Options: Sendable {
+        let endpoints: [String]
+        let discoveryDomain: String?
+        let discoveryName: String
+        let isInsecureDiscoveryAllowed: Bool
+        let format: Printer.Format
+        let isHexadecimal: Bool
+        let dialTimeout: Duration
+        let commandTimeout: Duration
+        /// True if `commandTimeout` was set explicitly.
+        let hasCommandTimeout: Bool
+        let isDebug: Bool
+        /// `name[:password]`.
+        let user: String?
+        let password: String?
+        let tls: TLSPolicy
+        /// The scheme for endpoints that have none.
+        let scheme: String
+
+        static let flags: [Flag] = [
+            Flag("cacert", kind: .string(), usage: "verify certificates of TLS-enabled secure servers using this CA bundle"),
+            Flag("cert", kind: .string(), usage: "identify secure client using this TLS certificate file"),
+            Flag("command-timeout", kind: .duration(default: 5_000_000_000, text: "5s"), usage: "timeout for short running command (excluding dial timeout)"),
+            Flag("debug", kind: .bool, usage: "enable client-side debug logging"),
+            Flag("dial-timeout", kind: .duration(default: 2_000_000_000, text: "2s"), usage: "dial timeout for client connections"),
+            Flag("discovery-srv", "d", kind: .string(), usage: "domain name to query for SRV records describing cluster endpoints"),
+            Flag("discovery-srv-name", kind: .string(), usage: "service name to query when using DNS discovery"),
+            Flag("endpoints", kind: .strings, placeholder: "[\(defaultEndpoint)]", usage: "gRPC endpoints"),
+            Flag("hex", kind: .bool, usage: "print byte strings as hex encoded strings"),
+            Flag("insecure-discovery", kind: .boolDefaultTrue, usage: "accept insecure SRV records describing cluster endpoints"),
+            Flag(
+                "insecure-skip-tls-verify", kind: .bool,
+                usage: "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)"),
+            Flag("insecure-transport", kind: .boolDefaultTrue, usage: "disable transport security for client connections"),
+            Flag("keepalive-time", kind: .duration(default: 2_000_000_000, text: "2s"), usage: "keepalive time for client connections"),
+            Flag("keepalive-timeout", kind: .duration(default: 6_000_000_000, text: "6s"), usage: "keepalive timeout for client connections"),
+            Flag("key", kind: .string(), usage: "identify secure client using this TLS key file"),
+            Flag(
+                "password", kind: .string(),
+                usage: "password for authentication (if this option is used, --user option shouldn't include password)"),
+            Flag("user", kind: .string(), usage: "username[:password] for authentication (prompt if password is not supplied)"),
+            Flag("write-out", "w", kind: .string(default: "simple"), usage: "set the output format (fields, json, protobuf, simple, table)"),
+        ]
+
+        private static let defaultEndpoint = "127.0.0.1:2379"
+
+        /// - Parameter parsed: The flags, which take precedence over environment variables.
+        init(_ parsed: ParsedFlags, environment: [String: String]) throws(CommandError) {
+            var flags = parsed
+            for flag in Self.flags {
+                guard let name = flag.names.first, !parsed.given.contains(name) else { continue }
+                let variable = "ETCDCTL_" + name.uppercased().replacing("-", with: "_")
+                guard let value = environment[variable], !value.isEmpty else { continue }
+                do throws(FlagError) {
+                    try flags.set(flag, as: name, to: value)
+                } catch {
+                    throw CommandError(v3: "invalid value \"\(value)\" for \(variable)")
+                }
+            }
+            func text(_ name: String) -> String? { flags.string(name).isEmpty ? nil : flags.string(name) }
+            let list = flags.list("endpoints").flatMap { $0.split(separator: ",") }.map { String($0.trimmingCharacters(in: .whitespaces)) }
+            endpoints = list.isEmpty ? [Self.defaultEndpoint] : list
+            discoveryDomain = text("discovery-srv")
+            discoveryName = flags.string("discovery-srv-name")
+            isInsecureDiscoveryAllowed = flags.bool("insecure-discovery")
+            guard let format = Printer.Format(rawValue: flags.string("write-out")) else {
+                throw CommandError(v3: "unsupported output format", status: CommandError.badFeature)
+            }
+            self.format = format
+            isHexadecimal = flags.bool("hex")
+            commandTimeout = .nanoseconds(flags.duration("command-timeout"))
+            // A dial timeout of 0 means the command timeout.
+            dialTimeout = flags.duration("dial-timeout") > 0 ? .nanoseconds(flags.duration("dial-timeout")) : commandTimeout
+            hasCommandTimeout = flags.given.contains("command-timeout")
+            isDebug = flags.bool("debug")
+            user = text("user")
+            password = text("password")
+            for name in ["cert", "key", "cacert"] where flags.given.contains(name) && text(name) == nil {
+                throw CommandError(v3: "empty string is passed to --\(name) option", status: CommandError.badUsage)
+            }
+            (tls, scheme) = try Self.tlsConfiguration(
+                certificate: text("cert"), key: text("key"), caFile: text("cacert"), trustsAnyServer: flags.bool("insecure-skip-tls-verify"),
+                requiresTLS: !flags.bool("insecure-transport"))
+        }
+
+        /// - Returns: The TLS policy, and the scheme for endpoints that have none.
+        static func tlsConfiguration(
+            certificate: String?, key: String?, caFile: String?, trustsAnyServer: Bool = false, requiresTLS: Bool
+        ) throws(CommandError) -> (TLSPolicy, String) {
+            var tls = TLSSettings()
+            (tls.certificateFile, tls.keyFile, tls.trustedCAFile, tls.trustsAnyServer) = (certificate, key, caFile, trustsAnyServer)
+            guard (certificate == nil) == (key == nil) else {
+                throw CommandError(
+                    v3: "KeyFile and CertFile must both be present[key: \(key ?? ""), cert: \(certificate ?? "")]", status: CommandError.badUsage)
+            }
+            let scheme = tls.isEmpty && !requiresTLS ? "http://" : "https://"
+            do throws(TLSError) {
+                return (tls.isEmpty && !trustsAnyServer ? .system : try TLSPolicy(tls), scheme)
+            } catch {
+                throw CommandError(v3: error.description, status: CommandError.badUsage)
+            }
+        }
+    }
+
+    /// The flags, options and environment of a running v3 command.
+    struct Invocation: Sendable {
+        let words: ParsedWords
+        let options: Options
+        let context: ControlContext
+        var printer: Printer
+
+        init(words: ParsedWords, options: Options, context: ControlContext) {
+            self.words = words
+            self.options = options
+            self.context = context
+            printer = Printer(format: options.format, isHexadecimal: options.isHexadecimal, console: context.console)
+        }
+
+        var flags: ParsedFlags { words.flags }
+        var arguments: [String] { words.flags.arguments }
+        var console: Console { context.console }
+
+        /// Returns a client for the endpoints, authenticated if a user is configured.
+        ///
+        /// - Throws: `CommandError`.
+        func connect() async throws -> Gateway { try await authenticated(unauthenticatedGateway()) }
+
+        /// Returns a client without authenticating.
+        func unauthenticatedGateway() async throws -> Gateway {
+            var texts = try await discoveredEndpoints()
+            if texts.isEmpty { texts = options.endpoints }
+            return gateway(try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
+        }
+
+        func gateway(_ endpoints: [Endpoint], tls: TLSPolicy) -> Gateway {
+            let console = console
+            return Gateway(
+                endpoints: endpoints, http: context.http.with(tls), dialTimeout: options.dialTimeout, callTimeout: options.commandTimeout,
+                logFailover: { console.errorLine($0) })
+        }
+
+        static func endpoint(_ text: String, scheme: String) throws(CommandError) -> Endpoint {
+            do throws(HTTPClientError) {
+                return Endpoint(text: text, url: try HTTPURL(parsing: text.contains("://") ? text : scheme + text))
+            } catch {
+                throw CommandError(v3: error.description, status: CommandError.badUsage)
+            }
+        }
+
+        private func authenticated(_ gateway: Gateway) async throws -> Gateway {
+            guard let user = options.user else { return gateway }
+            var (name, password) = (user, options.password ?? "")
+            if options.password == nil {
+                if let colon = user.firstIndex(of: ":") {
+                    (name, password) = (String(user[..<colon]), String(user[user.index(after: colon)...]))
+                } else {
+                    guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
+                    password = typed
+                }
+            }
+            var authorized = gateway
+            do {
+                authorized.token = try await gateway.call(.authenticate, ["name": .text(name), "password": .text(password)]).text("token")
+            } catch CallError.rejected(_, "etcdserver: authentication is not enabled") {
+                // As in etcdctl, continue without a token.
+            } catch let failure as CallError {
+                throw CommandError(v3: failure.description, status: CommandError.badConnection)
+            }
+            return authorized
+        }
+
+        /// Returns the endpoints in the domain's SRV records. Insecure ones are dropped unless `--insecure-discovery` is true.
+        private func discoveredEndpoints() async throws -> [String] {
+            guard let domain = options.discoveryDomain else { return [] }
+            let (find, name) = (context.findTargets, options.discoveryName)
+            let found: [ServiceDiscovery.Target]
+            do {
+                // The DNS lookup blocks.
+                found = try await NIOThreadPool.singleton.runIfActive { try find(domain, name) }
+            } catch let failure as ServiceDiscovery.ServiceDiscoveryError {
+                throw CommandError(v3: failure.description)
+            }
+            let (accepted, ignored) = ServiceDiscovery.secure(found, allowInsecure: options.isInsecureDiscoveryAllowed)
+            for line in ignored { console.errorLine(line) }
+            return accepted.map(\.url)
+        }
+    }
+}

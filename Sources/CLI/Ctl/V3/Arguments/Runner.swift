@@ -1,0 +1,122 @@
+extension V3 {
+    /// Resolves a v3 command line to a command and runs it. Flags may appear anywhere.
+    struct Runner: Sendable {
+        let context: ControlContext
+        let help: HelpPages
+
+        /// - Parameter words: The arguments, without the program name.
+        func run(_ words: [String]) async throws {
+            let located = Self.operands(of: words)
+            guard let first = located.first else {
+                _ = try parse(words, Options.flags + [HelpPages.help(for: help.program)], page: help.application(CommandTable.commands))
+                return context.console.out(help.application(CommandTable.commands))
+            }
+            guard first.word != "help" else { return try printHelp(located.dropFirst().map(\.word)) }
+            guard let command = Self.command(first.word, in: CommandTable.commands) else { throw unknownCommandError(first.word) }
+            var rest = words
+            rest.remove(at: first.position)
+            try await run(command, path: command.name, words: rest, inherited: [])
+        }
+
+        private func run(_ command: Command, path: String, words: [String], inherited: [Flag]) async throws {
+            let page = help.command(command, path: path, inherited: inherited)
+            if case .group(let members) = command.action {
+                if let next = Self.operands(of: words).first, let member = Self.command(next.word, in: members) {
+                    var rest = words
+                    rest.remove(at: next.position)
+                    return try await run(member, path: "\(path) \(member.name)", words: rest, inherited: command.flags)
+                }
+                _ = try parse(words, command.flags + Options.flags + [Flag.help], page: page)
+                return context.console.out(page)
+            }
+            let parsed = try parse(words, command.flags + inherited + Options.flags + [Flag.help], page: page)
+            if parsed.flags.bool("help") { return context.console.out(page) }
+            switch command.action {
+            case .v3(let body):
+                let options = try Options(parsed.flags, environment: context.environment)
+                do {
+                    try await body(Invocation(words: parsed, options: options, context: context))
+                } catch let failure as CallError {
+                    throw CommandError(v3: failure.description)
+                }
+            // A command shared with API 2.
+            case .v2(let body):
+                let options = try GlobalOptions(FlagParser(flags: GlobalOptions.flags).defaults, environment: [:])
+                try await body(Ctl.Invocation(flags: parsed.flags, options: options, context: context))
+            case .group, .unsupported: throw CommandError(v3: "\(help.program) \(path) is not supported by this version")
+            }
+        }
+
+        /// Parses the flags. As in etcdctl, an error is printed both before and after the help page.
+        private func parse(_ words: [String], _ flags: [Flag], page: String) throws(CommandError) -> ParsedWords {
+            do throws(FlagError) {
+                return try LongFlagParser(flags: flags).parse(words)
+            } catch {
+                context.console.errorLine("Error: \(error.text)")
+                context.console.out(page)
+                throw CommandError(lines: "\nError: \(error.text)")
+            }
+        }
+
+        private func printHelp(_ path: [String]) throws {
+            guard let first = path.first else { return context.console.out(help.application(CommandTable.commands)) }
+            guard var command = Self.command(first, in: CommandTable.commands) else { throw unknownCommandError(first) }
+            var (names, inherited) = ([command.name], [Flag]())
+            if case .group(let members) = command.action, let second = path.dropFirst().first, let member = Self.command(second, in: members) {
+                inherited = command.flags
+                command = member
+                names.append(member.name)
+            }
+            context.console.out(help.command(command, path: names.joined(separator: " "), inherited: inherited))
+        }
+
+        private func unknownCommandError(_ word: String) -> CommandError {
+            let similar = CommandTable.commands.map(\.name).filter { Self.isSimilar(word, $0) }
+            let hint = similar.isEmpty ? "" : "\n\nDid you mean this?\n" + similar.map { "\t\($0)\n" }.joined()
+            let text = "Error: unknown command \"\(word)\" for \"\(help.program)\"" + hint
+            return CommandError(lines: "\(text)\nRun '\(help.program) --help' for usage.\n\(text)")
+        }
+
+        /// Finds a command by its full name or a unique prefix.
+        private static func command(_ word: String, in commands: [Command]) -> Command? {
+            if let command = commands.first(where: { $0.name == word }) { return command }
+            let candidates = commands.filter { $0.name.hasPrefix(word) }
+            return candidates.count == 1 ? candidates.first : nil
+        }
+
+        /// Returns the words that are neither flags nor values of global flags.
+        static func operands(of words: [String]) -> [(position: Int, word: String)] {
+            var operands: [(position: Int, word: String)] = []
+            var position = 0
+            while position < words.count, words[position] != "--" {
+                let word = words[position]
+                if !word.hasPrefix("-") || word.utf8.count < 2 {
+                    operands.append((position, word))
+                } else if !word.contains("=") {
+                    let name = word.drop { $0 == "-" }
+                    let flag = (Options.flags + GlobalOptions.flags).first { $0.names.contains(String(name)) }
+                    if flag?.isBool == false { position += 1 }
+                }
+                position += 1
+            }
+            return operands
+        }
+
+        /// Returns true if `word` is a prefix of `name` or within an edit distance of 2.
+        private static func isSimilar(_ word: String, _ name: String) -> Bool {
+            if name.hasPrefix(word.lowercased()) { return true }
+            let (one, other) = (Array(word.lowercased()), Array(name))
+            var distances = Array(0...other.count)
+            for (row, letter) in one.enumerated() {
+                var previous = distances[0]
+                distances[0] = row + 1
+                for column in other.indices {
+                    let changed = previous + (other[column] == letter ? 0 : 1)
+                    previous = distances[column + 1]
+                    distances[column + 1] = min(changed, distances[column] + 1, previous + 1)
+                }
+            }
+            return distances[other.count] <= 2
+        }
+    }
+}

@@ -1,0 +1,198 @@
+extension V3 {
+    /// The v3 commands, in etcdctl's order.
+    enum CommandTable {
+        static let commands: [Command] = [
+            get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot, mirror, lock, elect, auth, user,
+            role, check, Ctl.CommandTable.completion,
+        ]
+
+        private static func bool(_ name: String, _ usage: String) -> Flag { Flag(name, kind: .bool, usage: usage) }
+        private static func text(_ name: String, _ usage: String, default value: String = "") -> Flag {
+            Flag(name, kind: .string(default: value), usage: usage)
+        }
+
+        private static let get = Command(
+            name: "get", usage: "Gets the key or a range of keys", argumentsUsage: "[options] <key> [range_end]",
+            flags: [
+                text("consistency", "Linearizable(l) or Serializable(s)", default: "l"),
+                text("order", "Order of results; ASCEND or DESCEND (ASCEND by default)"),
+                text("sort-by", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
+                Flag("limit", kind: .int, usage: "Maximum number of results"), bool("prefix", "Get keys with matching prefix"),
+                bool("from-key", "Get keys that are greater than or equal to the given key using byte compare"),
+                Flag("rev", kind: .int, usage: "Specify the kv revision"), bool("keys-only", "Get only the keys"),
+                bool("count-only", "Get only the count"), bool("print-value-only", "Only write values when using the \"simple\" output format"),
+            ], action: .v3(KeyCommands.get))
+
+        private static let put = Command(
+            name: "put", usage: "Puts the given key into the store", argumentsUsage: "[options] <key> <value> (<value> can also be given from stdin)",
+            description: """
+                Puts the given key into the store.
+
+                When <value> begins with '-', <value> is interpreted as a flag.
+                Insert '--' for workaround:
+
+                $ put <key> -- <value>
+                $ put -- <key> <value>
+
+                If <value> is omitted, it is read from standard input, unless '--ignore-value' is set.
+                """,
+            flags: [
+                text("lease", "lease ID (in hexadecimal) to attach to the key", default: "0"),
+                bool("prev-kv", "return the previous key-value pair before modification"),
+                bool("ignore-value", "updates the key using its current value"), bool("ignore-lease", "updates the key using its current lease"),
+            ], action: .v3(KeyCommands.put))
+
+        private static let del = Command(
+            name: "del", usage: "Removes the specified key or range of keys [key, range_end)", argumentsUsage: "[options] <key> [range_end]",
+            flags: [
+                bool("prefix", "delete keys with matching prefix"), bool("prev-kv", "return deleted key-value pairs"),
+                bool("from-key", "delete keys that are greater than or equal to the given key using byte compare"),
+            ], action: .v3(KeyCommands.del))
+
+        /// The commands that are allowed in a transaction.
+        static let operations = [get, put, del]
+
+        private static let txn = Command(
+            name: "txn", usage: "Txn processes all the requests in one transaction", argumentsUsage: "[options]",
+            flags: [Flag("interactive", "i", kind: .bool, usage: "Input transaction in interactive mode")], action: .v3(TransactionCommand.run))
+
+        private static let compaction = Command(
+            name: "compaction", usage: "Compacts the event history in etcd", argumentsUsage: "[options] <revision>",
+            flags: [bool("physical", "'true' to wait for compaction to physically remove all old revisions")], action: .v3(KeyCommands.compact))
+
+        private static let alarm = Command(
+            name: "alarm", usage: "Alarm related commands", argumentsUsage: "<subcommand>",
+            action: .group([
+                Command(name: "disarm", usage: "Disarms all alarms", action: .v3(MaintenanceCommands.disarm)),
+                Command(name: "list", usage: "Lists all alarms", action: .v3(MaintenanceCommands.alarms)),
+            ]))
+
+        private static let cluster = bool("cluster", "use all endpoints from the cluster member list")
+
+        private static let defrag = Command(
+            name: "defrag", usage: "Defragments the storage of the etcd members with given endpoints",
+            flags: [cluster, text("data-dir", "Optional. If present, defragments a data directory not in use by etcd.")],
+            action: .v3(MaintenanceCommands.defragment))
+
+        private static let endpoint = Command(
+            name: "endpoint", usage: "Endpoint related commands", argumentsUsage: "<subcommand>", flags: [cluster],
+            action: .group([
+                Command(
+                    name: "hashkv", usage: "Prints the KV history hash for each endpoint in --endpoints",
+                    flags: [Flag("rev", kind: .int, usage: "maximum revision to hash (default: all revisions)")], action: .v3(EndpointCommands.hash)),
+                Command(
+                    name: "health", usage: "Checks the healthiness of endpoints specified in `--endpoints` flag", action: .v3(EndpointCommands.health)),
+                Command(
+                    name: "status", usage: "Prints out the status of endpoints specified in `--endpoints` flag",
+                    description: """
+                        When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
+                        The items in the lists are endpoint, ID, version, db size, is leader, is learner, raft term, raft index, raft applied index, errors.
+                        """, action: .v3(EndpointCommands.status)),
+            ]))
+
+        private static let moveLeader = Command(
+            name: "move-leader", usage: "Transfers leadership to another etcd cluster member.", argumentsUsage: "<transferee-member-id>",
+            action: .v3(MaintenanceCommands.moveLeader))
+
+        private static let watch = Command(
+            name: "watch", usage: "Watches events stream on keys or prefixes",
+            argumentsUsage: "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
+            flags: [Flag("interactive", "i", kind: .bool, usage: "Interactive mode")] + watchFlags, action: .v3(WatchCommand.run))
+
+        /// Also accepted by each `watch` line in interactive mode.
+        static let watchFlags = [
+            bool("prefix", "Watch on a prefix if prefix is set"), Flag("rev", kind: .int, usage: "Revision to start watching"),
+            bool("prev-kv", "get the previous key-value pair before the event happens"),
+        ]
+
+        private static let version = Command(name: "version", usage: "Prints the version of etcdctl", action: .v3(versionText))
+
+        @Sendable private static func versionText(_ invocation: Invocation) async throws {
+            invocation.console.out("etcdctl version: \(HelpText.version)\nAPI version: \(HelpPages.version)\n")
+        }
+
+        private static let lease = Command(
+            name: "lease", usage: "Lease related commands", argumentsUsage: "<subcommand>",
+            action: .group([
+                Command(name: "grant", usage: "Creates leases", argumentsUsage: "<ttl>", action: .v3(LeaseCommands.grant)),
+                Command(
+                    name: "keep-alive", usage: "Keeps leases alive (renew)", argumentsUsage: "[options] <leaseID>",
+                    flags: [bool("once", "Resets the keep-alive time to its original value and exits immediately")], action: .v3(LeaseCommands.keepAlive)),
+                Command(name: "list", usage: "List all active leases", action: .v3(LeaseCommands.list)),
+                Command(name: "revoke", usage: "Revokes leases", argumentsUsage: "<leaseID>", action: .v3(LeaseCommands.revoke)),
+                Command(
+                    name: "timetolive", usage: "Get lease information", argumentsUsage: "<leaseID> [options]",
+                    flags: [bool("keys", "Get keys attached to this lease")], action: .v3(LeaseCommands.timeToLive)),
+            ]))
+
+        private static let member = Command(
+            name: "member", usage: "Membership related commands", argumentsUsage: "<subcommand>",
+            action: .group([
+                Command(
+                    name: "add", usage: "Adds a member into the cluster", argumentsUsage: "<memberName> [options]",
+                    flags: [text("peer-urls", "comma separated peer URLs for the new member."), bool("learner", "indicates if the new member is raft learner")],
+                    action: .v3(MemberCommands.add)),
+                Command(
+                    name: "list", usage: "Lists all members in the cluster",
+                    description: """
+                        When --write-out is set to simple, this command prints out comma-separated member lists for each endpoint.
+                        The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learner.
+                        """, action: .v3(MemberCommands.list)),
+                Command(
+                    name: "promote", usage: "Promotes a non-voting member in the cluster", argumentsUsage: "<memberID>",
+                    description: "Promotes a non-voting learner member to a voting one in the cluster.", action: .v3(MemberCommands.promote)),
+                Command(name: "remove", usage: "Removes a member from the cluster", argumentsUsage: "<memberID>", action: .v3(MemberCommands.remove)),
+                Command(
+                    name: "update", usage: "Updates a member in the cluster", argumentsUsage: "<memberID> [options]",
+                    flags: [text("peer-urls", "comma separated peer URLs for the updated member.")], action: .v3(MemberCommands.update)),
+            ]))
+
+        private static let snapshot = Command(
+            name: "snapshot", usage: "Manages etcd node snapshots", argumentsUsage: "<subcommand>",
+            action: .group([
+                Command(
+                    name: "restore", usage: "Restores an etcd member snapshot to an etcd directory", argumentsUsage: "<filename> [options]",
+                    flags: [
+                        text("data-dir", "Path to the data directory"), text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
+                        text("initial-cluster", "Initial cluster configuration for restore bootstrap", default: "default=http://localhost:2380"),
+                        text("initial-cluster-token", "Initial cluster token for the etcd cluster during restore bootstrap", default: "etcd-cluster"),
+                        text(
+                            "initial-advertise-peer-urls", "List of this member's peer URLs to advertise to the rest of the cluster",
+                            default: "http://localhost:2380"),
+                        text("name", "Human-readable name for this member", default: "default"),
+                        bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
+                        text("bump-revision", "How much to increase the latest revision after restore", default: "0"),
+                        bool("mark-compacted", "Mark the latest revision after restore as the point of scheduled compaction (etclite always does this)"),
+                    ], action: .v3(SnapshotCommands.restore)),
+                Command(
+                    name: "save", usage: "Stores an etcd node backend snapshot to a given file", argumentsUsage: "<filename>",
+                    action: .v3(SnapshotCommands.save)),
+                Command(
+                    name: "status", usage: "Gets backend snapshot status of a given file", argumentsUsage: "<filename>",
+                    description: """
+                        When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
+                        The items in the lists are hash, revision, total keys, total size.
+                        """, action: .v3(SnapshotCommands.status)),
+            ]))
+
+        private static let mirror = Command(
+            name: "make-mirror", usage: "Makes a mirror at the destination etcd cluster", argumentsUsage: "[options] <destination>",
+            flags: [
+                text("prefix", "Key-value prefix to mirror"),
+                text("dest-prefix", "destination prefix to mirror a prefix to a different prefix in the destination cluster"),
+                bool("no-dest-prefix", "mirror key-values to the root of the destination cluster"),
+                text("dest-cert", "Identify secure client using this TLS certificate file for the destination cluster"),
+                text("dest-key", "Identify secure client using this TLS key file"),
+                text("dest-cacert", "Verify certificates of TLS enabled secure servers using this CA bundle"),
+                Flag("dest-insecure-transport", kind: .boolDefaultTrue, usage: "Disable transport security for client connections"),
+            ], action: .v3(MirrorCommand.run))
+
+        private static let lock = Command(
+            name: "lock", usage: "Acquires a named lock", argumentsUsage: "<lockname> [exec-command arg1 arg2 ...]",
+            flags: [Flag("ttl", kind: .number(default: 10), usage: "timeout for session")], action: .v3(LockCommand.run))
+
+        private static let elect = Command(
+            name: "elect", usage: "Observes and participates in leader election", argumentsUsage: "<election-name> [proposal]",
+            flags: [Flag("listen", "l", kind: .bool, usage: "observation mode")], action: .v3(ElectCommand.run))
+    }
+}

@@ -1,0 +1,165 @@
+import Foundation
+import HTTPTransport
+import Synchronization
+
+/// The `check` commands, which measure the cluster's performance and memory use.
+extension V3 {
+    enum CheckCommands {
+        private static let models = [
+            "s": "s", "small": "s", "m": "m", "medium": "m", "l": "l", "large": "l", "xl": "xl", "xLarge": "xl",
+        ]
+        /// Puts per second and the number of clients, by workload.
+        private static let rates = ["s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)]
+        /// The number of keys and of clients, by workload.
+        private static let sizes = ["s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000)]
+        private static let seconds = 60
+
+        @Sendable static func performance(_ invocation: Invocation) async throws {
+            let (rate, clients) = try model(invocation, rates)
+            let prefix = invocation.flags.string("prefix")
+            let gateway = try await invocation.connect()
+            try await requireEmpty(prefix, gateway)
+            let report = Report()
+            let start = ContinuousClock.now
+            await withTaskGroup(of: Void.self) { group in
+                for _ in 0..<clients {
+                    group.addTask {
+                        while true {
+                            // Each client claims the next scheduled send time.
+                            let due = start + .seconds(Double(report.next()) / Double(rate))
+                            guard due - start < .seconds(seconds) else { return }
+                            try? await Task.sleep(until: due, clock: .continuous)
+                            await put(prefix, keyBytes: 256, valueBytes: 1024, gateway, report)
+                        }
+                    }
+                }
+            }
+            let total = start.duration(to: .now)
+            try await cleanUp(prefix, gateway, invocation)
+            try evaluate(report, perSecond: Double(rate), total, invocation.console)
+        }
+
+        private static func evaluate(_ report: Report, perSecond: Double, _ total: Duration, _ console: Console) throws(CommandError) {
+            let (latencies, errors) = report.result
+            let throughput = Double(latencies.count) / (total / .seconds(1))
+            let mean = latencies.reduce(0, +) / Double(max(latencies.count, 1))
+            let deviation = (latencies.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / Double(max(latencies.count, 1))).squareRoot()
+            let slowest = latencies.max() ?? 0
+            func text(_ value: Double) -> String { String(format: "%f", value) }
+            if !errors.isEmpty {
+                console.line("FAIL: too many errors")
+                for (error, count) in errors { console.line("FAIL: ERROR(\(error)) -> \(count)") }
+            }
+            let verdicts = [
+                (throughput / perSecond > 0.9, "PASS: Throughput is \(Int(throughput) + 1) writes/s", "FAIL: Throughput too low: \(Int(throughput) + 1) writes/s"),
+                (slowest <= 0.5, "PASS: Slowest request took \(text(slowest))s", "Slowest request took too long: \(text(slowest))s"),
+                (deviation <= 0.1, "PASS: Stddev is \(text(deviation))s", "Stddev too high: \(text(deviation))s"),
+            ]
+            for (passed, pass, fail) in verdicts { console.line(passed ? pass : fail) }
+            guard errors.isEmpty, verdicts.allSatisfy(\.0) else {
+                console.line("FAIL")
+                throw CommandError(text: "", status: 1)
+            }
+            console.line("PASS")
+        }
+
+        @Sendable static func dataScale(_ invocation: Invocation) async throws {
+            let (keys, clients) = try model(invocation, sizes)
+            let (prefix, console) = (invocation.flags.string("prefix"), invocation.console)
+            let gateway = try await invocation.connect()
+            try await requireEmpty(prefix, gateway)
+            let before = try await residentMemory(gateway, "before")
+            console.line("Start data scale check for work load [\(keys) key-value pairs, 1024 bytes per key-value, \(clients) concurrent clients].")
+            let report = Report()
+            await withTaskGroup(of: Void.self) { group in
+                for _ in 0..<clients {
+                    group.addTask {
+                        while report.next() <= keys { await put(prefix, keyBytes: 512, valueBytes: 512, gateway, report) }
+                    }
+                }
+            }
+            let after = try await residentMemory(gateway, "after")
+            try await cleanUp(prefix, gateway, invocation)
+            let errors = report.result.errors
+            guard errors.isEmpty else {
+                console.line("FAIL: too many errors")
+                for (error, count) in errors { console.line("FAIL: ERROR(\(error)) -> \(count)") }
+                throw CommandError(text: "", status: 1)
+            }
+            console.line("PASS: Approximate system memory used : \(String(format: "%.2f", (after - before) / 1_048_576)) MB.")
+        }
+
+        private static func model(_ invocation: Invocation, _ models: [String: (Int, Int)]) throws(CommandError) -> (Int, Int) {
+            let load = invocation.flags.string("load")
+            guard let model = Self.models[load].flatMap({ models[$0] }) else {
+                throw CommandError(v3: "unknown load option \(load)", status: CommandError.badFeature)
+            }
+            return model
+        }
+
+        private static func requireEmpty(_ prefix: String, _ gateway: Gateway) async throws {
+            var request = KeyRange.prefix(Array(prefix.utf8)).fields
+            request["limit"] = .int(1)
+            guard try await gateway.call(.range, request).messages("kvs").isEmpty else {
+                throw CommandError(
+                    v3: "prefix \(GoFormat.quoted(prefix)) has keys. Delete with etcdctl del --prefix \(prefix) first", status: CommandError.invalidInput)
+            }
+        }
+
+        private static func put(_ prefix: String, keyBytes: Int, valueBytes: Int, _ gateway: Gateway, _ report: Report) async {
+            let name = GoFormat.hex(UInt64.random(in: 0...UInt64.max), width: 16)
+            let key = Array((prefix + name).utf8) + [UInt8](repeating: 0, count: keyBytes - 16)
+            let start = ContinuousClock.now
+            do {
+                _ = try await gateway.call(.put, ["key": .bytes(key), "value": .bytes([UInt8](repeating: 0, count: valueBytes))], timeout: .seconds(seconds))
+                report.add(start.duration(to: .now) / .seconds(1))
+            } catch {
+                report.add("\(error)")
+            }
+        }
+
+        private static func cleanUp(_ prefix: String, _ gateway: Gateway, _ invocation: Invocation) async throws {
+            let timeout = Duration.seconds(30)
+            let response = try await gateway.call(.deleteRange, KeyRange.prefix(Array(prefix.utf8)).fields, timeout: timeout)
+            if invocation.flags.bool("auto-compact") {
+                invocation.console.line("Compacting with revision \(response.revision)")
+                _ = try await gateway.call(.compact, ["revision": .int(response.revision), "physical": .bool(true)], timeout: timeout)
+                invocation.console.line("Compacted with revision \(response.revision)")
+            }
+            guard invocation.flags.bool("auto-defrag") else { return }
+            for endpoint in gateway.endpoints {
+                invocation.console.line("Defragmenting \(GoFormat.quoted(endpoint.text))")
+                _ = try await gateway.at(endpoint).call(.defragment, timeout: timeout)
+                invocation.console.line("Defragmented \(GoFormat.quoted(endpoint.text))")
+            }
+        }
+
+        /// Returns the resident memory of the first endpoint's process, in bytes.
+        private static func residentMemory(_ gateway: Gateway, _ phase: String) async throws -> Double {
+            let name = "process_resident_memory_bytes"
+            if let endpoint = gateway.endpoints.first,
+                let response = try? await gateway.http.response(to: HTTPClientRequest(method: "GET", url: endpoint.url.with(target: "/metrics"))),
+                let line = String(decoding: response.body, as: UTF8.self).split(separator: "\n").first(where: { $0.hasPrefix(name) }),
+                let value = line.split(separator: " ").last.flatMap({ Double($0) })
+            {
+                return value
+            }
+            throw CommandError(lines: "FAIL: Could not read \(name) \(phase) the put operations.")
+        }
+
+        private final class Report: Sendable {
+            private let state = Mutex<(latencies: [Double], errors: [String: Int])>(([], [:]))
+
+            private let issued = Atomic<Int>(0)
+
+            /// Counts a new request and returns the number started so far.
+            func next() -> Int { issued.add(1, ordering: .relaxed).newValue }
+
+            /// The latencies in seconds, and the count of each error.
+            var result: (latencies: [Double], errors: [String: Int]) { state.withLock { $0 } }
+
+            func add(_ seconds: Double) { state.withLock { $0.latencies.append(seconds) } }
+            func add(_ error: String) { state.withLock { $0.errors[error, default: 0] += 1 } }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+/// The `endpoint` commands, which query each endpoint separately.
+extension V3 {
+    enum EndpointCommands {
+        private struct Health: Sendable {
+            let endpoint: String
+            let took: String
+            /// Nil if the endpoint is healthy.
+            let error: String?
+        }
+
+        @Sendable static func health(_ invocation: Invocation) async throws {
+            let gateway = try await invocation.selectedEndpoints()
+            var results: [Health] = []
+            for endpoint in gateway.endpoints {
+                let start = ContinuousClock.now
+                var error: String?
+                do {
+                    // The key is arbitrary: any response, even "permission denied", shows that the member is healthy.
+                    _ = try await gateway.at(endpoint).call(.range, ["key": .bytes("health")])
+                } catch CallError.rejected(_, "etcdserver: permission denied") {
+                } catch let failure as CallError {
+                    error = failure.description
+                }
+                results.append(Health(endpoint: endpoint.text, took: GoFormat.duration(start.duration(to: .now)), error: error))
+            }
+            try printHealth(results, invocation)
+            guard results.allSatisfy({ $0.error == nil }) else { throw CommandError(v3: "unhealthy cluster") }
+        }
+
+        private static func printHealth(_ results: [Health], _ invocation: Invocation) throws {
+            guard invocation.printer.format != .simple else {
+                for result in results {
+                    let text = result.error.map { "unhealthy: failed to commit proposal: \($0)" } ?? "healthy: successfully committed proposal: took = \(result.took)"
+                    invocation.console.errorLine("\(result.endpoint) is \(text)")
+                }
+                return
+            }
+            try invocation.printer.print(
+                Printer.Renderers(
+                    simple: { Lines() },
+                    fields: {
+                        var lines = Lines()
+                        for result in results {
+                            lines.add("\"Endpoint\" : \(GoFormat.quoted(result.endpoint))")
+                            lines.add("\"Health\" : \(result.error == nil)")
+                            lines.add("\"Took\" : \(result.took)")
+                            lines.add("\"Error\" : \(result.error ?? "")")
+                            lines.add("")
+                        }
+                        return lines
+                    },
+                    json: {
+                        "[" + results.map { result in
+                            let error = result.error.map { ",\"error\":\(GoText.json($0))" } ?? ""
+                            return "{\"endpoint\":\(GoText.json(result.endpoint)),\"health\":\(result.error == nil),\"took\":\(GoText.json(result.took))\(error)}"
+                        }.joined(separator: ",") + "]"
+                    },
+                    table: {
+                        FramedTable.text(["endpoint", "health", "took", "error"], results.map { [$0.endpoint, "\($0.error == nil)", $0.took, $0.error ?? ""] })
+                    }))
+        }
+
+        @Sendable static func status(_ invocation: Invocation) async throws {
+            let (responses, failure) = try await callEachEndpoint(invocation, .status, subject: "status")
+            let rows = responses.map { endpoint, status in
+                let id = status.header.unsigned("member_id")
+                return [
+                    endpoint, GoFormat.hex(id), status.text("version"), GoFormat.size(status.int("dbSize")), "\(status.unsigned("leader") == id)",
+                    "\(status.bool("isLearner"))", "\(status.unsigned("raftTerm"))", "\(status.unsigned("raftIndex"))",
+                    "\(status.unsigned("raftAppliedIndex"))", status.texts("errors").joined(separator: ", "),
+                ]
+            }
+            try invocation.printer.print(
+                Printer.Renderers(
+                    simple: { Lines(rows) },
+                    fields: {
+                        var lines = Lines()
+                        for (endpoint, status) in responses {
+                            lines.add(Printer.fields(ofHeader: status.header))
+                            lines.add("\"Version\" : \(GoFormat.quoted(status.text("version")))")
+                            lines.add("\"DBSize\" : \(status.int("dbSize"))")
+                            lines.add("\"Leader\" : \(status.unsigned("leader"))")
+                            lines.add("\"IsLearner\" : \(status.bool("isLearner"))")
+                            lines.add("\"RaftIndex\" : \(status.unsigned("raftIndex"))")
+                            lines.add("\"RaftTerm\" : \(status.unsigned("raftTerm"))")
+                            lines.add("\"RaftAppliedIndex\" : \(status.unsigned("raftAppliedIndex"))")
+                            lines.add("\"Errors\" : [\(status.texts("errors").joined(separator: " "))]")
+                            lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
+                            lines.add("")
+                        }
+                        return lines
+                    },
+                    json: { json(responses, "Status", .status) },
+                    table: {
+                        let header = ["endpoint", "ID", "version", "db size", "is leader", "is learner", "raft term", "raft index", "raft applied index", "errors"]
+                        return FramedTable.text(header, rows)
+                    }))
+            if failure != nil { throw CommandError(text: "", status: 1) }
+        }
+
+        @Sendable static func hash(_ invocation: Invocation) async throws {
+            let (responses, failure) = try await callEachEndpoint(invocation, .hashKV, ["revision": .int(invocation.flags.int("rev"))], subject: "hash")
+            let rows = responses.map { [$0, "\($1.unsigned("hash"))"] }
+            try invocation.printer.print(
+                Printer.Renderers(
+                    simple: { Lines(rows) },
+                    fields: {
+                        var lines = Lines()
+                        for (endpoint, response) in responses {
+                            lines.add(Printer.fields(ofHeader: response.header))
+                            lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
+                            lines.add("\"Hash\" : \(response.unsigned("hash"))")
+                            lines.add("")
+                        }
+                        return lines
+                    },
+                    json: { json(responses, "HashKV", .hash) }, table: { FramedTable.text(["endpoint", "hash"], rows) }))
+            if let failure { throw CommandError(v3: failure.description) }
+        }
+
+        /// - Returns: The responses of the endpoints that succeeded, and the last error.
+        private static func callEachEndpoint(
+            _ invocation: Invocation, _ method: Method, _ request: Message = [:], subject: String
+        ) async throws -> ([(String, Message)], CallError?) {
+            let gateway = try await invocation.selectedEndpoints()
+            var responses: [(String, Message)] = []
+            var lastError: CallError?
+            for endpoint in gateway.endpoints {
+                do {
+                    responses.append((endpoint.text, try await gateway.at(endpoint).call(method, request)))
+                } catch let failure as CallError {
+                    lastError = failure
+                    invocation.console.errorLine("Failed to get the \(subject) of endpoint \(endpoint.text) (\(failure))")
+                }
+            }
+            return (responses, lastError)
+        }
+
+        private static func json(_ responses: [(String, Message)], _ name: String, _ shape: MessageSchema) -> String {
+            "[" + responses.map { "{\"Endpoint\":\(GoText.json($0)),\"\(name)\":\($1.goJSON(as: shape))}" }.joined(separator: ",") + "]"
+        }
+    }
+}
+
+extension V3.Invocation {
+    /// Returns a client for the configured endpoints or, with `--cluster`, for those that the members publish.
+    func selectedEndpoints() async throws -> V3.Gateway {
+        let gateway = try await connect()
+        guard flags.bool("cluster") else { return gateway }
+        let members: V3.Message
+        do {
+            members = try await gateway.call(.memberList)
+        } catch let failure as V3.CallError {
+            throw CommandError(v3: "failed to fetch endpoints from etcd cluster member list: \(failure)")
+        }
+        let urls = members.messages("members").flatMap { $0.texts("clientURLs") }
+        var clusterGateway = self.gateway(try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
+        clusterGateway.token = gateway.token
+        return clusterGateway
+    }
+}

@@ -1,0 +1,83 @@
+/// The `alarm`, `defrag` and `move-leader` commands.
+extension V3 {
+    enum MaintenanceCommands {
+        private static let alarmNames = ["NONE", "NOSPACE", "CORRUPT"]
+
+        @Sendable static func alarms(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw usageError("alarm list command accepts no arguments") }
+            try printAlarms(try await invocation.connect().call(.alarm), invocation)
+        }
+
+        /// Disarms the alarms one at a time, because the API cannot disarm all at once.
+        @Sendable static func disarm(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw usageError("alarm disarm command accepts no arguments") }
+            let gateway = try await invocation.connect()
+            var disarmed: [Value] = []
+            for alarm in try await gateway.call(.alarm).messages("alarms") {
+                let request: Message = ["action": .int(2), "memberID": .unsigned(alarm.unsigned("memberID")), "alarm": .int(alarm.int("alarm"))]
+                disarmed += try await gateway.call(.alarm, request).list("alarms")
+            }
+            // As in etcd's client, the merged response has no header.
+            try printAlarms(["alarms": .list(disarmed)], invocation)
+        }
+
+        private static func printAlarms(_ response: Message, _ invocation: Invocation) throws {
+            let alarms = response.messages("alarms").map { alarm in
+                let number = Int(clamping: alarm.int("alarm"))
+                return (alarm.unsigned("memberID"), alarmNames.indices.contains(number) ? alarmNames[number] : "\(number)")
+            }
+            try invocation.printer.print(
+                response, as: .alarms,
+                simple: {
+                    var lines = Lines()
+                    for (member, name) in alarms { lines.add("memberID:\(member) alarm:\(name) ") }
+                    return lines
+                },
+                fields: {
+                    var lines = Lines()
+                    for (member, name) in alarms {
+                        lines.add("\"MemberID\" : \(member)")
+                        lines.add("\"AlarmType\" : \(name)")
+                        lines.add("")
+                    }
+                    return lines
+                })
+        }
+
+        @Sendable static func defragment(_ invocation: Invocation) async throws {
+            guard invocation.flags.string("data-dir").isEmpty else {
+                throw CommandError(v3: "--data-dir is not supported, because etclite reclaims free space automatically; to rewrite a data directory, run `etcliteutl compact`")
+            }
+            let gateway = try await invocation.selectedEndpoints()
+            var hasFailed = false
+            for endpoint in gateway.endpoints {
+                do {
+                    _ = try await gateway.at(endpoint).call(.defragment)
+                    invocation.console.line("Finished defragmenting etcd member[\(endpoint.text)]")
+                } catch let failure as CallError {
+                    hasFailed = true
+                    invocation.console.errorLine("Failed to defragment etcd member[\(endpoint.text)] (\(failure))")
+                }
+            }
+            if hasFailed { throw CommandError(text: "", status: 1) }
+        }
+
+        @Sendable static func moveLeader(_ invocation: Invocation) async throws {
+            guard invocation.arguments.count == 1 else { throw usageError("move-leader command needs 1 argument") }
+            let target = try GoNumber.unsigned(invocation.arguments[0], radix: 16).get(usageError)
+            let gateway = try await invocation.connect()
+            for endpoint in gateway.endpoints {
+                let member = gateway.at(endpoint)
+                let status = try await member.call(.status)
+                let leader = status.unsigned("leader")
+                guard leader == status.header.unsigned("member_id") else { continue }
+                let response = try await member.call(.moveLeader, ["targetID": .unsigned(target)])
+                return try invocation.printer.print(
+                    response, as: .headerOnly, simple: { Lines("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") }, fields: nil)
+            }
+            throw usageError("no leader endpoint given at [\(gateway.endpoints.map(\.text).joined(separator: " "))]")
+        }
+
+        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
+    }
+}

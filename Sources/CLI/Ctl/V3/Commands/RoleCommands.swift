@@ -1,0 +1,102 @@
+/// The v3 `role` commands.
+extension V3 {
+    enum RoleCommands {
+        @Sendable static func add(_ invocation: Invocation) async throws {
+            let name = try invocation.singleArgument("role add command requires role name as its argument")
+            try invocation.printer.print(done: await invocation.connect().call(.auth("role/add"), ["name": .text(name)]), "Role \(name) created")
+        }
+
+        @Sendable static func delete(_ invocation: Invocation) async throws {
+            let name = try invocation.singleArgument("role delete command requires role name as its argument")
+            try invocation.printer.print(done: await invocation.connect().call(.auth("role/delete"), ["role": .text(name)]), "Role \(name) deleted")
+        }
+
+        @Sendable static func get(_ invocation: Invocation) async throws {
+            let name = try invocation.singleArgument("role get command requires role name as its argument")
+            try invocation.printer.print(role: name, await invocation.connect().call(.auth("role/get", .roleDetail), ["role": .text(name)]))
+        }
+
+        @Sendable static func list(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("role list command requires no arguments") }
+            let response = try await invocation.connect().call(.auth("role/list", .roles))
+            try invocation.printer.print(
+                response, as: .roles, simple: { Lines(response.texts("roles").map { [$0] }) },
+                fields: { Lines("\"Roles\" :" + response.texts("roles").map { " " + GoFormat.quoted($0) }.joined()) })
+        }
+
+        @Sendable static func grantPermission(_ invocation: Invocation) async throws {
+            let arguments = invocation.arguments
+            guard arguments.count >= 3 else {
+                throw AuthCommands.usageError("role grant command requires role name, permission type, and key [endkey] as its argument")
+            }
+            guard let kind = ["READ", "WRITE", "READWRITE"].firstIndex(of: arguments[1].uppercased()) else {
+                throw AuthCommands.usageError("invalid permission type: \(arguments[1])")
+            }
+            let range = try range(invocation.flags, Array(invocation.operands.dropFirst(2)))
+            let permission: Message = ["permType": .int(Int64(kind)), "key": .bytes(range.key), "range_end": .bytes(range.end)]
+            let response = try await invocation.connect().call(.auth("role/grant"), ["name": .text(arguments[0]), "perm": .message(permission)])
+            try invocation.printer.print(done: response, "Role \(arguments[0]) updated")
+        }
+
+        @Sendable static func revokePermission(_ invocation: Invocation) async throws {
+            let arguments = invocation.arguments
+            guard arguments.count >= 2 else {
+                throw AuthCommands.usageError("role revoke-permission command requires role name and key [endkey] as its argument")
+            }
+            let range = try range(invocation.flags, Array(invocation.operands.dropFirst()))
+            let response = try await invocation.connect().call(
+                .auth("role/revoke"), ["role": .text(arguments[0]), "key": .bytes(range.key), "range_end": .bytes(range.end)])
+            let (key, end) = (arguments[1], String(decoding: range.end, as: UTF8.self))
+            let subject = end.isEmpty ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
+            try invocation.printer.print(done: response, "Permission of \(subject) is revoked from role \(arguments[0])")
+        }
+
+        private static func range(_ flags: ParsedFlags, _ keys: [[UInt8]]) throws(CommandError) -> KeyRange {
+            let (isPrefix, isOpen) = (flags.bool("prefix"), flags.bool("from-key"))
+            guard !isPrefix || !isOpen else { throw AuthCommands.usageError("--from-key and --prefix flags are mutually exclusive") }
+            // An empty key means the smallest key.
+            if keys[0].isEmpty { return KeyRange(key: KeyRange.zero, end: isPrefix || isOpen ? KeyRange.zero : []) }
+            if keys.count > 1 {
+                guard !isPrefix, !isOpen else { throw AuthCommands.usageError("unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag") }
+                return KeyRange(key: keys[0], end: keys[1])
+            }
+            return isPrefix ? .prefix(keys[0]) : isOpen ? .from(keys[0]) : KeyRange(key: keys[0])
+        }
+    }
+}
+
+extension V3.Printer {
+    func print(role name: String, _ response: V3.Message) throws(CommandError) {
+        let permissions = response.messages("perm")
+        try print(
+            response, as: .roleDetail,
+            simple: {
+                var lines = V3.Lines("Role \(name)")
+                // Each section excludes one permission type; READWRITE appears in both.
+                for (title, excludedType) in [("KV Read:", 1), ("KV Write:", 0)] as [(String, Int64)] {
+                    lines.add(title)
+                    for permission in permissions where permission.int("permType") != excludedType { lines.add(Self.line(permission)) }
+                }
+                return lines
+            },
+            fields: {
+                var lines = V3.Lines()
+                for permission in permissions {
+                    // Two spaces, as in etcdctl.
+                    lines.add("\"PermType\" :  \(["READ", "WRITE", "READWRITE"][Int(clamping: permission.int("permType")) % 3])")
+                    lines.add("\"Key\" : \(GoFormat.quoted(permission.bytes("key")))")
+                    lines.add("\"RangeEnd\" : \(GoFormat.quoted(permission.bytes("range_end")))")
+                }
+                return lines
+            })
+    }
+
+    private static func line(_ permission: V3.Message) -> [UInt8] {
+        let (key, end) = (permission.bytes("key"), permission.bytes("range_end"))
+        guard !end.isEmpty else { return Array("\t".utf8) + key }
+        var line = Array("\t[".utf8) + key + Array(", ".utf8)
+        line += end == V3.KeyRange.zero ? Array("<open ended>".utf8) : end + Array(")".utf8)
+        if V3.KeyRange.end(ofPrefix: key) == end { line += Array(" (prefix ".utf8) + key + Array(")".utf8) }
+        return line
+    }
+}

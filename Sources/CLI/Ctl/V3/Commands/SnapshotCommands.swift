@@ -1,0 +1,173 @@
+import Discovery
+import EtcdFormats
+import Foundation
+import Recovery
+
+/// The `snapshot` commands. A snapshot of etclite is an SQLite backup file; a snapshot of etcd is a bbolt file.
+extension V3 {
+    enum SnapshotCommands {
+        /// The size of the SHA-256 digest that the server sends after the file.
+        private static let digestBytes = 32
+
+        @Sendable static func save(_ invocation: Invocation) async throws {
+            guard invocation.arguments.count == 1 else { throw AuthCommands.usageError("snapshot save expects one argument") }
+            let path = invocation.arguments[0]
+            let gateway = try await invocation.connect()
+            guard gateway.endpoints.count == 1 else {
+                throw CommandError(
+                    v3: "snapshot must be requested to one selected node, not multiple [\(gateway.endpoints.map(\.text).joined(separator: " "))]",
+                    status: CommandError.interrupted)
+            }
+            let options = invocation.options
+            do {
+                let target = SnapshotSink(path)
+                var remainingBytes: UInt64?
+                try await gateway.stream(.snapshot, [[:]], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) { chunk in
+                    try target.append(chunk.bytes("blob"))
+                    remainingBytes = chunk.unsigned("remaining_bytes")
+                    return true
+                }
+                guard remainingBytes == 0 else { throw CommandError(v3: "unexpected EOF", status: CommandError.interrupted) }
+                try target.finish()
+            } catch let failure as CallError {
+                throw CommandError(v3: failure.description, status: CommandError.interrupted)
+            } catch let error as RecoveryError {
+                throw CommandError(v3: error.description, status: CommandError.interrupted)
+            }
+            invocation.console.line("Snapshot saved at \(path)")
+        }
+
+        private static let sqliteMagic = Array("SQLite format 3\0".utf8)
+
+        /// Writes the downloaded snapshot. An incomplete download never gets the final name.
+        private final class SnapshotSink {
+            private let path: String
+            /// Bytes not yet written, because the last 32 may be the digest.
+            private var buffered: [UInt8] = []
+            private var backup: IncomingBackup?
+            private var file: FileHandle?
+
+            init(_ path: String) { self.path = path }
+
+            deinit {
+                guard file != nil else { return }
+                try? FileManager.default.removeItem(atPath: path + ".part")
+            }
+
+            func append(_ bytes: [UInt8]) throws {
+                buffered += bytes
+                guard buffered.count > digestBytes else { return }
+                if backup == nil, file == nil { try open() }
+                let ready = buffered.count - digestBytes
+                try write(Array(buffered[..<ready]))
+                buffered.removeFirst(ready)
+            }
+
+            private func open() throws {
+                if buffered.starts(with: sqliteMagic) {
+                    // As in etcdctl, an existing file is replaced, but only once the new one is complete.
+                    backup = try IncomingBackup(to: path, isReplacing: true)
+                } else {
+                    guard FileManager.default.createFile(atPath: path + ".part", contents: nil, attributes: [.posixPermissions: 0o600]),
+                        let handle = FileHandle(forWritingAtPath: path + ".part")
+                    else {
+                        throw CommandError(v3: "could not open \(path).part (\(String(cString: strerror(errno)).lowercased()))", status: CommandError.interrupted)
+                    }
+                    file = handle
+                }
+            }
+
+            private func write(_ bytes: [UInt8]) throws {
+                if let backup { try backup.append(bytes) } else { try file?.write(contentsOf: bytes) }
+            }
+
+            func finish() throws {
+                // An etclite backup has its own checksums. An etcd snapshot needs the digest to be restored.
+                if let backup {
+                    _ = try backup.finish()
+                } else if let file {
+                    try write(buffered)
+                    try file.synchronize()
+                    try file.close()
+                    guard rename(path + ".part", path) == 0 else {
+                        throw CommandError(v3: "could not rename \(path).part to \(path) (\(String(cString: strerror(errno)).lowercased()))", status: CommandError.interrupted)
+                    }
+                    self.file = nil
+                }
+            }
+        }
+
+        @Sendable static func status(_ invocation: Invocation) async throws {
+            guard invocation.arguments.count == 1 else { throw AuthCommands.usageError("snapshot status requires exactly one argument") }
+            let (hash, revision, keys, bytes) = try summary(of: invocation.arguments[0])
+            let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
+            try invocation.printer.print(
+                Printer.Renderers(
+                    simple: { Lines([row]) },
+                    fields: { Lines("\"Hash\" : \(hash)", "\"Revision\" : \(revision)", "\"Keys\" : \(keys)", "\"Size\" : \(bytes)") },
+                    json: { "{\"hash\":\(hash),\"revision\":\(revision),\"totalKey\":\(keys),\"totalSize\":\(bytes)}" },
+                    table: { FramedTable.text(["hash", "revision", "total keys", "total size"], [row]) }))
+        }
+
+        private static func summary(of path: String) throws(CommandError) -> (hash: UInt32, revision: Int64, keys: Int, bytes: Int64) {
+            guard SnapshotSummary.isEtcdSnapshot(path) else {
+                let (manifest, revision) = try mappingRecoveryErrors { () throws(RecoveryError) in try Backup.inspect(of: path) }
+                let bytes = (try? FileManager.default.attributesOfItem(atPath: path)[.size] as? Int64) ?? 0
+                return (UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision, manifest.keys, bytes)
+            }
+            do throws(EtcdFormatError) {
+                let found = try SnapshotSummary(path)
+                return (found.hash, found.revision, found.pairs, Int64(found.bytes))
+            } catch {
+                throw CommandError(v3: error.description)
+            }
+        }
+
+        @Sendable static func restore(_ invocation: Invocation) async throws {
+            guard invocation.arguments.count == 1 else { throw AuthCommands.usageError("snapshot restore requires exactly one argument") }
+            let flags = invocation.flags
+            guard flags.string("wal-dir").isEmpty else {
+                throw CommandError(v3: "--wal-dir is not supported, because etclite keeps the log in the data directory; omit the flag")
+            }
+            let name = flags.string("name")
+            let urls = flags.string("initial-advertise-peer-urls").split(separator: ",").map(String.init)
+            let others = flags.given.contains("initial-cluster") ? try parseOtherMembers(in: flags.string("initial-cluster"), excluding: name, flags.string("initial-advertise-peer-urls")) : [:]
+            guard let revisionBump = UInt64(flags.string("bump-revision")) else {
+                throw CommandError(v3: "--bump-revision: \(flags.string("bump-revision")) is not a non-negative integer")
+            }
+            var plan = Restore(name: name, peerURLs: urls, otherMembers: others, token: flags.string("initial-cluster-token"), indexBump: revisionBump)
+            plan.skipsDigest = flags.bool("skip-hash-check")
+            plan.isMembershipExplicit = flags.given.contains("initial-cluster")
+            let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")
+            let path = invocation.arguments[0]
+            let report = try mappingRecoveryErrors { () throws(RecoveryError) in try plan.run(path, into: directory) }
+            for notice in report.notices { invocation.console.errorLine("note: \(notice)") }
+            invocation.console.errorLine(
+                "restored snapshot \(path), made at index \(report.backup.applied.index) of member \(report.backup.member), to \(directory)")
+            invocation.console.errorLine("added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)")
+        }
+
+        /// Returns the other members in `--initial-cluster`, after the checks that the server runs at startup. Without them, a
+        /// wrong URL would show only when the members fail to connect.
+        private static func parseOtherMembers(in text: String, excluding name: String, _ urls: String) throws(CommandError) -> [String: [String]] {
+            do {
+                let cluster = try InitialCluster(parsing: text)
+                try cluster.verify(name: name, advertised: EndpointURL.list(urls)) { _ in nil }
+                let others = cluster.members.filter { $0.name != name }.map { ($0.name, $0.peerURLs.map(\.text)) }
+                return Dictionary(others) { first, _ in first }
+            } catch let problem as InitialCluster.InitialClusterError {
+                throw CommandError(v3: problem.text)
+            } catch {
+                throw CommandError(v3: "--initial-advertise-peer-urls: \(error)")
+            }
+        }
+
+        private static func mappingRecoveryErrors<Value>(_ body: () throws(RecoveryError) -> Value) throws(CommandError) -> Value {
+            do throws(RecoveryError) {
+                return try body()
+            } catch {
+                throw CommandError(v3: error.description)
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+/// The `txn` command. Reads the comparisons, the success requests and the failure requests, one per line, with an empty line
+/// after each section.
+extension V3 {
+    enum TransactionCommand {
+        @Sendable static func run(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw CommandError(v3: "txn command does not accept argument", status: CommandError.badUsage) }
+            let gateway = try await invocation.connect()
+            func readSection(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Message) throws -> Value {
+                if invocation.flags.bool("interactive") { invocation.console.line(prompt) }
+                var messages: [Value] = []
+                while true {
+                    guard let line = invocation.console.readCompleteLine() else { throw inputError("EOF") }
+                    let text = InputLine.trimmed(line)
+                    guard !text.isEmpty else { return .list(messages) }
+                    messages.append(.message(try read(text)))
+                }
+            }
+            let compares = try readSection("compares:", comparison)
+            let success = try readSection("success requests (get, put, del):", operation)
+            let failure = try readSection("failure requests (get, put, del):", operation)
+            let response = try await gateway.call(.transaction, ["compare": compares, "success": success, "failure": failure])
+            try invocation.printer.print(transaction: response)
+        }
+
+        /// Parses a `get`, `put` or `del` line, which accepts the same flags as the command.
+        static func operation(_ line: [UInt8]) throws(CommandError) -> Message {
+            let text = String(decoding: line, as: UTF8.self)
+            let words = try InputLine.words(of: line)
+            guard let name = words.first, words.count > 1 else { throw inputError("invalid txn compare request: \(text)") }
+            guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }) else { throw inputError("invalid txn request: \(text)") }
+            let parsed: ParsedWords
+            do throws(FlagError) {
+                parsed = try LongFlagParser(flags: command.flags).parse(words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
+            } catch {
+                throw inputError("invalid txn request: \(text)")
+            }
+            // Use the original bytes, because a key need not be valid UTF-8.
+            let operands = parsed.operandPositions.map { words[$0 + 1] }
+            switch command.name {
+            case "get": return ["request_range": .message(try KeyCommands.rangeRequest(parsed.flags, operands))]
+            case "put": return ["request_put": .message(try KeyCommands.putRequest(parsed.flags, operands) { [] })]
+            default: return ["request_delete_range": .message(try KeyCommands.deleteRequest(parsed.flags, operands))]
+            }
+        }
+
+        /// Parses a comparison such as `value("key") = "1"`. Other targets are `version`, `create`, `mod` and `lease`; other
+        /// operators are `<`, `>` and `!=`.
+        static func comparison(_ line: [UInt8]) throws(CommandError) -> Message {
+            let text = String(decoding: line, as: UTF8.self)
+            guard let parenthesis = line.firstIndex(of: UInt8(ascii: "(")) else { throw inputError("malformed comparison: \(text)") }
+            let target = String(decoding: line[..<parenthesis], as: UTF8.self)
+            var (key, sign, value): ([UInt8], String, [UInt8]) = ([], "", [])
+            /// The error includes the parts parsed so far.
+            func malformed() -> CommandError {
+                inputError("malformed comparison: \(text); got \(target)(\(GoFormat.quoted(key))) \(sign) \(GoFormat.quoted(value))")
+            }
+            var rest = line[(parenthesis + 1)...]
+            func quoted() throws(CommandError) -> [UInt8] {
+                guard rest.first == UInt8(ascii: "\""), let end = InputLine.endOfQuoted(rest), let word = GoLiteral.unquoted(rest[..<end]) else {
+                    throw malformed()
+                }
+                rest = rest[end...]
+                return word
+            }
+            key = try quoted()
+            guard rest.popFirst() == UInt8(ascii: ")") else { throw malformed() }
+            let word = rest.drop(while: InputLine.isWhitespace).prefix { !InputLine.isWhitespace($0) }
+            sign = String(decoding: word, as: UTF8.self)
+            rest = rest[word.endIndex...].drop(while: InputLine.isWhitespace)
+            value = try quoted()
+            guard let result = ["=": 0, ">": 1, "<": 2, "!=": 3][sign] else { throw malformed() }
+            func integerOperand(radix: Int = 10) throws(CommandError) -> Value {
+                .int(try GoNumber.int(String(decoding: value, as: UTF8.self), radix: radix).get { _ in inputError("invalid txn compare request: \(text)") })
+            }
+            let (number, field, operand): (Int64, String, Value) =
+                switch target {
+                case "ver", "version": (0, "version", try integerOperand())
+                case "c", "create": (1, "create_revision", try integerOperand())
+                case "m", "mod": (2, "mod_revision", try integerOperand())
+                case "val", "value": (3, "value", .bytes(value))
+                case "lease": (4, "lease", try integerOperand(radix: 16))
+                default: throw inputError("malformed comparison: \(text) (unknown target \(target))")
+                }
+            return ["key": .bytes(key), "result": .int(Int64(result)), "target": .int(number), field: operand]
+        }
+
+        private static func inputError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.invalidInput) }
+    }
+}

@@ -1,0 +1,127 @@
+/// The v3 `auth` commands.
+extension V3 {
+    enum AuthCommands {
+        @Sendable static func enable(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw usageError("auth enable command does not accept any arguments") }
+            let gateway = try await invocation.connect()
+            do {
+                _ = try await gateway.call(.auth("enable"))
+            } catch CallError.rejected(_, "etcdserver: root user does not have root role") {
+                // The root user exists but lacks the root role, so create and grant it.
+                _ = try await gateway.call(.auth("role/add"), ["name": .text("root")])
+                _ = try await gateway.call(.auth("user/grant"), ["user": .text("root"), "role": .text("root")])
+                _ = try await gateway.call(.auth("enable"))
+            }
+            invocation.console.line("Authentication Enabled")
+        }
+
+        @Sendable static func disable(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw usageError("auth disable command does not accept any arguments") }
+            _ = try await invocation.connect().call(.auth("disable"))
+            invocation.console.line("Authentication Disabled")
+        }
+
+        @Sendable static func status(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw usageError("auth status command does not accept any arguments") }
+            let response = try await invocation.connect().call(.authStatus)
+            let lines = { Lines("Authentication Status: \(response.bool("enabled"))", "AuthRevision: \(response.unsigned("authRevision"))") }
+            try invocation.printer.print(
+                response, as: .authStatus, simple: lines,
+                fields: { Lines("\"Enabled\" : \(response.bool("enabled"))", "\"AuthRevision\" : \(response.unsigned("authRevision"))") })
+        }
+
+        static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
+    }
+
+    /// The v3 `user` commands.
+    enum UserCommands {
+        @Sendable static func add(_ invocation: Invocation) async throws {
+            var name = try invocation.singleArgument("user add command requires user name as its argument")
+            let flags = invocation.flags
+            var password = flags.string("new-user-password")
+            if flags.bool("no-password") {
+                password = ""
+            } else if password.isEmpty {
+                if let colon = name.firstIndex(of: ":") {
+                    password = String(name[name.index(after: colon)...])
+                    name = String(name[..<colon])
+                    guard !name.isEmpty else { throw AuthCommands.usageError("empty user name is not allowed") }
+                } else {
+                    password = try newPassword(of: name, invocation)
+                }
+            }
+            let options: Value = .message(["no_password": .bool(flags.bool("no-password"))])
+            let response = try await invocation.connect().call(.auth("user/add"), ["name": .text(name), "password": .text(password), "options": options])
+            try invocation.printer.print(done: response, "User \(name) created")
+        }
+
+        @Sendable static func delete(_ invocation: Invocation) async throws {
+            let name = try invocation.singleArgument("user delete command requires user name as its argument")
+            try invocation.printer.print(done: await invocation.connect().call(.auth("user/delete"), ["name": .text(name)]), "User \(name) deleted")
+        }
+
+        @Sendable static func get(_ invocation: Invocation) async throws {
+            let name = try invocation.singleArgument("user get command requires user name as its argument")
+            let gateway = try await invocation.connect()
+            let response = try await gateway.call(.auth("user/get", .userDetail), ["name": .text(name)])
+            guard invocation.flags.bool("detail") else {
+                return try invocation.printer.print(
+                    response, as: .userDetail, simple: { Lines("User: \(name)", "Roles:" + response.texts("roles").map { " " + $0 }.joined()) }, fields: nil)
+            }
+            invocation.console.line("User: \(name)")
+            for role in response.texts("roles") {
+                invocation.console.line("")
+                try invocation.printer.print(role: role, await gateway.call(.auth("role/get", .roleDetail), ["role": .text(role)]))
+            }
+        }
+
+        @Sendable static func list(_ invocation: Invocation) async throws {
+            guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("user list command requires no arguments") }
+            let response = try await invocation.connect().call(.auth("user/list", .users))
+            try invocation.printer.print(response, as: .users, simple: { Lines(response.texts("users").map { [$0] }) }, fields: nil)
+        }
+
+        @Sendable static func changePassword(_ invocation: Invocation) async throws {
+            let name = try invocation.singleArgument("user passwd command requires user name as its argument")
+            let password = try newPassword(of: name, invocation)
+            let response = try await invocation.connect().call(.auth("user/changepw"), ["name": .text(name), "password": .text(password)])
+            try invocation.printer.print(done: response, "Password updated")
+        }
+
+        @Sendable static func grantRole(_ invocation: Invocation) async throws {
+            let names = invocation.arguments
+            guard names.count == 2 else { throw AuthCommands.usageError("user grant command requires user name and role name as its argument") }
+            let response = try await invocation.connect().call(.auth("user/grant"), ["user": .text(names[0]), "role": .text(names[1])])
+            try invocation.printer.print(done: response, "Role \(names[1]) is granted to user \(names[0])")
+        }
+
+        @Sendable static func revokeRole(_ invocation: Invocation) async throws {
+            let names = invocation.arguments
+            guard names.count == 2 else { throw AuthCommands.usageError("user revoke-role requires user name and role name as its argument") }
+            let response = try await invocation.connect().call(.auth("user/revoke"), ["name": .text(names[0]), "role": .text(names[1])])
+            try invocation.printer.print(done: response, "Role \(names[1]) is revoked from user \(names[0])")
+        }
+
+        /// Prompts twice without echo or, with `--interactive=false`, reads the first word of stdin.
+        private static func newPassword(of name: String, _ invocation: Invocation) throws(CommandError) -> String {
+            let console = invocation.console
+            guard invocation.flags.bool("interactive") else {
+                return String(decoding: console.readInputLine(), as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ""
+            }
+            guard let password = console.readPassword("Password of \(name): ") else { throw AuthCommands.usageError("failed to ask password: EOF") }
+            guard !password.isEmpty else { throw AuthCommands.usageError("empty password") }
+            guard let confirmation = console.readPassword("Type password of \(name) again for confirmation: ") else {
+                throw AuthCommands.usageError("failed to ask password: EOF")
+            }
+            guard password == confirmation else { throw AuthCommands.usageError("given passwords are different") }
+            return password
+        }
+    }
+}
+
+extension V3.Invocation {
+    func singleArgument(_ usage: String) throws(CommandError) -> String {
+        guard arguments.count == 1 else { throw V3.AuthCommands.usageError(usage) }
+        return arguments[0]
+    }
+}

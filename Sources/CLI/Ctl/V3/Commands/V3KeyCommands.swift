@@ -1,0 +1,156 @@
+/// The `get`, `put`, `del` and `compaction` commands.
+extension V3 {
+    enum KeyCommands {
+        @Sendable static func get(_ invocation: Invocation) async throws {
+            let flags = invocation.flags
+            let request = try rangeRequest(flags, invocation.operands)
+            let response = try await invocation.connect().call(.range, request)
+            var printer = invocation.printer
+            if flags.bool("print-value-only") {
+                guard printer.format == .simple else {
+                    throw CommandError(v3: "print-value-only is only for `--write-out=simple`", status: CommandError.badUsage)
+                }
+                printer.printsValuesOnly = true
+            }
+            if flags.bool("count-only") {
+                // etcdctl prints the count only in the `fields` format.
+                guard printer.format == .fields else {
+                    throw CommandError(v3: "--count-only is only for `--write-out=fields`", status: CommandError.badUsage)
+                }
+            }
+            try printer.print(range: response)
+        }
+
+        @Sendable static func put(_ invocation: Invocation) async throws {
+            let request = try putRequest(invocation.flags, invocation.operands, input: invocation.console.readInput)
+            try invocation.printer.print(put: await invocation.connect().call(.put, request))
+        }
+
+        @Sendable static func del(_ invocation: Invocation) async throws {
+            let request = try deleteRequest(invocation.flags, invocation.operands)
+            try invocation.printer.print(deletion: await invocation.connect().call(.deleteRange, request))
+        }
+
+        @Sendable static func compact(_ invocation: Invocation) async throws {
+            guard invocation.arguments.count == 1 else { throw CommandError(v3: "compaction command needs 1 argument", status: CommandError.badUsage) }
+            let revision = try GoNumber.int(invocation.arguments[0]).get { CommandError(v3: $0) }
+            _ = try await invocation.connect().call(.compact, ["revision": .int(revision), "physical": .bool(invocation.flags.bool("physical"))])
+            invocation.console.line("compacted revision \(revision)")
+        }
+
+        // MARK: Request builders, shared with txn
+
+        static func rangeRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Message {
+            guard !operands.isEmpty else { throw usageError("get command needs one argument as key and an optional argument as range_end") }
+            try rejectConflictingRangeFlags(flags)
+            guard !flags.bool("keys-only") || !flags.bool("count-only") else {
+                throw usageError("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
+            }
+            guard ["l", "s"].contains(flags.string("consistency")) else {
+                throw CommandError(v3: "unknown consistency flag \(GoFormat.quoted(flags.string("consistency")))", status: CommandError.badFeature)
+            }
+            var request = try range(flags, operands).fields
+            let order = try choice(flags, "order", ["": 0, "ASCEND": 1, "DESCEND": 2], "bad sort order")
+            let target = try choice(flags, "sort-by", ["": 0, "KEY": 0, "VERSION": 1, "CREATE": 2, "MODIFY": 3, "VALUE": 4], "bad sort target")
+            // Ascending by key is the default order. Requesting it explicitly would make the server sort all keys before applying
+            // the limit.
+            request["sort_order"] = .int(target == 0 && order == 1 ? 0 : order)
+            request["sort_target"] = .int(target)
+            request["limit"] = .int(flags.int("limit"))
+            request["revision"] = .int(max(flags.int("rev"), 0))
+            request["serializable"] = .bool(flags.string("consistency") == "s")
+            request["keys_only"] = .bool(flags.bool("keys-only"))
+            request["count_only"] = .bool(flags.bool("count-only"))
+            return request
+        }
+
+        /// - Parameter input: Supplies the value if it is not among the operands.
+        static func putRequest(_ flags: ParsedFlags, _ operands: [[UInt8]], input: () -> [UInt8]) throws(CommandError) -> Message {
+            let usage = "put command needs 1 argument and input from stdin or 2 arguments"
+            guard let key = operands.first else { throw usageError(usage) }
+            var request: Message = ["key": .bytes(key)]
+            if flags.bool("ignore-value") {
+                guard operands.count == 1 else { throw usageError("put command needs only 1 argument when 'ignore-value' is set") }
+                request["ignore_value"] = .bool(true)
+            } else {
+                let value = operands.count > 1 ? operands[1] : input()
+                guard operands.count > 1 || !value.isEmpty else { throw usageError(usage) }
+                request["value"] = .bytes(value)
+            }
+            let lease = try GoNumber.int(flags.string("lease"), radix: 16).get { usageError("bad lease ID (\($0)), expecting ID in Hex") }
+            if lease != 0 { request["lease"] = .int(lease) }
+            request["ignore_lease"] = .bool(flags.bool("ignore-lease"))
+            request["prev_kv"] = .bool(flags.bool("prev-kv"))
+            return request
+        }
+
+        static func deleteRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Message {
+            guard operands.count == 1 || operands.count == 2 else {
+                throw usageError("del command needs one argument as key and an optional argument as range_end")
+            }
+            try rejectConflictingRangeFlags(flags)
+            var request = try range(flags, operands).fields
+            request["prev_kv"] = .bool(flags.bool("prev-kv"))
+            return request
+        }
+
+        private static func rejectConflictingRangeFlags(_ flags: ParsedFlags) throws(CommandError) {
+            guard !flags.bool("prefix") || !flags.bool("from-key") else {
+                throw usageError("`--prefix` and `--from-key` cannot be set at the same time, choose one")
+            }
+        }
+
+        private static func range(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> KeyRange {
+            let isOpen = flags.bool("prefix") || flags.bool("from-key")
+            if operands.count > 1 {
+                guard !isOpen else { throw usageError("too many arguments, only accept one argument when `--prefix` or `--from-key` is set") }
+                return KeyRange(key: operands[0], end: operands[1])
+            }
+            if flags.bool("prefix") { return .prefix(operands[0]) }
+            return flags.bool("from-key") ? .from(operands[0]) : KeyRange(key: operands[0])
+        }
+
+        private static func choice(
+            _ flags: ParsedFlags, _ name: String, _ choices: [String: Int64], _ errorPrefix: String
+        ) throws(CommandError) -> Int64 {
+            guard let choice = choices[flags.string(name).uppercased()] else {
+                throw CommandError(v3: "\(errorPrefix) \(flags.string(name))", status: CommandError.badFeature)
+            }
+            return choice
+        }
+
+        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
+    }
+}
+
+extension V3.Invocation {
+    var operands: [[UInt8]] { arguments.map { Array($0.utf8) } }
+}
+
+/// Parses integers in a fixed base, as Go's `strconv` does.
+enum GoNumber {
+    enum Result<Value> {
+        case value(Value)
+        /// Contains `strconv`'s error message.
+        case invalid(String)
+
+        func get(_ failure: (String) -> CommandError) throws(CommandError) -> Value {
+            switch self {
+            case .value(let value): return value
+            case .invalid(let text): throw failure(text)
+            }
+        }
+    }
+
+    static func int(_ text: String, radix: Int = 10) -> Result<Int64> { read(text, "ParseInt", Int64(text, radix: radix), radix, isSigned: true) }
+    static func unsigned(_ text: String, radix: Int = 10) -> Result<UInt64> {
+        read(text, "ParseUint", text.hasPrefix("+") ? nil : UInt64(text, radix: radix), radix, isSigned: false)
+    }
+
+    private static func read<Value>(_ text: String, _ function: String, _ value: Value?, _ radix: Int, isSigned: Bool) -> Result<Value> {
+        if let value { return .value(value) }
+        let digits = isSigned && (text.hasPrefix("-") || text.hasPrefix("+")) ? text.dropFirst() : text[...]
+        let isNumber = !digits.isEmpty && digits.allSatisfy { Int(String($0), radix: radix) != nil }
+        return .invalid("strconv.\(function): parsing \(GoFormat.quoted(text)): \(isNumber ? "value out of range" : "invalid syntax")")
+    }
+}

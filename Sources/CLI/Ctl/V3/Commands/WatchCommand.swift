@@ -1,0 +1,149 @@
+import NIOPosix
+
+/// The v3 `watch` command: prints events as they arrive, and optionally runs a program for each.
+extension V3 {
+    enum WatchCommand {
+        /// A watch and the program to run for each of its events.
+        struct WatchJob: Sendable {
+            var watch: Watch
+            let program: [String]
+
+            /// Runs until the server cancels the watch.
+            ///
+            /// - Throws: `CommandError` if the program fails.
+            mutating func run(_ invocation: Invocation, requestsProgress: Bool = false) async throws {
+                let program = program
+                try await watch.run(requestsProgress: requestsProgress) { message in
+                    if message.bool("canceled") {
+                        invocation.console.errorLine("watch was canceled (\(Watch.reason(ofCancellation: message)))")
+                    } else if message.messages("events").isEmpty {
+                        invocation.console.line("progress notify: \(message.revision)")
+                    }
+                    try invocation.printer.print(watch: message)
+                    guard !program.isEmpty else { return true }
+                    for event in message.messages("events") { try await Self.start(program, event, revision: message.revision, invocation) }
+                    return true
+                }
+            }
+
+            private static func start(_ program: [String], _ event: Message, revision: Int64, _ invocation: Invocation) async throws {
+                let pair = event.message("kv") ?? [:]
+                var environment = invocation.context.environment
+                environment["ETCD_WATCH_REVISION"] = String(revision)
+                environment["ETCD_WATCH_EVENT_TYPE"] = GoFormat.quoted(Printer.name(ofEvent: event))
+                environment["ETCD_WATCH_KEY"] = GoFormat.quoted(pair.bytes("key"))
+                environment["ETCD_WATCH_VALUE"] = GoFormat.quoted(pair.bytes("value"))
+                if let reason = await ChildProcess.run(program, environment: environment) {
+                    let words = "[" + program.map { GoFormat.quoted($0) }.joined(separator: " ") + "]"
+                    throw CommandError(lines: "command \(words) error (\(reason))")
+                }
+            }
+        }
+
+        /// One of the concurrent watches of interactive mode.
+        private struct BackgroundWatch {
+            private let invocation: Invocation
+            private var task: Task<WatchJob, Never>
+
+            init(_ job: WatchJob, _ invocation: Invocation) {
+                self.invocation = invocation
+                task = Self.start(job, invocation, requestsProgress: false)
+            }
+
+            func cancel() { task.cancel() }
+
+            /// Restarts the watch after the last event received, with a progress request on the same stream. The progress
+            /// notification therefore follows all earlier events.
+            mutating func requestProgress() async {
+                task.cancel()
+                task = Self.start(await task.value, invocation, requestsProgress: true)
+            }
+
+            private static func start(_ job: WatchJob, _ invocation: Invocation, requestsProgress: Bool) -> Task<WatchJob, Never> {
+                Task {
+                    var job = job
+                    do {
+                        try await job.run(invocation, requestsProgress: requestsProgress)
+                    } catch let failure as CommandError {
+                        invocation.console.err(failure.text)
+                    } catch {
+                        // The task was cancelled.
+                    }
+                    return job
+                }
+            }
+        }
+
+        @Sendable static func run(_ invocation: Invocation) async throws {
+            let environment = invocation.context.environment
+            let (key, end) = (environment["ETCDCTL_WATCH_KEY"] ?? "", environment["ETCDCTL_WATCH_RANGE_END"] ?? "")
+            guard !key.isEmpty || end.isEmpty else {
+                throw usageError("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
+            }
+            if invocation.flags.bool("interactive") { return try await runInteractively(invocation) }
+            var job = try makeJob(invocation.words, invocation.operands, environment, gateway: await invocation.connect())
+            try await job.run(invocation)
+            throw CommandError(v3: "watch is canceled by the server", status: CommandError.interrupted)
+        }
+
+        /// - Parameter operands: The operands of `words`, as bytes.
+        static func makeJob(
+            _ words: ParsedWords, _ operands: [[UInt8]], _ environment: [String: String], gateway: Gateway
+        ) throws(CommandError) -> WatchJob {
+            var keys = Array(operands.prefix(words.operandsBeforeDashes ?? operands.count))
+            let program = Array(words.flags.arguments.dropFirst(keys.count))
+            guard words.operandsBeforeDashes == nil || !program.isEmpty else {
+                throw usageError("bad number of arguments (found separator --, but no commands)")
+            }
+            if let key = environment["ETCDCTL_WATCH_KEY"], !key.isEmpty {
+                guard keys.isEmpty else { throw usageError("bad number of arguments (found conflicting environment key)") }
+                keys = [key, environment["ETCDCTL_WATCH_RANGE_END"] ?? ""].filter { !$0.isEmpty }.map { Array($0.utf8) }
+            }
+            guard let key = keys.first else { throw usageError("bad number of arguments") }
+            let isPrefix = words.flags.bool("prefix")
+            guard !isPrefix || keys.count != 2 else { throw usageError("`range_end` and `--prefix` are mutually exclusive") }
+            let range = isPrefix ? KeyRange.prefix(key) : KeyRange(key: key, end: keys.count == 2 ? keys[1] : [])
+            return WatchJob(
+                watch: Watch(gateway: gateway, range: range, includesPrevious: words.flags.bool("prev-kv"), revision: max(words.flags.int("rev"), 0)),
+                program: program)
+        }
+
+        /// Reads commands from stdin: `watch` with its flags, and `progress`, which applies to every watch.
+        private static func runInteractively(_ invocation: Invocation) async throws {
+            let gateway = try await invocation.connect()
+            let console = invocation.console
+            var running: [BackgroundWatch] = []
+            defer { for watch in running { watch.cancel() } }
+            while true {
+                // Reading stdin blocks.
+                let input = try await NIOThreadPool.singleton.runIfActive { console.readCompleteLine() }
+                guard let input else { throw CommandError(v3: "Error reading watch request line: EOF", status: CommandError.invalidInput) }
+                let words = try InputLine.words(of: input)
+                let line = String(decoding: input, as: UTF8.self)
+                switch words.first.map({ String(decoding: $0, as: UTF8.self) }) {
+                case nil: console.errorLine("Invalid command: \(line) (watch and progress supported)")
+                case "watch":
+                    guard words.count > 1 || !(invocation.context.environment["ETCDCTL_WATCH_KEY"] ?? "").isEmpty else {
+                        console.errorLine("Invalid command \(line) (command type or key is not provided)")
+                        continue
+                    }
+                    running.append(BackgroundWatch(try makeJob(words, invocation, gateway), invocation))
+                case "progress": for index in running.indices { await running[index].requestProgress() }
+                default: console.errorLine("Invalid command \(line) (only support watch)")
+                }
+            }
+        }
+
+        private static func makeJob(_ words: [[UInt8]], _ invocation: Invocation, _ gateway: Gateway) throws(CommandError) -> WatchJob {
+            let parsed: ParsedWords
+            do throws(FlagError) {
+                parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
+            } catch {
+                throw usageError(error.text)
+            }
+            return try makeJob(parsed, parsed.operandPositions.map { words[$0 + 1] }, invocation.context.environment, gateway: gateway)
+        }
+
+        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
+    }
+}

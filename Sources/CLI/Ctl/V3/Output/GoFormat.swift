@@ -1,0 +1,95 @@
+/// Formats values as Go's `fmt`, `strconv` and `time` packages do.
+enum GoFormat {
+    /// Go's `%q`: a double-quoted string with unprintable characters escaped. The bytes need not be valid UTF-8.
+    static func quoted(_ bytes: [UInt8]) -> String {
+        var result = "\""
+        var parser = UTF8.ForwardParser()
+        var iterator = bytes.makeIterator()
+        var position = 0
+        while position < bytes.count {
+            switch parser.parseScalar(from: &iterator) {
+            case .valid(let encoded):
+                result += escaped(UTF8.decode(encoded))
+                position += encoded.count
+            case .error(let length):
+                for byte in bytes[position...].prefix(length) { result += "\\x" + hex(UInt64(byte), width: 2) }
+                position += length
+            case .emptyInput: position = bytes.count
+            }
+        }
+        return result + "\""
+    }
+
+    static func quoted(_ text: String) -> String { quoted(Array(text.utf8)) }
+
+    private static func escaped(_ scalar: Unicode.Scalar) -> String {
+        switch scalar {
+        case "\"": return "\\\""
+        case "\\": return "\\\\"
+        case "\u{7}": return "\\a"
+        case "\u{8}": return "\\b"
+        case "\u{c}": return "\\f"
+        case "\n": return "\\n"
+        case "\r": return "\\r"
+        case "\t": return "\\t"
+        case "\u{b}": return "\\v"
+        case "\u{0}"..<" ", "\u{7f}": return "\\x" + hex(UInt64(scalar.value), width: 2)
+        default: break
+        }
+        if isPrintable(scalar) { return String(scalar) }
+        return scalar.value > 0xffff ? "\\U" + hex(UInt64(scalar.value), width: 8) : "\\u" + hex(UInt64(scalar.value), width: 4)
+    }
+
+    private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
+        switch scalar.properties.generalCategory {
+        case .control, .format, .surrogate, .privateUse, .unassigned, .lineSeparator, .paragraphSeparator: false
+        case .spaceSeparator: scalar == " "
+        default: true
+        }
+    }
+
+    /// Go's `%x`, zero-padded to `width`.
+    static func hex(_ value: UInt64, width: Int = 0) -> String {
+        let digits = String(value, radix: 16)
+        return String(repeating: "0", count: max(width - digits.count, 0)) + digits
+    }
+
+    /// Formats a lease ID as 16 hexadecimal digits.
+    static func lease(_ id: Int64) -> String { hex(UInt64(bitPattern: id), width: 16) }
+
+    /// Formats like Go's `time.Duration`: `1.5ms`, `2m3s`.
+    static func duration(_ duration: Duration) -> String {
+        let nanoseconds = duration.components.seconds * 1_000_000_000 + duration.components.attoseconds / 1_000_000_000
+        let (sign, count) = (nanoseconds < 0 ? "-" : "", nanoseconds.magnitude)
+        func decimal(_ unit: UInt64) -> String {
+            let digits = String(count % unit + unit).dropFirst()
+            let fraction = digits.reversed().drop { $0 == "0" }.reversed()
+            return String(count / unit) + (fraction.isEmpty ? "" : "." + String(fraction))
+        }
+        switch count {
+        case 0: return "0s"
+        case ..<1_000: return "\(sign)\(count)ns"
+        case ..<1_000_000: return "\(sign)\(decimal(1_000))µs"
+        case ..<1_000_000_000: return "\(sign)\(decimal(1_000_000))ms"
+        default: break
+        }
+        let minutes = count / 60_000_000_000
+        let seconds = duration - .seconds(60 * Int64(minutes)) * (nanoseconds < 0 ? -1 : 1)
+        let rest = Swift.abs(seconds.components.seconds) * 1_000_000_000 + Swift.abs(seconds.components.attoseconds) / 1_000_000_000
+        let digits = String(rest % 1_000_000_000 + 1_000_000_000).dropFirst().reversed().drop { $0 == "0" }.reversed()
+        let secondsText = "\(rest / 1_000_000_000)" + (digits.isEmpty ? "" : "." + String(digits)) + "s"
+        if minutes == 0 { return sign + secondsText }
+        return sign + (minutes >= 60 ? "\(minutes / 60)h" : "") + "\(minutes % 60)m" + secondsText
+    }
+
+    /// Formats a size in SI units: `25 kB`, `2.1 MB`.
+    static func size(_ bytes: Int64) -> String {
+        guard bytes >= 10 else { return "\(max(bytes, 0)) B" }
+        var (unit, value) = (0, Double(bytes))
+        let units = ["B", "kB", "MB", "GB", "TB", "PB", "EB"]
+        while value >= 1000, unit < units.count - 1 { (unit, value) = (unit + 1, value / 1000) }
+        let tenths = Int((value * 10 + 0.5).rounded(.down))
+        // Values of ten or more have no fraction, and ties round to even.
+        return tenths < 100 ? "\(tenths / 10).\(tenths % 10) \(units[unit])" : "\(Int((Double(tenths) / 10).rounded(.toNearestOrEven))) \(units[unit])"
+    }
+}

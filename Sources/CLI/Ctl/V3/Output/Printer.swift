@@ -1,0 +1,73 @@
+extension V3 {
+    /// Prints responses in the format that `--write-out` selects.
+    struct Printer: Sendable {
+        enum Format: String, Sendable {
+            case simple, fields, json, protobuf, table
+        }
+
+        let format: Format
+        /// Prints keys and values in hexadecimal in the simple format.
+        let isHexadecimal: Bool
+        var printsValuesOnly = false
+        let console: Console
+
+        /// One renderer per output format. Nil means that the response does not support the format, as in etcdctl.
+        struct Renderers {
+            var simple: () -> Lines
+            var fields: (() -> Lines)?
+            var json: (() -> String)?
+            var protobuf: (() -> [UInt8])?
+            var table: (() -> String)?
+        }
+
+        func print(_ renderers: Renderers) throws(CommandError) {
+            switch format {
+            case .simple: return console.write(renderers.simple().bytes)
+            case .fields: if let fields = renderers.fields { return console.write(fields().bytes) }
+            case .json: if let json = renderers.json { return console.line(json()) }
+            case .protobuf: if let protobuf = renderers.protobuf { return console.write(protobuf()) }
+            case .table: if let table = renderers.table { return console.out(table()) }
+            }
+            throw CommandError(v3: "\(format) not supported as output format", status: CommandError.badFeature)
+        }
+
+        /// - Parameter fields: The fields that follow the header's; nil if the response does not support the `fields` format.
+        func print(_ message: Message, as schema: MessageSchema, simple: @escaping () -> Lines, fields: (() -> Lines)? = { Lines() }) throws(CommandError) {
+            try print(
+                Renderers(
+                    simple: simple, fields: fields.map { extraFields in { Self.joined(Self.fields(ofHeader: message.header), extraFields()) } },
+                    json: { message.goJSON(as: schema) }, protobuf: { message.protobuf(as: schema) }))
+        }
+
+        /// Prints a response that has only a header, with `line` as its simple format.
+        func print(done message: Message, _ line: String) throws(CommandError) { try print(message, as: .headerOnly, simple: { Lines(line) }) }
+
+        static func joined(_ first: Lines, _ second: Lines) -> Lines {
+            var lines = first
+            lines.add(second)
+            return lines
+        }
+
+        static func fields(ofHeader header: Message) -> Lines {
+            Lines(
+                "\"ClusterID\" : \(header.unsigned("cluster_id"))", "\"MemberID\" : \(header.unsigned("member_id"))",
+                "\"Revision\" : \(header.int("revision"))", "\"RaftTerm\" : \(header.unsigned("raft_term"))")
+        }
+    }
+}
+
+extension Console {
+    /// Writes raw bytes to stdout.
+    func write(_ bytes: [UInt8]) { if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) } }
+}
+
+extension CommandError {
+    /// The exit statuses of API 3 that differ from those of API 2.
+    static let badFeature: Int32 = 4
+    static let invalidInput: Int32 = 3
+    static let interrupted: Int32 = 5
+    static let badUsage: Int32 = 128
+
+    /// The v3 format: `Error:` and one space.
+    init(v3 text: String, status: Int32 = 1) { self.init(lines: "Error: \(text)", status: status) }
+}

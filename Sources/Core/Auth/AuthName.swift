@@ -1,0 +1,33 @@
+/// A user name, role name or key pattern. Like keys, these are bytes and sort lexicographically, as in etcd.
+package typealias AuthName = [UInt8]
+
+/// The names of the built-in users and roles.
+package enum BuiltIn {
+    /// The user that must exist before authentication can be enabled, and the role that allows everything.
+    package static let root = AuthName("root".utf8)
+    /// The v2 role of requests without credentials.
+    package static let guest = AuthName("guest".utf8)
+}
+
+extension Array where Element == AuthName {
+    /// Returns the names sorted lexicographically and without duplicates.
+    func sortedUnique() -> [AuthName] {
+        var sorted: [AuthName] = []
+        sorted.reserveCapacity(count)
+        for name in self.sorted(by: { $0.lexicographicallyPrecedes($1) }) where sorted.last != name { sorted.append(name) }
+        return sorted
+    }
+}
+
+extension Array {
+    /// Binary search in an array sorted by `key`. Returns the index of the element named `name`, if any, and its insertion index.
+    func binarySearch(for name: AuthName, by key: (Element) -> AuthName) -> (found: Int?, next: Int) {
+        var low = 0
+        var high = count
+        while low < high {
+            let middle = (low + high) / 2
+            if key(self[middle]).lexicographicallyPrecedes(name) { low = middle + 1 } else { high = middle }
+        }
+        return low < count && key(self[low]) == name ? (low, low) : (nil, low)
+    }
+}

@@ -1,0 +1,59 @@
+import MVCC
+
+/// The union of key ranges. Overlapping and adjacent ranges are merged.
+struct MergedRanges: Equatable, Sendable {
+    /// The half-open interval from `start` to `end`. A nil `end` is unbounded.
+    private struct Span: Equatable {
+        var start: [UInt8]
+        var end: [UInt8]?
+
+        /// Returns nil for an empty range.
+        init?(_ range: KeyRange) {
+            start = range.start
+            switch range.end {
+            case .single: end = range.start + [0]
+            case .open: end = nil
+            case .before(let end):
+                guard range.start.compareBytes(to: end) < 0 else { return nil }
+                self.end = end
+            }
+        }
+
+        func reaches(_ key: [UInt8]) -> Bool { end.map { $0.compareBytes(to: key) >= 0 } ?? true }
+    }
+
+    /// Sorted, with a gap of at least one key between neighbours.
+    private var spans: [Span] = []
+
+    init(_ ranges: some Sequence<KeyRange>) {
+        for span in ranges.compactMap(Span.init).sorted(by: { $0.start.compareBytes(to: $1.start) < 0 }) {
+            guard let last = spans.last, last.reaches(span.start) else {
+                spans.append(span)
+                continue
+            }
+            guard let end = span.end else {
+                spans[spans.count - 1].end = nil
+                continue
+            }
+            if !last.reaches(end) { spans[spans.count - 1].end = end }
+        }
+    }
+
+    /// Whether the union contains every possible key of `range`, existing or not. An empty range counts as its start key.
+    func covers(_ range: KeyRange) -> Bool {
+        var low = 0
+        var high = spans.count
+        while low < high {
+            let middle = (low + high) / 2
+            if range.start.compareBytes(to: spans[middle].start) < 0 { high = middle } else { low = middle + 1 }
+        }
+        guard low > 0 else { return false }
+        guard let end = spans[low - 1].end else { return true }
+        guard range.start.compareBytes(to: end) < 0 else { return false }
+        return switch range.end {
+        case .single: true
+        case .open: false
+        case .before(let rangeEnd): end.compareBytes(to: rangeEnd) >= 0
+        }
+    }
+}

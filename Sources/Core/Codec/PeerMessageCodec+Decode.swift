@@ -1,0 +1,160 @@
+import Raft
+
+/// Decoding of peer messages. The input is untrusted, and anything malformed returns nil.
+extension PeerMessageCodec {
+    /// Decodes all messages from `start` to the end. Returns nil if any is not valid in this version, or if there are too many.
+    package static func decode(_ bytes: [UInt8], from start: Int = 0) -> [PeerMessage]? {
+        var reader = ByteReader(bytes, from: start)
+        var messages: [PeerMessage] = []
+        while !reader.isAtEnd {
+            guard messages.count < maxMessages, let message = decode(from: &reader) else { return nil }
+            messages.append(message)
+        }
+        return messages
+    }
+
+    package static func decode(from reader: inout ByteReader) -> PeerMessage? {
+        guard reader.readByte() == version, let kind = reader.readByte().flatMap({ Kind(rawValue: $0) }),
+            let from = reader.readWord().map({ MemberID($0) }), let to = reader.readWord().map({ MemberID($0) }),
+            let term = reader.readVarint().map({ Term($0) })
+        else { return nil }
+        switch kind {
+        case .stateReport: return StateReportCodec.decode(from: &reader).map { .stateReport(from: from, to: to, $0) }
+        case .forward:
+            guard let number = reader.readVarint(), let payloads = readPayloads(from: &reader) else { return nil }
+            return .forward(from: from, to: to, term: term, number: number, payloads: payloads)
+        case .forwarded:
+            guard let number = reader.readVarint() else { return nil }
+            return .forwarded(from: from, to: to, term: term, number: number)
+        case .outcomeRequest:
+            guard let count = readCount(from: &reader, minBytes: 8) else { return nil }
+            var requests: [UInt64] = []
+            for _ in 0..<count {
+                guard let request = reader.readWord() else { return nil }
+                requests.append(request)
+            }
+            return .outcomeRequest(from: from, to: to, term: term, requests: requests)
+        case .outcome:
+            guard let request = reader.readWord(), let outcome = RequestOutcomeCodec.decode(from: &reader) else { return nil }
+            return .outcome(from: from, to: to, term: term, request: request, outcome)
+        case .leaseRequest:
+            guard let number = reader.readWord(), let lease = reader.readWord(), let renews = readBool(from: &reader) else { return nil }
+            return .leaseRequest(from: from, to: to, term: term, number: number, lease: Int64(bitPattern: lease), renews: renews)
+        case .leaseResponse:
+            guard let number = reader.readWord(), let kind = reader.readByte(), let granted = reader.readWord(), let remaining = reader.readWord()
+            else { return nil }
+            let result: LeaseLookupResult
+            switch kind {
+            case 0: result = .none
+            case 1: result = .alive(granted: Int64(bitPattern: granted), remaining: Int64(bitPattern: remaining))
+            default: result = .unknown
+            }
+            return .leaseResponse(from: from, to: to, term: term, number: number, result)
+        case .append:
+            guard let (body, payloads) = readAppend(from: &reader) else { return nil }
+            return .raft(Message(from: from, to: to, term: term, body: body), payloads: payloads)
+        case .preVote, .preVoteReply, .vote, .voteReply, .appendAccepted, .appendRefused, .heartbeat, .heartbeatReply,
+            .readIndex, .readIndexReply, .timeoutNow, .snapshotInstalled:
+            guard let body = readBody(of: kind, from: &reader) else { return nil }
+            return .raft(Message(from: from, to: to, term: term, body: body), payloads: [])
+        }
+    }
+
+    /// Decodes the Raft messages that carry no payloads.
+    private static func readBody(of kind: Kind, from reader: inout ByteReader) -> Message.Body? {
+        switch kind {
+        case .preVote: return readPosition(from: &reader).map { .preVote(last: $0) }
+        case .preVoteReply: return readBool(from: &reader).map { .preVoteReply(granted: $0) }
+        case .vote:
+            guard let last = readPosition(from: &reader), let isTransfer = readBool(from: &reader) else { return nil }
+            return .vote(last: last, isTransfer: isTransfer)
+        case .voteReply: return readBool(from: &reader).map { .voteReply(granted: $0) }
+        case .appendAccepted: return reader.readVarint().map { .appendAccepted(matched: Index($0)) }
+        case .appendRefused:
+            guard let previous = reader.readVarint(), let hint = readPosition(from: &reader) else { return nil }
+            return .appendRefused(previous: Index(previous), hint: hint)
+        case .heartbeat:
+            guard let round = reader.readVarint(), let commit = reader.readVarint() else { return nil }
+            return .heartbeat(round: round, commit: Index(commit))
+        case .heartbeatReply: return reader.readVarint().map { .heartbeatReply(round: $0) }
+        case .readIndex: return reader.readWord().map { .readIndex(context: $0) }
+        case .readIndexReply:
+            guard let context = reader.readWord(), let hasIndex = readBool(from: &reader) else { return nil }
+            guard hasIndex else { return .readIndexReply(context: context, index: nil) }
+            return reader.readVarint().map { .readIndexReply(context: context, index: Index($0)) }
+        case .timeoutNow: return .timeoutNow
+        case .stateReport: return nil
+        case .snapshotInstalled: return readPosition(from: &reader).map { .snapshotInstalled($0) }
+        case .append, .forward, .forwarded, .outcomeRequest, .outcome, .leaseRequest, .leaseResponse: return nil
+        }
+    }
+
+    private static func readAppend(from reader: inout ByteReader) -> (Message.Body, [EntryPayload])? {
+        // An entry consists of a term, a change and a payload.
+        let minEntryBytes = 2 + EntryPayloadCodec.minBytes
+        guard let previous = readPosition(from: &reader), let commit = reader.readVarint(),
+            let count = readCount(from: &reader, minBytes: minEntryBytes),
+            // The last index and its successor must not overflow.
+            previous.index.value < .max - UInt64(count)
+        else { return nil }
+        var entries: [EntryHeader] = []
+        var payloads: [EntryPayload] = []
+        entries.reserveCapacity(count)
+        payloads.reserveCapacity(count)
+        var index = previous.index
+        for _ in 0..<count {
+            index = index.next
+            guard let term = reader.readVarint(), let change = readChange(from: &reader),
+                let payload = EntryPayloadCodec.decode(from: &reader)
+            else { return nil }
+            entries.append(EntryHeader(position: LogPosition(index: index, term: Term(term)), change: change.value))
+            payloads.append(payload)
+        }
+        return (.append(previous: previous, entries: entries, commit: Index(commit)), payloads)
+    }
+
+    private static func readPayloads(from reader: inout ByteReader) -> [EntryPayload]? {
+        guard let count = readCount(from: &reader, minBytes: EntryPayloadCodec.minBytes) else { return nil }
+        var payloads: [EntryPayload] = []
+        payloads.reserveCapacity(count)
+        for _ in 0..<count {
+            guard let payload = EntryPayloadCodec.decode(from: &reader) else { return nil }
+            payloads.append(payload)
+        }
+        return payloads
+    }
+
+    /// Reads the length of a list whose elements take at least `minBytes` each. Returns nil if the input is too short for them,
+    /// so that a false count cannot cause a large allocation.
+    private static func readCount(from reader: inout ByteReader, minBytes: Int) -> Int? {
+        guard let count = reader.readVarint(), count <= UInt64(maxEntries), Int(count) <= reader.remaining / minBytes
+        else { return nil }
+        return Int(count)
+    }
+
+    private static func readPosition(from reader: inout ByteReader) -> LogPosition? {
+        guard let index = reader.readVarint(), let term = reader.readVarint() else { return nil }
+        return LogPosition(index: Index(index), term: Term(term))
+    }
+
+    private static func readBool(from reader: inout ByteReader) -> Bool? {
+        switch reader.readByte() {
+        case 0: false
+        case 1: true
+        default: nil
+        }
+    }
+
+    /// The result is wrapped in a tuple to distinguish "no change" from a decoding failure.
+    private static func readChange(from reader: inout ByteReader) -> (value: ConfigurationChange?, Void)? {
+        guard let change = reader.readByte().flatMap({ Change(rawValue: $0) }) else { return nil }
+        if change == .none { return (nil, ()) }
+        guard let member = reader.readWord().map({ MemberID($0) }) else { return nil }
+        switch change {
+        case .none: return (nil, ())
+        case .addVoter: return (.addVoter(member), ())
+        case .addLearner: return (.addLearner(member), ())
+        case .remove: return (.remove(member), ())
+        }
+    }
+}

@@ -1,0 +1,97 @@
+import V2Store
+import Raft
+
+/// A fixed-size summary of a member's state after it applied one entry. Members that applied the same log have equal digests.
+///
+/// Members of different versions compare digests, so the way a field is computed never changes.
+package struct StateDigest: Equatable, Sendable {
+    package var position: LogPosition
+    /// The v3 revision.
+    package var revision: Int64 = 1
+    /// The v3 compaction revision.
+    package var compacted: Int64 = 0
+    /// The v2 index.
+    package var keysIndex: UInt64 = 0
+    /// The keys of both APIs.
+    package var keys = StateHash()
+    package var leases: UInt64 = 0
+    /// The users and roles of both APIs.
+    package var access: UInt64 = 0
+    package var members: UInt64 = 0
+
+    package init(position: LogPosition) { self.position = position }
+
+    /// The names of the parts that differ, for the operator.
+    package func differences(from other: StateDigest) -> [String] {
+        let parts: [(name: String, isEqual: Bool)] = [
+            ("log term", position.term == other.position.term), ("revision", revision == other.revision),
+            ("compaction revision", compacted == other.compacted), ("v2 index", keysIndex == other.keysIndex),
+            ("keys", keys == other.keys), ("leases", leases == other.leases), ("users and roles", access == other.access),
+            ("membership", members == other.members),
+        ]
+        return parts.filter { !$0.isEqual }.map(\.name)
+    }
+}
+
+/// A member's conclusion from comparing its state with that of the voters. The raw values are sent; never renumber.
+package enum StateStatus: UInt8, Sendable {
+    /// No difference is known, or a majority has the same state.
+    case serving = 0
+    /// The state differs from a voter's, and neither side has a majority. Ends when one has.
+    case disputed = 1
+    /// The state differs from the majority's. Permanent.
+    case diverged = 2
+}
+
+/// The message by which members compare their state.
+package struct StateReport: Equatable, Sendable {
+    /// One for each bit of an index.
+    package static let maxDigests = 64
+
+    package var status: StateStatus
+    /// In ascending order of their indexes.
+    package var digests: [StateDigest]
+
+    package init(status: StateStatus, digests: [StateDigest]) {
+        self.status = status
+        self.digests = digests
+    }
+}
+
+/// A `StateReport` as bytes: the status, the number of digests (a byte each), then ten words for each digest.
+enum StateReportCodec {
+    private static let wordsPerDigest = 10
+
+    static func size(of report: StateReport) -> Int { 2 + 8 * wordsPerDigest * report.digests.count }
+
+    /// - Precondition: the report has at most `StateReport.maxDigests` digests.
+    static func encode(_ report: StateReport, into writer: inout ByteWriter) {
+        writer.write(report.status.rawValue)
+        writer.write(UInt8(report.digests.count))
+        for digest in report.digests {
+            let words: [UInt64] = [
+                digest.position.index.value, digest.position.term.value, UInt64(bitPattern: digest.revision),
+                UInt64(bitPattern: digest.compacted), digest.keysIndex, digest.keys.high, digest.keys.low, digest.leases,
+                digest.access, digest.members,
+            ]
+            for word in words { writer.write(word) }
+        }
+    }
+
+    static func decode(from reader: inout ByteReader) -> StateReport? {
+        guard let status = reader.readByte().flatMap({ StateStatus(rawValue: $0) }), let count = reader.readByte(),
+            Int(count) <= StateReport.maxDigests
+        else { return nil }
+        var digests: [StateDigest] = []
+        for _ in 0..<count {
+            let words = (0..<wordsPerDigest).compactMap { _ in reader.readWord() }
+            guard words.count == wordsPerDigest, words[0] > digests.last?.position.index.value ?? 0 else { return nil }
+            var digest = StateDigest(position: LogPosition(index: Index(words[0]), term: Term(words[1])))
+            (digest.revision, digest.compacted) = (Int64(bitPattern: words[2]), Int64(bitPattern: words[3]))
+            (digest.keysIndex, digest.keys) = (words[4], StateHash(high: words[5], low: words[6]))
+            (digest.leases, digest.access, digest.members) = (words[7], words[8], words[9])
+            digests.append(digest)
+        }
+        return StateReport(status: status, digests: digests)
+    }
+}

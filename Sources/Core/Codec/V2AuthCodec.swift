@@ -1,0 +1,148 @@
+import Auth
+
+/// Encodes a v2 auth command as an entry payload, version 1. The path is `/users/` or `/roles/` followed by the name. The value
+/// consists of `keyword text` lines, so that it is readable in a SQLite shell. In the text, `\n` escapes a line break and `\\` a
+/// backslash.
+package enum V2AuthCodec {
+    package static let version: UInt8 = 1
+
+    /// The raw values are stored (`log.operation`); never renumber.
+    private enum Operation: UInt8 {
+        case createUser = 1
+        case setUser = 2
+        case updateUser = 3
+        case deleteUser = 4
+        case createRole = 5
+        case updateRole = 6
+        case deleteRole = 7
+        case enable = 8
+        case disable = 9
+    }
+
+    /// The keywords of the lines. A keyword without text marks a list as present, even if it is empty.
+    private enum Keyword {
+        static let password = "password"
+        static let roles = "roles"
+        static let role = "role"
+        static let grantRole = "grant-role"
+        static let revokeRole = "revoke-role"
+        static let reads = "reads"
+        static let read = "read"
+        static let writes = "writes"
+        static let write = "write"
+        static let grant = "grant"
+        static let grantRead = "grant-read"
+        static let grantWrite = "grant-write"
+        static let revoke = "revoke"
+        static let revokeRead = "revoke-read"
+        static let revokeWrite = "revoke-write"
+        static let all: Set = [
+            password, roles, role, grantRole, revokeRole, reads, read, writes, write, grant, grantRead, grantWrite, revoke, revokeRead, revokeWrite,
+        ]
+    }
+
+    private static let users = AuthName("/users/".utf8)
+    private static let roles = AuthName("/roles/".utf8)
+
+    // MARK: Encoding
+
+    package static func encode(_ command: V2AuthCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {
+        var lines = TextLines()
+        let (operation, path): (Operation, AuthName)
+        switch command {
+        case .createUser(let user):
+            (operation, path) = (.createUser, users + user.name)
+            lines.add(Keyword.password, user.password)
+            lines.add(list: Keyword.roles, Keyword.role, user.roles)
+        case .setUser(let name, let password):
+            (operation, path) = (.setUser, users + name)
+            if let password { lines.add(Keyword.password, password) }
+        case .updateUser(let name, let password, let grant, let revoke):
+            (operation, path) = (.updateUser, users + name)
+            if let password { lines.add(Keyword.password, password) }
+            for role in grant { lines.add(Keyword.grantRole, role) }
+            for role in revoke { lines.add(Keyword.revokeRole, role) }
+        case .deleteUser(let name): (operation, path) = (.deleteUser, users + name)
+        case .createRole(let role):
+            (operation, path) = (.createRole, roles + role.name)
+            lines.add(list: Keyword.reads, Keyword.read, role.permissions.read)
+            lines.add(list: Keyword.writes, Keyword.write, role.permissions.write)
+        case .updateRole(let name, let grant, let revoke):
+            (operation, path) = (.updateRole, roles + name)
+            lines.add(permissions: Keyword.grant, Keyword.grantRead, Keyword.grantWrite, grant)
+            lines.add(permissions: Keyword.revoke, Keyword.revokeRead, Keyword.revokeWrite, revoke)
+        case .deleteRole(let name): (operation, path) = (.deleteRole, roles + name)
+        case .enable: (operation, path) = (.enable, [])
+        case .disable: (operation, path) = (.disable, [])
+        }
+        return EntryPayload(
+            kind: .access, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time, client: client,
+            request: request)
+    }
+
+    // MARK: Decoding
+
+    /// Returns the operation's name, such as `createUser`, or nil if it is unknown.
+    package static func name(ofOperation raw: UInt8) -> String? { Operation(rawValue: raw).map { "\($0)" } }
+
+    /// Returns nil if the payload is not one that this version writes.
+    package static func decode(_ payload: EntryPayload) -> V2AuthCommand? {
+        guard payload.kind == EntryKind.access.rawValue, payload.version == version, payload.options.isEmpty,
+            let operation = Operation(rawValue: payload.operation), let parsed = ParsedLines(payload.value, words: Keyword.all)
+        else { return nil }
+        switch operation {
+        case .enable: return .enable
+        case .disable: return .disable
+        case .createUser, .setUser, .updateUser, .deleteUser:
+            guard let name = name(payload.path, after: users) else { return nil }
+            switch operation {
+            case .createUser: return .createUser(User(name: name, password: parsed[Keyword.password] ?? [], roles: parsed.list(Keyword.roles, Keyword.role)))
+            case .setUser: return .setUser(name: name, password: parsed[Keyword.password])
+            case .updateUser:
+                return .updateUser(
+                    name: name, password: parsed[Keyword.password], grant: parsed.all(Keyword.grantRole), revoke: parsed.all(Keyword.revokeRole))
+            default: return .deleteUser(name)
+            }
+        case .createRole, .updateRole, .deleteRole:
+            guard let name = name(payload.path, after: roles) else { return nil }
+            switch operation {
+            case .createRole:
+                let permissions = Permissions(
+                    read: parsed.list(Keyword.reads, Keyword.read), write: parsed.list(Keyword.writes, Keyword.write))
+                return .createRole(Role(name: name, permissions: permissions))
+            case .updateRole:
+                return .updateRole(
+                    name: name, grant: parsed.permissions(Keyword.grant, Keyword.grantRead, Keyword.grantWrite),
+                    revoke: parsed.permissions(Keyword.revoke, Keyword.revokeRead, Keyword.revokeWrite))
+            default: return .deleteRole(name)
+            }
+        }
+    }
+
+    private static func name(_ path: [UInt8], after prefix: [UInt8]) -> AuthName? {
+        path.starts(with: prefix) && path.count > prefix.count ? Array(path.dropFirst(prefix.count)) : nil
+    }
+}
+
+extension TextLines {
+    fileprivate mutating func add(list: String, _ word: String, _ names: [AuthName]?) {
+        guard let names else { return }
+        add(list)
+        for name in names { add(word, name) }
+    }
+
+    fileprivate mutating func add(permissions: String, _ read: String, _ write: String, _ value: Permissions?) {
+        guard let value else { return }
+        add(permissions)
+        for pattern in value.read ?? [] { add(read, pattern) }
+        for pattern in value.write ?? [] { add(write, pattern) }
+    }
+}
+
+extension ParsedLines {
+    fileprivate func list(_ marker: String, _ word: String) -> [AuthName]? { self[marker] == nil ? nil : all(word) }
+
+    fileprivate func permissions(_ marker: String, _ read: String, _ write: String) -> Permissions? {
+        self[marker] == nil ? nil : Permissions(read: all(read), write: all(write))
+    }
+}

@@ -1,0 +1,93 @@
+extension MVCCStore {
+    mutating func apply(_ operation: Operation, _ changes: inout Changes) throws(Table.Failure) -> Result<OperationResult, MVCCError> {
+        switch operation {
+        case .range, .delete: break
+        case .put(let request):
+            // As in etcd, a plain put checks the lease first, whereas a put in a transaction checks the key first.
+            if request.lease != 0, table.grantedTTL(ofLease: request.lease) == nil { return .failure(.leaseNotFound) }
+            if request.keepsValue || request.keepsLease, try table.state(of: request.key, at: nil, withValue: false) == nil {
+                return .failure(.keyNotFound)
+            }
+        case .txn(let txn):
+            var branches = Branches()
+            try chooseBranches(txn, &branches)
+            if let error = try txnError(of: txn, branches) { return .failure(error) }
+            return .success(try perform(operation, &branches, &changes))
+        }
+        if let error = rangeError(operation) { return .failure(error) }
+        var none = Branches()
+        return .success(try perform(operation, &none, &changes))
+    }
+
+    /// Validates a transaction before any of it is applied, so that no rollback is needed. Puts are checked first, as in etcd.
+    private func txnError(of txn: Txn, _ branches: Branches) throws(Table.Failure) -> MVCCError? {
+        var (forPuts, forRanges) = (branches, branches)
+        return try putError(.txn(txn), &forPuts) ?? rangeError(.txn(txn), &forRanges)
+    }
+
+    private func putError(_ operation: Operation, _ branches: inout Branches) throws(Table.Failure) -> MVCCError? {
+        switch operation {
+        case .range, .delete: return nil
+        case .put(let request):
+            if request.keepsValue || request.keepsLease, try table.state(of: request.key, at: nil, withValue: false) == nil {
+                return .keyNotFound
+            }
+            return request.lease != 0 && table.grantedTTL(ofLease: request.lease) == nil ? .leaseNotFound : nil
+        case .txn(let txn):
+            for operation in branches.nextBranch(of: txn).operations {
+                if let error = try putError(operation, &branches) { return error }
+            }
+            return nil
+        }
+    }
+
+    /// Executes an operation that has been validated.
+    mutating func perform(_ operation: Operation, _ branches: inout Branches, _ changes: inout Changes) throws(Table.Failure) -> OperationResult {
+        switch operation {
+        case .range(let request): return .range(changes.wantsRanges ? try readRange(request, &changes.allowance) : RangeResult())
+        case .put(let request): return .put(previous: try put(request, &changes))
+        case .delete(let request):
+            guard !request.range.isEmpty else { return .deleted(count: 0, previous: []) }
+            let previous = request.wantsPrevious ? try previousStates(in: request.range, &changes) : nil
+            let old: [KeyValue]
+            if let previous { old = previous } else { old = try states(in: request.range, withValues: changes.wantsPrevious) }
+            for state in old { try delete(state, &changes) }
+            return .deleted(count: Int64(old.count), previous: previous ?? [])
+        case .txn(let txn):
+            let (succeeded, operations) = branches.nextBranch(of: txn)
+            var results: [OperationResult] = []
+            results.reserveCapacity(operations.count)
+            for operation in operations { results.append(try perform(operation, &branches, &changes)) }
+            return .txn(succeeded: succeeded, results)
+        }
+    }
+
+    /// Returns all states of a range with their values; nil if no response is being built or they do not fit into it.
+    private func previousStates(in range: KeyRange, _ changes: inout Changes) throws(Table.Failure) -> [KeyValue]? {
+        guard changes.wantsRanges, !changes.allowance.isExceeded else { return nil }
+        let found = try states(in: range, limit: changes.allowance.limit(), withValues: true)
+        changes.allowance.spend(on: found)
+        return changes.allowance.isExceeded ? nil : found
+    }
+
+    /// - Returns: The previous state, if it was requested.
+    private mutating func put(_ request: PutRequest, _ changes: inout Changes) throws(Table.Failure) -> KeyValue? {
+        let reportsPrevious = request.wantsPrevious && changes.wantsRanges && !changes.allowance.isExceeded
+        let needsValue = reportsPrevious || request.keepsValue || changes.wantsPrevious
+        let old = try table.state(of: request.key, at: nil, withValue: needsValue)
+        let state = KeyValue(
+            key: request.key, value: request.keepsValue ? old?.value ?? [] : request.value, created: old?.created ?? changes.revision,
+            modified: changes.revision, version: (old?.version ?? 0) + 1, lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
+        try table.put(state, over: old)
+        changes.events.append(MVCCEvent(state, previous: changes.wantsPrevious ? old : nil))
+        guard reportsPrevious, let old else { return nil }
+        changes.allowance.spend(on: old)
+        return old
+    }
+
+    mutating func delete(_ old: KeyValue, _ changes: inout Changes) throws(Table.Failure) {
+        try table.delete(old, at: changes.revision)
+        let state = KeyValue(key: old.key, modified: changes.revision)
+        changes.events.append(MVCCEvent(state, isDeletion: true, previous: changes.wantsPrevious ? old : nil))
+    }
+}

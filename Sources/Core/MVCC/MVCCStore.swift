@@ -1,0 +1,93 @@
+/// The MVCC store of the v3 API: defines what each command changes, rejects and reports, as in etcd.
+///
+/// The result depends only on the table, the revisions and the command, so all members that apply the same log have the same
+/// store. Malformed requests (an empty key, a duplicate key in a transaction) are rejected before they get here. If the table
+/// throws, a change may be partly written; the table's owner must roll it back, or stop, before it uses the store again.
+package struct MVCCStore<Table: MVCCTable> {
+    package var table: Table
+    /// The revision of the last change; 1 for a new store.
+    package private(set) var current: Int64
+    /// The compaction revision: reads at earlier revisions are rejected. 0 before the first compaction.
+    package private(set) var compacted: Int64
+
+    package init(table: Table, current: Int64 = 1, compacted: Int64 = 0) {
+        self.table = table
+        self.current = current
+        self.compacted = compacted
+    }
+
+    package struct Applied: Equatable, Sendable {
+        package var outcome: Result<MVCCOutcome, MVCCError>
+        /// The changes in the order in which they were applied. Each event carries its revision.
+        package var events: [MVCCEvent] = []
+    }
+
+    /// Applies one command. A rejected command changes nothing. A command that changes keys advances the revision by one,
+    /// regardless of how many keys it changes; only a revoke uses one revision per lease.
+    ///
+    /// - Parameters:
+    ///   - wantsPrevious: Whether events include the previous states, with values.
+    ///   - wantsRanges: Whether a client waits for the response. If not, its ranges and previous states are skipped; they change
+    ///     nothing.
+    ///   - maxResponseBytes: The response size limit; nil for the operation's default.
+    package mutating func apply(
+        _ command: MVCCCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int? = nil
+    ) throws(Table.Failure) -> Applied {
+        var changes = Changes(revision: current + 1, wantsPrevious: wantsPrevious, wantsRanges: wantsRanges)
+        switch command {
+        case .operation(let operation):
+            changes.allowance = ResponseAllowance(bytes: maxResponseBytes ?? operation.maxResponseBytes)
+            let result = try apply(operation, &changes)
+            if !changes.events.isEmpty { current = changes.revision }
+            if changes.allowance.isExceeded { return Applied(outcome: .success(.responseTooLarge), events: changes.events) }
+            return Applied(outcome: result.map { .operation($0) }, events: changes.events)
+        case .compact(let revision):
+            if revision <= compacted || revision <= 0 { return Applied(outcome: .failure(.compacted)) }
+            if revision > current { return Applied(outcome: .failure(.futureRevision)) }
+            try table.compact(to: revision)
+            compacted = revision
+            return Applied(outcome: .success(.compacted))
+        case .grant(let lease, let seconds):
+            if table.grantedTTL(ofLease: lease) != nil { return Applied(outcome: .failure(.leaseExists)) }
+            table.grant(lease: lease, seconds: seconds)
+            return Applied(outcome: .success(.granted(lease: lease, seconds: seconds)))
+        case .revoke(let leases, _):
+            var revoked: [Int64] = []
+            for lease in leases where table.grantedTTL(ofLease: lease) != nil {
+                try revokeLease(lease, &changes)
+                revoked.append(lease)
+            }
+            return Applied(outcome: revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked)), events: changes.events)
+        case .checkpoint(var change):
+            change.deadlines = change.deadlines.filter { table.grantedTTL(ofLease: $0.key) != nil }
+            table.recordCheckpoint(change)
+            return Applied(outcome: .success(.checkpointed(change)))
+        }
+    }
+
+    /// Deletes all keys of a lease at one revision. A lease without keys does not advance the revision.
+    private mutating func revokeLease(_ lease: Int64, _ changes: inout Changes) throws(Table.Failure) {
+        let keys = try table.keys(ofLease: lease)
+        for key in keys {
+            guard let old = try table.state(of: key, at: nil, withValue: changes.wantsPrevious) else { continue }
+            try delete(old, &changes)
+        }
+        table.remove(lease: lease)
+        if changes.events.last?.state.modified == changes.revision {
+            current = changes.revision
+            changes.revision += 1
+        }
+    }
+}
+
+extension MVCCStore: Sendable where Table: Sendable {}
+
+/// The changes that a command has made so far.
+struct Changes {
+    /// The revision of the next change.
+    var revision: Int64
+    let wantsPrevious: Bool
+    let wantsRanges: Bool
+    var allowance = ResponseAllowance(bytes: .max)
+    var events: [MVCCEvent] = []
+}

@@ -1,0 +1,32 @@
+/// The remaining memory allowance for the response to one operation.
+///
+/// A small transaction can read the same large value thousands of times, so the size of a response is not bounded by that of
+/// the request or of the store. The allowance limits only what is reported, never what is written: members with different
+/// allowances, or with none, reach the same state.
+struct ResponseAllowance {
+    private(set) var bytesLeft: Int
+
+    init(bytes: Int) { bytesLeft = bytes }
+
+    var isExceeded: Bool { bytesLeft < 0 }
+
+    mutating func spend(on state: KeyValue) { if !isExceeded { bytesLeft -= state.bytes } }
+
+    mutating func spend(on states: [KeyValue]) { for state in states { spend(on: state) } }
+
+    mutating func markExceeded() { bytesLeft = -1 }
+
+    /// A limit for a scan that is reached only when the states found exceed the allowance.
+    func limit(keys: Int = .max, bytes: Int = .max) -> RangeLimit {
+        RangeLimit(keys: min(keys, max(0, bytesLeft) / KeyValue(key: []).bytes + 1), bytes: min(bytes, max(1, bytesLeft)))
+    }
+}
+
+extension Operation {
+    /// The memory limit for a response that is built all at once. Ranges in key order are read in chunks instead.
+    package var maxResponseBytes: Int {
+        if case .txn = self { 64 << 20 } else { Self.maxRangeBytes }
+    }
+
+    static let maxRangeBytes = 256 << 20
+}

@@ -1,0 +1,70 @@
+/// A Raft term. It increases with every election and is 0 before the first (thesis §3.3).
+package struct Term: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral, CustomStringConvertible {
+    package var value: UInt64
+
+    package init(_ value: UInt64) { self.value = value }
+    package init(integerLiteral value: UInt64) { self.value = value }
+
+    package static func < (left: Term, right: Term) -> Bool { left.value < right.value }
+    package var next: Term { Term(value + 1) }
+    package var description: String { String(value) }
+}
+
+/// A Raft log index. The first entry has index 1, and 0 means "before the first entry". Not the same as the v2 store's index.
+package struct Index: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral, CustomStringConvertible {
+    package var value: UInt64
+
+    package init(_ value: UInt64) { self.value = value }
+    package init(integerLiteral value: UInt64) { self.value = value }
+
+    package static func < (left: Index, right: Index) -> Bool { left.value < right.value }
+    package var next: Index { Index(value + 1) }
+    package var previous: Index { Index(value == 0 ? 0 : value - 1) }
+    package var description: String { String(value) }
+}
+
+/// A member's 64-bit ID, fixed for the lifetime of its data directory. 0 means no member.
+package struct MemberID: Hashable, Comparable, Sendable, CustomStringConvertible {
+    package var value: UInt64
+
+    package init(_ value: UInt64) { self.value = value }
+
+    package static let none = MemberID(0)
+    package static func < (left: MemberID, right: MemberID) -> Bool { left.value < right.value }
+
+    /// Lower-case hexadecimal without leading zeros, as etcd prints ids.
+    package var description: String { String(value, radix: 16) }
+
+    /// Nil when `hex` is not 1 to 16 hexadecimal digits.
+    package init?(hex: String) {
+        guard !hex.isEmpty, hex.utf8.count <= 16, let value = UInt64(hex, radix: 16) else { return nil }
+        self.value = value
+    }
+}
+
+/// The index and term of an entry. Two logs that contain the same position are identical up to it (Log Matching, thesis §3.5).
+package struct LogPosition: Hashable, Sendable {
+    package var index: Index
+    package var term: Term
+
+    package init(index: Index, term: Term) {
+        self.index = index
+        self.term = term
+    }
+
+    package static let origin = LogPosition(index: 0, term: 0)
+}
+
+/// The state that a member must persist (thesis figure 3.1). The commit index is a lower bound, stored for inspection.
+package struct HardState: Hashable, Sendable {
+    package var term: Term
+    /// The candidate that this member voted for in `term`, or `.none`.
+    package var vote: MemberID
+    package var commit: Index
+
+    package init(term: Term = 0, vote: MemberID = .none, commit: Index = 0) {
+        self.term = term
+        self.vote = vote
+        self.commit = commit
+    }
+}

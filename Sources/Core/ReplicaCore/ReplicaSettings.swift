@@ -1,0 +1,33 @@
+/// Memory and flow-control limits of `ReplicaMachine`.
+package struct ReplicaSettings: Sendable {
+    /// The size of the cache of recent payloads for peers.
+    package var maxCacheBytes = 32 << 20
+    /// The size of the leader's uncommitted payloads at which it stops appending proposals.
+    package var maxUncommittedBytes = 64 << 20
+    /// The payload size of one message to a peer. A single payload may exceed it.
+    package var maxMessageBytes = 1 << 20
+    /// The number of payloads in one message or one persist batch.
+    package var maxMessageEntries = 512
+    /// The size of the unacknowledged payloads in flight to one peer. A single payload may exceed it.
+    package var maxInflightBytes = 8 << 20
+    /// Limits on local proposals that are waiting for a leader, or are forwarded but not yet applied.
+    package var maxForwardBytes = 64 << 20
+    package var maxForwardEntries = 65_536
+    /// The window of forwarded but unacknowledged proposals. Further proposals wait.
+    package var forwardWindowBytes = 8 << 20
+    package var forwardWindowMessages = 256
+    /// The initial and maximum retransmission timeouts for an unacknowledged forward.
+    package var forwardRetryMilliseconds: UInt64 = 200
+    package var maxForwardRetryMilliseconds: UInt64 = 2000
+    /// The assumed minimum link speed, 1 MB/s. The retransmission timeout is extended by the time that the bytes in flight need
+    /// at this speed.
+    package var minForwardBytesPerMillisecond = 1000
+    /// The number of pending linearizable reads.
+    package var maxReads = 65_536
+    /// The number of queued membership changes. Further changes are rejected with `MembershipError.notNow`.
+    package var maxWaitingChanges = 64
+    /// Whether this server can run in a cluster of that version. An entry that sets any other version would stop it permanently.
+    package var supportsClusterVersion: @Sendable (String) -> Bool = { _ in true }
+
+    package init() {}
+}

@@ -1,0 +1,37 @@
+/// A v2 write as stored in the Raft log. It contains exactly the fields that determine its outcome.
+package struct Command: Equatable, Sendable {
+    /// The raw values are stored in the log (`log.operation`); never renumber.
+    package enum Operation: UInt8, Sendable, CaseIterable {
+        case set = 1
+        case create = 2
+        case createInOrder = 3
+        case update = 4
+        case compareAndSwap = 5
+        case delete = 6
+        case compareAndDelete = 7
+        /// Removes every node that expires at or before the time of the entry (etcd's SYNC).
+        case expire = 8
+    }
+
+    package var operation: Operation
+    /// For `createInOrder`, the parent directory of the new child.
+    package var path: TreePath
+    package var value: [UInt8] = []
+    /// The `dir` parameter.
+    package var isDirectory = false
+    /// The `recursive` parameter. Only `delete` uses it.
+    package var isRecursive = false
+    /// Keeps the value, renews the TTL and notifies no watcher. Never set for `create` and `createInOrder`.
+    package var isRefresh = false
+    /// Absolute time in nanoseconds since 1970 UTC, computed by the member that received the request.
+    package var expiration: Int64?
+    /// The `prevValue` condition, or nil if there is none.
+    package var previousValue: [UInt8]?
+    /// The `prevIndex` condition, or zero if there is none.
+    package var previousIndex: UInt64 = 0
+
+    package init(_ operation: Operation, _ path: TreePath) {
+        self.operation = operation
+        self.path = path
+    }
+}

@@ -1,0 +1,139 @@
+import HTTPTransport
+
+/// A discovery URL: a directory in another cluster's v2 store where the initial members of a new cluster register and find each
+/// other.
+///
+/// The directory is reread after each change instead of counting events. So a registration that an operator deletes is forgotten,
+/// and one made before a crash is found again.
+package struct DiscoveryToken: Sendable {
+    /// The URL as given; an input of all member IDs.
+    package let text: String
+    private let keys: DiscoveryKeys
+    private let log: @Sendable (String) -> Void
+
+    /// The retry delay doubles up to 2^8 seconds.
+    private static let maxBackoffExponent = 8
+
+    /// - Parameters:
+    ///   - proxy: The HTTP proxy for requests to the URL, with or without a scheme; empty for none.
+    ///   - log: Receives progress messages in etcd's wording.
+    package init(
+        parsing text: String, proxy: String, http: HTTPClient, log: @escaping @Sendable (String) -> Void
+    ) throws(DiscoveryError) {
+        self.text = text
+        self.log = log
+        do throws(HTTPClientError) {
+            var url = try HTTPURL(parsing: text)
+            url = url.with(target: String(url.target.prefix { $0 != "?" }.trimmingSlashes))
+            if !proxy.isEmpty { url = try url.through(try HTTPURL(parsing: proxy.contains("://") ? proxy : "http://" + proxy)) }
+            keys = DiscoveryKeys(directory: url, http: http)
+        } catch {
+            throw .rejected(error.description)
+        }
+    }
+
+    /// The registrations of a complete cluster, in order of registration.
+    package struct Registrations: Equatable, Sendable {
+        /// Each is one or more `name=url`, comma separated.
+        package let values: [String]
+        /// Whether this member was already registered by an earlier process, which may or may not have completed the bootstrap.
+        package var wasRegistered = false
+    }
+
+    /// Registers a member and waits until the cluster is complete.
+    ///
+    /// - Parameters:
+    ///   - id: The member ID in hexadecimal.
+    ///   - value: One or more `name=url`, comma separated.
+    /// - Throws: `DiscoveryError`, `CancellationError`.
+    package func join(_ id: String, value: String) async throws -> Registrations {
+        try await waitForMembers(LocalMember(id: id, value: value))
+    }
+
+    /// Waits until the cluster is complete, without registering.
+    ///
+    /// - Throws: `DiscoveryError`, `CancellationError`.
+    package func members() async throws -> [String] { try await waitForMembers(nil).values }
+
+    private struct LocalMember {
+        let id: String
+        let value: String
+    }
+
+    private func waitForMembers(_ own: LocalMember?) async throws -> Registrations {
+        var progress = Progress(own: own?.id, log: log)
+        var failures = 0
+        var wasRegistered = false
+        while true {
+            do {
+                let state = try await keys.state()
+                let initialMembers = state.registered.prefix(state.size)
+                if let own {
+                    guard let registered = initialMembers.first(where: { $0.id == own.id }) else {
+                        if initialMembers.count == state.size { throw DiscoveryError.clusterIsFull(initialMembers.map(\.value)) }
+                        // The service may return a stale listing after the registration succeeded.
+                        if try await !keys.register(own.id, own.value) {
+                            if !progress.isRegistered { wasRegistered = true }
+                            try await Task.sleep(for: .milliseconds(200))
+                        }
+                        progress.isRegistered = true
+                        continue
+                    }
+                    guard registered.value == own.value else { throw DiscoveryError.duplicateID }
+                    if !progress.isRegistered { wasRegistered = true }
+                    progress.isRegistered = true
+                }
+                progress.report(initialMembers.map(\.id), size: state.size)
+                if initialMembers.count == state.size { return Registrations(values: initialMembers.map(\.value), wasRegistered: wasRegistered) }
+                failures = 0
+                try await keys.waitForChange(after: state.index)
+                // Avoid a busy loop if the service answers watches immediately.
+                try await Task.sleep(for: .milliseconds(50))
+            } catch let error as DiscoveryKeys.Unreachable {
+                failures += 1
+                let seconds = 1 << min(failures, Self.maxBackoffExponent)
+                let step = progress.isRegistered ? "waiting for other nodes" : "cluster status check"
+                log("\(step): error connecting to \(text), retrying in \(Self.duration(seconds)) (\(error.reason))")
+                try await Task.sleep(for: .seconds(seconds))
+            }
+        }
+    }
+
+    /// As Go prints it: `4s`, `1m4s`.
+    private static func duration(_ seconds: Int) -> String {
+        seconds < 60 ? "\(seconds)s" : "\(seconds / 60)m\(seconds % 60)s"
+    }
+}
+
+/// Logs the progress of discovery, naming each member once.
+private struct Progress {
+    let own: String?
+    let log: @Sendable (String) -> Void
+    var isRegistered = false
+    private var known: Set<String> = []
+    private var count = -1
+
+    init(own: String?, log: @escaping @Sendable (String) -> Void) {
+        self.own = own
+        self.log = log
+    }
+
+    mutating func report(_ ids: [String], size: Int) {
+        for id in ids where known.insert(id).inserted { log("found \(id == own ? "self" : "peer") \(id) in the cluster") }
+        known.formIntersection(ids)
+        if ids.count == size {
+            log("found \(size) needed peer(s)")
+        } else if ids.count != count {
+            log("found \(ids.count) peer(s), waiting for \(size - ids.count) more")
+        }
+        count = ids.count
+    }
+}
+
+extension Substring {
+    fileprivate var trimmingSlashes: Substring {
+        var text = self
+        while text.hasSuffix("/") { text.removeLast() }
+        return text
+    }
+}

@@ -1,0 +1,228 @@
+import HTTPTransport
+import NIOCore
+
+/// The life cycle of calls: headers, admission, request messages and termination.
+extension GRPCConnection {
+    /// Handles a complete header block: the request headers of a new call, or the client's trailers.
+    func handleHeaderBlock(_ stream: UInt32, _ flags: UInt8, _ block: ByteBuffer) {
+        var requestHeaders = RequestHeaders()
+        do {
+            // Decode even for closed or rejected streams, because the block updates the HPACK dynamic table.
+            try headerDecoder.decode(block.readableBytesUInt8Span, into: &requestHeaders)
+        } catch {
+            return fail(.compression)
+        }
+        let isEndOfStream = flags & FrameFlag.endStream != 0
+        guard stream > lastStream else {
+            guard let call = calls[stream] else { return }
+            guard isEndOfStream, call.input == .open else { return reset(call, .protocolError) }
+            return endInput(of: call)
+        }
+        // After GOAWAY the client knows that later streams were not processed, and retries them elsewhere.
+        lastStream = stream
+        if isDraining { return }
+        guard !requestHeaders.isMalformed else { return writeReset(stream, .protocolError) }
+        guard liveCallCount < server.limits.maxCalls else { return writeReset(stream, .refusedStream) }
+        if let (http, status, text) = rejection(of: requestHeaders) { return reject(stream, isEndOfStream, http, status, text) }
+        guard account.mayBuffer(0) else { return reject(stream, isEndOfStream, 200, 8, Self.exhaustedMessage) }
+
+        let call = GRPCCall(id: stream, headers: requestHeaders, sendWindow: initialStreamWindow, connection: self)
+        calls[stream] = call
+        latestCall = call
+        call.chargeState(GRPCLimits.callOverheadBytes + requestHeaders.bytes)
+        if let timeout = requestHeaders.timeout {
+            let deadline = NIODeadline.now() + .nanoseconds(min(timeout, 1 << 60))
+            call.deadline = deadline
+            callsWithDeadline += 1
+            server.scheduleDeadline(deadline)
+        }
+        server.responder.begin(call)
+        if isEndOfStream, !call.isClosed { endInput(of: call) }
+    }
+
+    private static let exhaustedMessage = "etcdserver: too many requests"
+
+    /// The responses of grpc-go to requests that are not valid gRPC calls.
+    private func rejection(of requestHeaders: RequestHeaders) -> (http: Int, status: Int, text: String)? {
+        if !requestHeaders.isGRPC { return (415, 3, "invalid gRPC request content-type") }
+        if !requestHeaders.isPost { return (405, 13, "http2Server.operateHeaders parsed a :method field which should be POST") }
+        if let timeout = requestHeaders.timeout, timeout < 0 { return (400, 13, "malformed grpc-timeout") }
+        if requestHeaders.bytes > server.limits.maxHeaderListBytes { return (200, 8, "grpc: received header list larger than max") }
+        return nil
+    }
+
+    private func reject(_ stream: UInt32, _ isEndOfStream: Bool, _ http: Int, _ status: Int, _ text: String) {
+        writeTrailersOnly(stream, status, text, http: http)
+        if !isEndOfStream { writeReset(stream, .none) }
+    }
+
+    // MARK: Admission
+
+    func admit(_ call: GRPCCall, _ message: ByteBuffer, _ callClass: CallClass, _ serve: @escaping (ByteBuffer) -> Void) {
+        guard !call.isClosed else { return }
+        let index = callClass.rawValue
+        if limiters[index].hasCapacity, limiters[index].waiting.isEmpty {
+            limiters[index].begin()
+            call.limiterIndex = index
+            return serve(message)
+        }
+        guard account.mayBuffer(0) else { return abort(call, 8, Self.exhaustedMessage) }
+        // Copy the message, because a slice would keep the whole read buffer allocated.
+        call.queuedMessage = ByteBuffer(bytes: message.readableBytesView)
+        limiters[index].waiting.append(CallLimiter.QueuedCall(call: call, serve: serve))
+    }
+
+    /// Serves queued calls while their limiter has capacity. Must not be called from within the responder.
+    func admitQueuedCalls() {
+        for index in limiters.indices {
+            while !isClosing, limiters[index].hasCapacity, let next = limiters[index].waiting.popFirst() {
+                if next.call.isClosed { continue }
+                let message = next.call.queuedMessage
+                next.call.queuedMessage = ByteBuffer()
+                limiters[index].begin()
+                next.call.limiterIndex = index
+                next.serve(message)
+            }
+        }
+    }
+
+    // MARK: Messages
+
+    func handleCallData(_ content: ByteBuffer, of header: FrameHeader, for call: GRPCCall) {
+        guard call.input == .open else { return reset(call, .streamClosed) }
+        call.receivedBytes += header.length
+        account.recordTransfer(header.length)
+        if call.receivedBytes > GRPCLimits.streamWindow { return reset(call, .flowControl) }
+        let isEndOfStream = header.has(FrameFlag.endStream)
+        // Set before the responder receives the last message, because it may finish the call at once.
+        if isEndOfStream { call.input = .ended }
+        readMessages(content, for: call)
+        if call.isClosed { return }
+        if isEndOfStream { endInput(of: call) } else { replenishWindow(call) }
+    }
+
+    /// Sends WINDOW_UPDATE once half of the stream's window is used, unless the client leaves the call's responses unread.
+    func replenishWindow(_ call: GRPCCall) {
+        guard call.receivedBytes >= GRPCLimits.streamWindow / 2, call.input == .open, !call.isFull, !call.hasUndelivered else { return }
+        writeWindowUpdate(call.id, call.receivedBytes)
+        call.receivedBytes = 0
+    }
+
+    /// Delivers whole messages as long as the client reads its responses; the rest stays in `partial`, within the call's window.
+    private func readMessages(_ content: ByteBuffer, for call: GRPCCall) {
+        var data = content
+        let isCopied = call.partial.readableBytes > 0
+        if isCopied {
+            call.partial.writeBuffer(&data)
+            data = call.partial
+            call.partial = ByteBuffer()
+        }
+        call.hasUndelivered = false
+        while let (flag, length) = data.getMultipleIntegers(at: data.readerIndex, as: (UInt8, UInt32).self) {
+            // Compression is unsupported, as in etcd 3.4; a small compressed message could expand enormously.
+            if flag != 0 {
+                return abort(call, 12, "grpc: Decompressor is not installed for grpc-encoding \"\(call.headers.encoding)\"")
+            }
+            let maxBytes = server.limits.maxMessageBytes
+            guard length <= maxBytes else {
+                return abort(call, 8, "grpc: received message larger than max (\(length) vs. \(maxBytes))")
+            }
+            guard data.readableBytes >= 5 + Int(length) else { break }
+            guard let onMessage = call.onMessage, call.unsentBytes == 0 || call.isWritable else {
+                call.hasUndelivered = true
+                break
+            }
+            data.moveReaderIndex(forwardBy: 5)
+            guard let message = data.readSlice(length: Int(length)) else { break }
+            server.receivedBytes &+= UInt64(length)
+            onMessage(message)
+            if call.isClosed { return }
+        }
+        if data.readableBytes > 0 {
+            // The rest of a read buffer, or of a long message, would keep all of that allocated.
+            call.partial = isCopied && data.readerIndex == 0 ? data : ByteBuffer(bytes: data.readableBytesView)
+        } else if !isCopied {
+            return
+        }
+        updateCharge(of: call)
+        if data.readableBytes > 0, !account.mayBuffer(0) { abort(call, 8, Self.exhaustedMessage) }
+    }
+
+    /// Delivers the messages that had to wait.
+    func resumeInput(of call: GRPCCall) {
+        readMessages(ByteBuffer(), for: call)
+        if call.isClosed || call.hasUndelivered { return }
+        if call.input == .ended { notifyInputEnd(of: call) } else { replenishWindow(call) }
+    }
+
+    private func endInput(of call: GRPCCall) {
+        call.input = .ended
+        if !call.hasUndelivered { notifyInputEnd(of: call) }
+    }
+
+    func notifyInputEnd(of call: GRPCCall) {
+        guard !call.isClosed, call.input == .ended, let onInputEnd = call.onInputEnd else { return }
+        call.input = .reported
+        onInputEnd()
+    }
+
+    // MARK: Termination
+
+    func reset(_ call: GRPCCall, _ error: FrameErrorCode) {
+        writeReset(call.id, error)
+        cancel(call)
+    }
+
+    /// Ends a call on the transport's initiative. Unlike `finish`, it frees the unsent bytes and notifies the responder, which
+    /// would otherwise keep the call's watches forever.
+    private func abort(_ call: GRPCCall, _ status: Int, _ message: String) {
+        // Trailers cannot follow a partly sent message.
+        if call.unsentBytes > 0 { writeReset(call.id, .enhanceYourCalm) } else { writeStatus(of: call, status, message) }
+        cancel(call)
+    }
+
+    /// Removes a call whose client no longer wants or can receive a response, and schedules `onEnd`.
+    func cancel(_ call: GRPCCall) {
+        guard !call.isClosed else { return }
+        let onEnd = call.onEnd
+        remove(call)
+        guard let onEnd else { return }
+        let bound = NIOLoopBound(onEnd, eventLoop: server.loop)
+        server.loop.execute { bound.value() }
+    }
+
+    func remove(_ call: GRPCCall) {
+        calls[call.id] = nil
+        if latestCall === call { latestCall = nil }
+        if call.deadline != nil { callsWithDeadline -= 1 }
+        account.addBuffered(-call.charged.buffered)
+        account.addState(-call.charged.state)
+        (call.charged, call.unsentBytes) = ((0, 0), 0)
+        if let index = call.limiterIndex {
+            limiters[index].end(sent: call.responseBytes)
+            if !limiters[index].waiting.isEmpty { flushSoon() }
+        }
+        (call.partial, call.queuedMessage, call.queue) = (ByteBuffer(), ByteBuffer(), SendQueue())
+        call.end()
+        if isDraining, calls.isEmpty { flushSoon() }
+    }
+
+    /// Ends the calls whose deadline has passed.
+    ///
+    /// - Returns: The earliest deadline of the remaining calls.
+    func expireCalls(_ now: NIODeadline) -> NIODeadline? {
+        guard callsWithDeadline > 0 else { return nil }
+        var next: NIODeadline?
+        for call in Array(calls.values) {
+            guard let deadline = call.deadline else { continue }
+            if deadline > now {
+                next = min(next ?? deadline, deadline)
+            } else {
+                // Trailers cannot follow a partly sent message.
+                if call.unsentBytes > 0 { writeReset(call.id, .cancel) } else { writeStatus(of: call, 4, "context deadline exceeded") }
+                cancel(call)
+            }
+        }
+        return next
+    }
+}

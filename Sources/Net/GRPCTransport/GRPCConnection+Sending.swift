@@ -1,0 +1,168 @@
+import HTTPTransport
+import NIOCore
+
+/// Encoding of responses as HTTP/2 frames, with flow control.
+extension GRPCConnection {
+    /// Mutates `out` through a local variable. An `inout` access to a class property that spans a call needs a runtime
+    /// exclusivity check, and there would be dozens per request.
+    @discardableResult
+    func write<Value>(_ body: (inout ByteBuffer) -> Value) -> Value {
+        var bytes = ByteBuffer()
+        swap(&bytes, &out)
+        if bytes.capacity == 0 { bytes = server.takeBuffer() }
+        defer { out = bytes }
+        return body(&bytes)
+    }
+
+    func send(_ message: ByteBuffer, isFramed: Bool, for call: GRPCCall) {
+        guard !call.isClosed, call.pendingStatus == nil, !isClosing else { return }
+        let count = message.readableBytes + (isFramed ? 0 : 5)
+        call.responseBytes += count
+        server.sentBytes &+= UInt64(clamping: count - 5)
+        writeResponseHeaders(of: call)
+        if call.unsentBytes == 0, isSocketWritable, count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow), out.readableBytes < GRPCLimits.writeBytes {
+            sendWindow -= count
+            call.sendWindow -= count
+            account.recordTransfer(count)
+            sentFrames += 1
+            write { out in
+                out.writeFrameHeader(count, FrameType.data, 0, call.id)
+                if !isFramed { out.writeMessagePrefix(message.readableBytes) }
+                out.writeImmutableBuffer(message)
+            }
+        } else {
+            if !isFramed {
+                var prefix = ByteBufferAllocator().buffer(capacity: 5)
+                prefix.writeMessagePrefix(message.readableBytes)
+                call.queue.append(prefix)
+            }
+            call.queue.append(message)
+            call.unsentBytes += count
+            updateCharge(of: call)
+            if call.unsentBytes > GRPCLimits.writeHighWatermark { call.isFull = true }
+            scheduleSending(for: call)
+        }
+        flushSoon()
+    }
+
+    /// Fast path for a small unary response: writes headers, message and trailers at once. With the client's HPACK table primed,
+    /// the two header blocks take three bytes together.
+    func sendUnaryResponse(_ call: GRPCCall, _ message: ByteBuffer) {
+        let count = message.readableBytes + 5
+        guard !call.isClosed, !isClosing, !call.hasSentHeaders, call.pendingStatus == nil, call.input != .open, call.unsentBytes == 0, headerWriter.isFullyIndexed, isSocketWritable,
+            count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow), out.readableBytes < GRPCLimits.writeBytes
+        else {
+            send(message, isFramed: false, for: call)
+            return finish(call, 0, "")
+        }
+        let id = call.id
+        write { buffer in
+            buffer.writeWithOutputRawSpan(minimumWritableBytes: 3 * FrameHeader.byteCount + 3 + count) { out in
+                out.append(frameHeader: 2, FrameType.headers, FrameFlag.endHeaders, id)
+                HPACKWriter.appendIndexedHeaders(to: &out)
+                out.append(frameHeader: count, FrameType.data, 0, id)
+                out.append(0)
+                out.append(bigEndian: UInt32(count - 5))
+                message.withUnsafeReadableBytes { out.append(copying: $0) }
+                out.append(frameHeader: 1, FrameType.headers, FrameFlag.endHeaders | FrameFlag.endStream, id)
+                HPACKWriter.appendIndexedTrailers(to: &out)
+            }
+        }
+        call.hasSentHeaders = true
+        call.responseBytes += count
+        server.sentBytes &+= UInt64(count - 5)
+        sendWindow -= count
+        account.recordTransfer(count)
+        sentFrames += 3
+        hasRespondedSincePing = true
+        remove(call)
+        flushSoon()
+    }
+
+    func finish(_ call: GRPCCall, _ status: Int, _ message: String) {
+        guard !call.isClosed, call.pendingStatus == nil else { return }
+        if call.unsentBytes > 0 {
+            call.pendingStatus = (status, message)
+        } else {
+            writeStatus(of: call, status, message)
+            remove(call)
+        }
+    }
+
+    /// Queues the call for `fillOutput` if it has unsent bytes and an open window.
+    func scheduleSending(for call: GRPCCall) {
+        guard !call.isQueuedForSending, call.unsentBytes > 0, call.sendWindow > 0 else { return }
+        call.isQueuedForSending = true
+        sendableCalls.append(call)
+        flushSoon()
+    }
+
+    /// Moves queued data into `out`, round-robin with one frame per call, as far as the flow-control windows allow.
+    func fillOutput(until maxBytes: Int) {
+        while sendWindow > 0, out.readableBytes < maxBytes, let call = sendableCalls.popFirst() {
+            call.isQueuedForSending = false
+            if call.isClosed { continue }
+            let count = min(call.unsentBytes, GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow)
+            if count > 0 { writeData(of: call, count) }
+            if call.isFull, call.unsentBytes <= GRPCLimits.writeLowWatermark {
+                call.isFull = false
+                newlyWritable.append(call)
+                replenishWindow(call)
+            }
+            if call.unsentBytes > 0 {
+                scheduleSending(for: call)
+            } else if let (status, message) = call.pendingStatus {
+                writeStatus(of: call, status, message)
+                remove(call)
+            }
+        }
+    }
+
+    private func writeData(of call: GRPCCall, _ count: Int) {
+        write { $0.writeFrameHeader(count, FrameType.data, 0, call.id) }
+        sentFrames += 1
+        sendWindow -= count
+        call.sendWindow -= count
+        call.unsentBytes -= count
+        account.recordTransfer(count)
+        write { call.queue.move(count, to: &$0) }
+        updateCharge(of: call)
+    }
+
+    // MARK: Headers and trailers
+
+    private func writeResponseHeaders(of call: GRPCCall) {
+        if call.hasSentHeaders { return }
+        call.hasSentHeaders = true
+        writeHeaders(call.id, FrameFlag.endHeaders) { writer, out in writer.writeHeaders(into: &out) }
+    }
+
+    /// Writes the trailers, which end the stream.
+    func writeStatus(of call: GRPCCall, _ status: Int, _ message: String) {
+        if call.hasSentHeaders {
+            writeHeaders(call.id, FrameFlag.endHeaders | FrameFlag.endStream) { writer, out in writer.writeTrailers(status, message, into: &out) }
+        } else {
+            writeTrailersOnly(call.id, status, message, http: 200)
+        }
+        // Tell the client to stop sending the rest of its request (RFC 9113 §8.1).
+        if call.input == .open { writeReset(call.id, .none) }
+    }
+
+    func writeTrailersOnly(_ stream: UInt32, _ status: Int, _ message: String, http: Int) {
+        writeHeaders(stream, FrameFlag.endHeaders | FrameFlag.endStream) { writer, out in
+            writer.writeTrailersOnly(status, message, http: http, into: &out)
+        }
+    }
+
+    /// - Parameter write: Writes a header block, which must fit into one frame.
+    private func writeHeaders(_ stream: UInt32, _ flags: UInt8, _ write: (inout HPACKWriter, inout ByteBuffer) -> Void) {
+        self.write { out in
+            let start = out.writerIndex
+            out.writeFrameHeader(0, FrameType.headers, flags, stream)
+            write(&headerWriter, &out)
+            out.setInteger(UInt32(out.writerIndex - start - FrameHeader.byteCount) << 8 | UInt32(FrameType.headers), at: start)
+        }
+        sentFrames += 1
+        flushSoon()
+    }
+}

@@ -1,0 +1,334 @@
+import HTTPTransport
+import NIOCore
+
+/// One HTTP/2 server connection (RFC 9113), implementing the subset that gRPC needs.
+///
+/// A call has no channel, task or timer of its own: a unary call costs one header decode, one object and its share of a write.
+/// `+Frames` parses input, `+Calls` manages calls and `+Sending` writes output. The responder is called only while the
+/// connection's state is consistent. Confined to the event loop.
+final class GRPCConnection: ChannelDuplexHandler {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
+
+    let server: GRPCServer
+    let socket: AcceptedSocket
+    /// See `GRPCCall.responderState`.
+    var responderState: AnyObject?
+    var remoteAddress: SocketAddress?
+    var context: ChannelHandlerContext?
+
+    // Input.
+    var input = ByteBuffer()
+    var headerDecoder = HeaderDecoder()
+    /// A header block that awaits CONTINUATION frames, with its stream, flags and frame count.
+    var partialHeaderBlock: (stream: UInt32, flags: UInt8, frames: Int, block: ByteBuffer)?
+    var hasSettings = false
+    /// Bytes received since the last WINDOW_UPDATE for the connection.
+    var receivedBytes = 0
+    private var isReading = false
+    private var isReadDeferred = false
+
+    // Calls.
+    var calls: [UInt32: GRPCCall] = [:]
+    /// The most recent call, cached because the next DATA frame is usually for it.
+    var latestCall: GRPCCall?
+    var lastStream: UInt32 = 0
+    /// Includes cancelled calls that the responder still holds.
+    var liveCallCount = 0
+    /// Indexed by the raw value of `CallClass`.
+    var limiters = CallClass.allCases.map(CallLimiter.init)
+    var callsWithDeadline = 0
+
+    // Output.
+    var out = ByteBuffer()
+    var headerWriter = HPACKWriter()
+    /// Flow-control windows for sending: that of the connection, and the initial one of a new stream.
+    var sendWindow = 65_535
+    var initialStreamWindow = 65_535
+    let account: MemoryAccount
+    /// The part of the account for the connection's own buffers, as opposed to those of its calls.
+    private var chargedBytes = 0
+    /// Calls that the memory budget has paused.
+    private var throttled: [GRPCCall] = []
+    /// Calls with unsent bytes and an open window.
+    var sendableCalls = CircularBuffer<GRPCCall>()
+    /// Calls that have become writable and have not been notified yet.
+    var newlyWritable: [GRPCCall] = []
+    /// Whether the server is serving and the channel is writable.
+    var isSocketWritable = true
+    private var isFlushing = false
+    private var isFlushScheduled = false
+    private var stalledSince: Int?
+    /// Whether a fast-path unary response was sent since the client's last PING.
+    var hasRespondedSincePing = false
+    /// The payload of a PING whose ACK is waiting to be sent with a response.
+    var pendingPingAck: UInt64?
+    /// Whether the server's timer for delayed PING ACKs covers this connection.
+    var isPingAckScheduled = false
+
+    /// No new calls are accepted, and the connection closes after the last one.
+    private(set) var isDraining = false
+    private(set) var isClosing = false
+    /// Frames received in the current second that did no useful work. `sentFrames` counts those sent.
+    private var overheadFrames = 0
+    private var secondsClosing = 0
+    /// Seconds since the last input from the client.
+    private var silentSeconds = 0
+    var sentFrames = 0
+
+    /// Time allowed for sending the last bytes of a closing connection.
+    private static let closeTimeoutSeconds = 5
+
+    init(server: GRPCServer, socket: AcceptedSocket) {
+        self.server = server
+        self.socket = socket
+        account = MemoryAccount(budget: server.budget)
+    }
+
+    // MARK: Channel events
+
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        remoteAddress = context.remoteAddress
+        server.budget.register(account, evict: socket.close)
+        // Fails for a Unix domain socket.
+        try? context.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: HTTPServerLimits.maxKernelUnsentBytes)
+        isSocketWritable = server.isServing
+        writeSettings()
+        flushSoon()
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        self.context = nil
+        tearDown()
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if isClosing { return }
+        silentSeconds = 0
+        var buffer = unwrapInboundIn(data)
+        if input.readableBytes == 0 { input = buffer } else { withInput { $0.writeBuffer(&buffer) } }
+        isReading = true
+        readFrames()
+        // Release the read buffer.
+        if input.readableBytes == 0 { input = ByteBuffer() } else { withInput { $0.discardReadBytes() } }
+    }
+
+    /// Like `write`, but for `input`.
+    @discardableResult
+    func withInput<Value>(_ body: (inout ByteBuffer) -> Value) -> Value {
+        var bytes = ByteBuffer()
+        swap(&bytes, &input)
+        defer { input = bytes }
+        return body(&bytes)
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) {
+        isReading = false
+        flush()
+        context.fireChannelReadComplete()
+    }
+
+    /// Stops reading from a client that does not read its responses, because further requests would only produce more.
+    func read(context: ChannelHandlerContext) {
+        if !isSocketWritable, out.readableBytes > GRPCLimits.writeBytes { isReadDeferred = true } else { context.read() }
+    }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        updateWritability()
+        context.fireChannelWritabilityChanged()
+    }
+
+    /// Resumes writing if possible. Any moment of writability resets the stall timer, because a client that reads at full speed
+    /// may never be writable at a tick.
+    func updateWritability() {
+        isSocketWritable = server.isServing && context?.channel.isWritable ?? false
+        if isSocketWritable { stalledSince = nil }
+        if isSocketWritable, !isFlushing { flushSoon() }
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        tearDown()
+        context.fireChannelInactive()
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { socket.close() }
+
+    private func tearDown() {
+        isClosing = true
+        server.remove(self)
+        for call in Array(calls.values) { cancel(call) }
+        for index in limiters.indices { limiters[index].waiting.removeAll() }
+        latestCall = nil
+        sendableCalls.removeAll()
+        (newlyWritable, throttled) = ([], [])
+        (input, out, partialHeaderBlock) = (ByteBuffer(), ByteBuffer(), nil)
+        account.close()
+    }
+
+    // MARK: Memory
+
+    /// Brings the account up to date with the buffers of a call.
+    func updateCharge(of call: GRPCCall) {
+        if call.isClosed { return }
+        let bytes = call.partial.allocatedBytes + call.requestBytes + server.budget.cappedCharge(call.queue.allocatedBytes)
+        account.addBuffered(bytes - call.charged.buffered)
+        call.charged.buffered = bytes
+    }
+
+    /// The same for a partial frame, a partial header block, and frames that the socket has not accepted.
+    private func updateCharge() {
+        let inChannel = isSocketWritable || !server.isServing ? 0 : GRPCLimits.writeBytes
+        let bytes = input.storageCapacity + (partialHeaderBlock?.block.storageCapacity ?? 0) + out.storageCapacity + inChannel
+        account.addBuffered(bytes - chargedBytes)
+        chargedBytes = bytes
+    }
+
+    /// False while the budget pauses this connection's streams. The call's `onWritable` then fires later.
+    func mayStream(_ call: GRPCCall) -> Bool {
+        if account.mayStream { return true }
+        if call.isThrottled || call.isClosed { return false }
+        call.isThrottled = true
+        throttled.append(call)
+        if throttled.count == 1 { server.budget.retryLater { [weak self] in self?.retryThrottled() } }
+        return false
+    }
+
+    private func retryThrottled() {
+        let calls = throttled
+        throttled = []
+        for call in calls { call.isThrottled = false }
+        resume(calls)
+    }
+
+    // MARK: Writing
+
+    /// Flushes at the end of the current read, or else of the event-loop tick.
+    func flushSoon() {
+        if isReading || isFlushScheduled { return }
+        isFlushScheduled = true
+        server.flushSoon(self)
+    }
+
+    /// Must not be called from within the responder.
+    func flush() {
+        isFlushScheduled = false
+        guard !isFlushing, !isClosing, let context else { return }
+        isFlushing = true
+        var remainingBytes = GRPCLimits.maxBytesPerTick
+        let maxBytes = socket.isEncrypted ? GRPCLimits.tlsWriteBytes : GRPCLimits.writeBytes
+        while isSocketWritable {
+            fillOutput(until: maxBytes)
+            if out.readableBytes == 0 { break }
+            // The ACK goes after the responses, because the client sends a new PING for the first response that follows it.
+            writePendingPingAck()
+            remainingBytes -= out.readableBytes
+            let written = out
+            out = ByteBuffer()
+            context.writeAndFlush(wrapOutboundOut(written), promise: nil)
+            server.recycleBuffer(written)
+            if remainingBytes <= 0 {
+                flushSoon()
+                break
+            }
+        }
+        isFlushing = false
+        if isReadDeferred, isSocketWritable {
+            isReadDeferred = false
+            context.read()
+        }
+        notifyNewlyWritable()
+        admitQueuedCalls()
+        updateCharge()
+        if isDraining, !isClosing, calls.isEmpty, out.readableBytes == 0 {
+            isClosing = true
+            closeAfter(ByteBuffer())
+        }
+    }
+
+    private func notifyNewlyWritable() {
+        guard !newlyWritable.isEmpty else { return }
+        let calls = newlyWritable
+        newlyWritable = []
+        resume(calls)
+    }
+
+    /// Requests come first: a busy watch could otherwise keep its own cancellation waiting.
+    private func resume(_ calls: [GRPCCall]) {
+        for call in calls where !call.isClosed {
+            if call.hasUndelivered { resumeInput(of: call) }
+            if !call.isClosed, call.isWritable { call.onWritable?() }
+        }
+    }
+
+    // MARK: Closing
+
+    /// Handles a connection error: sends GOAWAY, ignores further input and closes.
+    func fail(_ error: FrameErrorCode, _ text: StaticString = "") {
+        if isClosing { return }
+        isClosing = true
+        writeGoAway(error, text)
+        let last = out
+        out = ByteBuffer()
+        closeAfter(last)
+    }
+
+    private func closeAfter(_ last: ByteBuffer) {
+        guard let context else { return }
+        let promise = context.eventLoop.makePromise(of: Void.self)
+        let connection = NIOLoopBound(self, eventLoop: context.eventLoop)
+        promise.futureResult.whenComplete { _ in connection.value.context?.close(promise: nil) }
+        context.writeAndFlush(wrapOutboundOut(last), promise: promise)
+    }
+
+    /// Graceful shutdown: sends GOAWAY, so that the client retries later calls elsewhere.
+    func drain() {
+        if isDraining || isClosing { return }
+        isDraining = true
+        writeGoAway(.none, "")
+        flushSoon()
+    }
+
+    /// Counts a frame that costs work but makes no progress, as a defense against floods.
+    ///
+    /// - Returns: False if the limit is exceeded; the connection is then closing.
+    func countOverheadFrame() -> Bool {
+        overheadFrames += 1
+        if overheadFrames <= server.limits.maxOverheadFrames + 4 * sentFrames { return true }
+        fail(.enhanceYourCalm, "too_many_pings")
+        return false
+    }
+
+    /// Called once a second.
+    func tick() {
+        (overheadFrames, sentFrames) = (0, 0)
+        if isClosing {
+            secondsClosing += 1
+            if secondsClosing > Self.closeTimeoutSeconds { socket.close() }
+        } else if isSocketWritable || !server.isServing {
+            stalledSince = nil
+        } else if let stalledSince {
+            if server.second - stalledSince > server.limits.writeTimeoutSeconds { socket.close() }
+        } else {
+            stalledSince = server.second
+        }
+        keepAlive()
+    }
+
+    /// Detects a hung client with PINGs. Its kernel keeps TCP alive, so it would otherwise keep its connection, watches and
+    /// position in a lock queue.
+    private func keepAlive() {
+        let (interval, timeout) = (server.limits.keepAliveSeconds, server.limits.keepAliveTimeoutSeconds)
+        // A PING would not reach a client that reads nothing; `writeTimeoutSeconds` covers that case.
+        guard interval > 0, timeout > 0, isSocketWritable, !isClosing else { return silentSeconds = 0 }
+        defer { silentSeconds += 1 }
+        if silentSeconds - interval >= timeout { return socket.close() }
+        guard silentSeconds == interval else { return }
+        write { out in
+            out.writeFrameHeader(8, FrameType.ping)
+            out.writeInteger(UInt64(0))
+        }
+        flushSoon()
+    }
+}

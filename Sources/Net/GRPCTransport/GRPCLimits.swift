@@ -1,0 +1,39 @@
+/// Limits on the memory and work that gRPC clients can make the server spend.
+package struct GRPCLimits: Sendable {
+    /// Size limit of a request message: `--max-request-bytes` plus 512 KiB for gRPC overhead.
+    package var maxMessageBytes = 2 << 20
+    /// Limit on concurrent calls per connection, including cancelled ones that the responder still holds.
+    package var maxCalls = 16_384
+    /// Size limit of the request headers.
+    package var maxHeaderListBytes = 64 << 10
+    /// Time a client may go without reading any pending byte before it is closed.
+    package var writeTimeoutSeconds = 60
+    /// Limit per second on frames that do no useful work (PING, SETTINGS, RST_STREAM), plus four for each frame sent.
+    package var maxOverheadFrames = 2_000
+    /// Idle time after which a client is sent a PING (`--grpc-keepalive-interval`); 0 disables it.
+    package var keepAliveSeconds = 7200
+    /// Further idle time after which the client is closed (`--grpc-keepalive-timeout`); 0 also disables pings, as in etcd.
+    package var keepAliveTimeoutSeconds = 20
+
+    package init() {}
+
+    /// Receive windows per stream and per connection. WINDOW_UPDATE is sent only when half of a window is used.
+    static let streamWindow = 256 << 10
+    static let connectionWindow = 1 << 20
+    /// SETTINGS_MAX_FRAME_SIZE, at the smallest value that HTTP/2 allows.
+    static let maxFrameBytes = 16 << 10
+    /// A call with more unsent bytes is not writable until they fall to `writeLowWatermark`.
+    static let writeHighWatermark = 64 << 10
+    static let writeLowWatermark = 16 << 10
+    /// The approximate memory of an open call and its responder's objects, without its headers.
+    static let callOverheadBytes = 768
+    /// A request in service counts as state up to this size, and as backlog above it.
+    static let smallRequestBytes = 4 << 10
+    /// Bytes per socket write. It is smaller for TLS, because NIOSSL keeps a buffer as large as its largest write.
+    static let writeBytes = 64 << 10
+    static let tlsWriteBytes = 24 << 10
+    /// Time a PING ACK may wait for a response to be sent with. Clients' ping timeouts are seconds.
+    static let maxPingAckDelayMilliseconds: Int64 = 20
+    /// After this many bytes a connection yields the event loop to others.
+    static let maxBytesPerTick = 1 << 20
+}

@@ -1,0 +1,160 @@
+import HTTPTransport
+import NIOCore
+
+/// Serves gRPC as the secondary protocol of a listener's port and passes calls to the responder. Confined to the event loop.
+package final class GRPCServer {
+    package let loop: any EventLoop
+    package let limits: GRPCLimits
+    package let budget: MemoryBudget
+    package var responder: any GRPCResponder
+    /// Message bytes since the start.
+    package internal(set) var receivedBytes: UInt64 = 0
+    package internal(set) var sentBytes: UInt64 = 0
+    /// Bytes buffered for clients: partial requests and unread responses.
+    package var bufferedBytes: Int { budget.bufferedBytes }
+    package var connectionCount: Int { connections.count }
+    /// While false, nothing is sent, not even SETTINGS, so that a client with several endpoints picks another member.
+    package private(set) var isServing: Bool
+
+    private(set) var second = 0
+    private var connections: [ObjectIdentifier: GRPCConnection] = [:]
+    private var isDraining = false
+    private var timer: RepeatedTask?
+    /// Connections to flush at the end of the event-loop tick.
+    private var unflushed: [GRPCConnection] = []
+    /// Connections that may have a delayed PING ACK.
+    private var pingAckConnections: [GRPCConnection] = []
+    private var spareBuffers: [ByteBuffer] = []
+    private var deadlineTimer: (time: NIODeadline, task: Scheduled<Void>)?
+
+    private static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+    private static let maxSpareBuffers = 8
+
+    /// - Parameter budget: The listener's budget; nil creates a new one.
+    package init(
+        responder: any GRPCResponder, limits: GRPCLimits, loop: any EventLoop, isServing: Bool = true, budget: MemoryBudget? = nil
+    ) {
+        self.budget = budget ?? MemoryBudget(loop: loop)
+        self.isServing = isServing
+        self.responder = responder
+        self.limits = limits
+        self.loop = loop
+    }
+
+    /// The value for `Listener.secondaryProtocol`.
+    package var secondaryProtocol: SecondaryProtocol {
+        SecondaryProtocol(preface: Array(Self.preface.utf8), evictsIdleConnections: false) { [weak self] channel, socket in
+            guard let self, !self.isDraining else { throw ChannelError.operationUnsupported }
+            try self.adopt(channel, socket)
+        }
+    }
+
+    func adopt(_ channel: any Channel, _ socket: AcceptedSocket) throws {
+        if timer == nil { startTimer() }
+        let connection = GRPCConnection(server: self, socket: socket)
+        connections[ObjectIdentifier(connection)] = connection
+        do {
+            try channel.pipeline.syncOperations.addHandler(connection)
+        } catch {
+            remove(connection)
+            throw error
+        }
+    }
+
+    func remove(_ connection: GRPCConnection) { connections[ObjectIdentifier(connection)] = nil }
+
+    package func serve() {
+        isServing = true
+        for connection in Array(connections.values) { connection.updateWritability() }
+    }
+
+    /// Stops accepting calls. Each connection closes after its last one.
+    package func drain() {
+        isDraining = true
+        for connection in Array(connections.values) { connection.drain() }
+    }
+
+    /// Closes all connections immediately.
+    package func close() {
+        drain()
+        timer?.cancel()
+        timer = nil
+        deadlineTimer?.task.cancel()
+        deadlineTimer = nil
+        for connection in Array(connections.values) { connection.socket.close() }
+    }
+
+    // MARK: Sending
+
+    /// Responses complete in batches, so each connection writes once per event-loop tick.
+    func flushSoon(_ connection: GRPCConnection) {
+        unflushed.append(connection)
+        guard unflushed.count == 1 else { return }
+        let server = NIOLoopBound(self, eventLoop: loop)
+        loop.execute {
+            let connections = server.value.unflushed
+            server.value.unflushed = []
+            for connection in connections { connection.flush() }
+        }
+    }
+
+    /// Bounds the delay of the connection's PING ACK. One timer serves all connections.
+    func schedulePingAck(_ connection: GRPCConnection) {
+        guard !connection.isPingAckScheduled else { return }
+        connection.isPingAckScheduled = true
+        pingAckConnections.append(connection)
+        guard pingAckConnections.count == 1 else { return }
+        let server = NIOLoopBound(self, eventLoop: loop)
+        loop.scheduleTask(in: .milliseconds(GRPCLimits.maxPingAckDelayMilliseconds)) { server.value.acknowledgePings() }
+    }
+
+    private func acknowledgePings() {
+        let connections = pingAckConnections
+        pingAckConnections = []
+        for connection in connections {
+            connection.isPingAckScheduled = false
+            connection.writePendingPingAck()
+            connection.flush()
+        }
+    }
+
+    /// Returns an empty output buffer from the pool. A connection holds one only while it has output.
+    func takeBuffer() -> ByteBuffer {
+        guard var buffer = spareBuffers.popLast() else { return ByteBufferAllocator().buffer(capacity: 4096) }
+        buffer.clear()
+        return buffer
+    }
+
+    func recycleBuffer(_ buffer: ByteBuffer) {
+        if spareBuffers.count < Self.maxSpareBuffers, buffer.capacity <= 2 * GRPCLimits.writeBytes { spareBuffers.append(buffer) }
+    }
+
+    // MARK: Timers
+
+    private func startTimer() {
+        let server = NIOLoopBound(self, eventLoop: loop)
+        timer = loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in server.value.tick() }
+    }
+
+    func tick() {
+        second += 1
+        for connection in Array(connections.values) { connection.tick() }
+    }
+
+    /// Ensures that calls are checked for expiry at this deadline. One timer serves all calls.
+    func scheduleDeadline(_ deadline: NIODeadline) {
+        if let deadlineTimer {
+            if deadlineTimer.time <= deadline { return }
+            deadlineTimer.task.cancel()
+        }
+        let server = NIOLoopBound(self, eventLoop: loop)
+        deadlineTimer = (deadline, loop.scheduleTask(deadline: deadline) { server.value.expireCalls() })
+    }
+
+    private func expireCalls() {
+        deadlineTimer = nil
+        let now = NIODeadline.now()
+        let next = Array(connections.values).compactMap { $0.expireCalls(now) }.min()
+        if let next { scheduleDeadline(max(next, now + .milliseconds(20))) }
+    }
+}

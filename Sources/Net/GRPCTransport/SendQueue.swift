@@ -1,0 +1,48 @@
+import HTTPTransport
+import NIOCore
+
+/// The bytes of one call that wait for flow control or for the socket.
+///
+/// Small messages are copied into shared chunks, because a separate buffer would cost a tiny message many times its size.
+struct SendQueue {
+    /// Each buffer counts in full until its last byte is sent.
+    private(set) var allocatedBytes = 0
+
+    private var buffers: [(bytes: ByteBuffer, allocated: Int)] = []
+    /// The index of the first buffer that is not sent completely.
+    private var first = 0
+
+    private static let maxChunkBytes = 4 << 10
+
+    mutating func append(_ message: ByteBuffer) {
+        if message.readableBytes == 0 { return }
+        let last = buffers.count - 1
+        guard last >= first, buffers[last].bytes.writerIndex + message.readableBytes <= Self.maxChunkBytes else {
+            buffers.append((message, message.allocatedBytes))
+            allocatedBytes += message.allocatedBytes
+            return
+        }
+        buffers[last].bytes.writeImmutableBuffer(message)
+        let allocated = buffers[last].bytes.allocatedBytes
+        allocatedBytes += allocated - buffers[last].allocated
+        buffers[last].allocated = allocated
+    }
+
+    /// Moves up to `count` bytes to `out`.
+    mutating func move(_ count: Int, to out: inout ByteBuffer) {
+        var rest = count
+        while rest > 0, first < buffers.count {
+            let length = min(rest, buffers[first].bytes.readableBytes)
+            if let chunk = buffers[first].bytes.readSlice(length: length) { out.writeImmutableBuffer(chunk) }
+            rest -= length
+            guard buffers[first].bytes.readableBytes == 0 else { break }
+            allocatedBytes -= buffers[first].allocated
+            buffers[first] = (ByteBuffer(), 0)
+            first += 1
+        }
+        if first == buffers.count || first >= 64 {
+            buffers.removeFirst(first)
+            first = 0
+        }
+    }
+}

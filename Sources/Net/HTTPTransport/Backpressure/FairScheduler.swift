@@ -1,0 +1,45 @@
+import NIOCore
+
+/// Round-robin scheduling of connections with many pipelined requests.
+///
+/// The work runs in bounded batches, between which the event loop polls its sockets. `execute` would not allow that: its tasks,
+/// and the tasks that they submit, all run before the next poll.
+///
+/// Confined to the event loop.
+final class FairScheduler {
+    private let loop: any EventLoop
+    private var waiting = CircularBuffer<HTTPConnection>()
+    private var isScheduled = false
+
+    /// The time one connection may run before it yields.
+    static let timeSlice = TimeAmount.milliseconds(1)
+    private static let maxRunTime = TimeAmount.milliseconds(5)
+    /// Must exceed the duration of the other tasks of the tick, or the next batch would run in the same tick.
+    private static let pause = TimeAmount.milliseconds(1)
+
+    init(loop: any EventLoop) { self.loop = loop }
+
+    /// Queues a connection. It must not be added again before it has been resumed.
+    func add(_ connection: HTTPConnection) {
+        waiting.append(connection)
+        scheduleRun()
+    }
+
+    private func scheduleRun() {
+        if isScheduled { return }
+        isScheduled = true
+        let scheduler = NIOLoopBound(self, eventLoop: loop)
+        loop.scheduleTask(in: Self.pause) { scheduler.value.run() }
+    }
+
+    private func run() {
+        let end = NIODeadline.now() + Self.maxRunTime
+        while let connection = waiting.popFirst() {
+            connection.resumeProcessing()
+            if NIODeadline.now() >= end { break }
+        }
+        // Cleared only now, or the next batch would already be due when this one ends.
+        isScheduled = false
+        if !waiting.isEmpty { scheduleRun() }
+    }
+}

@@ -1,0 +1,206 @@
+import NIOCore
+
+/// Request parsing and dispatch.
+extension HTTPConnection {
+    /// Processes as much input as possible. Responses produced along the way are sent in one flush.
+    func process() {
+        if isProcessing { return }
+        isProcessing = true
+        let sliceEnd = NIODeadline.now() + FairScheduler.timeSlice
+        while !isAwaitingTimeSlice, !isBlockedOnWrites, advance() {
+            // Pipelined requests can be a lot of work, so yield to other connections when the time slice ends.
+            if hasPipelinedInput, NIODeadline.now() >= sliceEnd {
+                isAwaitingTimeSlice = true
+                listener.scheduler.add(self)
+            }
+        }
+        if !isAwaitingTimeSlice, isRequestOverBudget { reject(.overloaded) }
+        isProcessing = false
+        if isInputClosed, !isAwaitingTimeSlice { closeAfterEndOfInput() }
+        if needsFlush { flush() }
+        updateMemoryCharge()
+        if input.readableBytes == 0 {
+            // Release the read buffer, so that an idle connection or watcher holds none.
+            input = ByteBuffer()
+        } else if input.readerIndex > HTTPServerLimits.maxPipelinedBytes {
+            withInput { _ = $0.discardReadBytes() }
+        }
+        if isReadDeferred, !shouldDeferRead {
+            isReadDeferred = false
+            context?.read()
+        }
+    }
+
+    private var hasPipelinedInput: Bool {
+        if case .head = phase { input.readableBytes > 0 } else { isUpgraded && input.readableBytes > 0 }
+    }
+
+    func resumeProcessing() {
+        isAwaitingTimeSlice = false
+        process()
+    }
+
+    /// Handles a half-closed connection whose remaining input cannot be processed any further.
+    private func closeAfterEndOfInput() {
+        switch phase {
+        case .head where !isBlockedOnWrites: closeAfterFlush()
+        case .body where !isAwaitingBodyReservation: close()
+        case .head, .body, .responding, .streaming, .lingering, .closed: break
+        }
+    }
+
+    /// Performs one parsing step. Returns false if the buffered input allows no more progress.
+    private func advance() -> Bool {
+        switch phase {
+        case .head:
+            if input.readableBytes == 0 { return false }
+            switch withInput({ parser.next(from: &$0) }) {
+            case .incomplete:
+                let limit = listener.second + listener.limits.headTimeoutSeconds
+                if input.readableBytes > 0, deadline > limit { deadline = limit }
+                return false
+            case .parsed(let head):
+                beginRequest(head)
+                return true
+            case .rejected(let error):
+                reject(error)
+                return false
+            }
+        case .body(let head, let reader):
+            return readBody(of: head, with: reader)
+        case .streaming: return forwardUpgradedInput()
+        case .responding, .lingering, .closed: return false
+        }
+    }
+
+    private func beginRequest(_ head: ParsedHead) {
+        isHead = head.request.verb == .head
+        isHTTP10 = head.isHTTP10
+        isKeepAlive = head.request.isKeepAlive && !listener.isDraining
+        hasUnreadInput = false
+        switch head.body {
+        case .none:
+            dispatch(head.request)
+        case .bytes(let length) where length > listener.limits.maxBodyBytes:
+            dispatchTooLarge(head)
+        case .bytes(let length):
+            // A small body arrives with its head and is passed on as a slice, without copying.
+            if let whole = withInput({ $0.readSlice(length: length) }) {
+                var request = head.request
+                request.body = whole
+                request.bodyState = .complete
+                dispatch(request)
+            } else {
+                waitForBody(of: head, .bytes(remaining: length), reserving: length > HTTPServerLimits.maxSmallMessageBytes ? length : nil)
+            }
+        case .chunked:
+            waitForBody(of: head, .chunked(ChunkedBody()))
+        }
+    }
+
+    private func waitForBody(of head: ParsedHead, _ reader: BodyReader, reserving bytes: Int? = nil) {
+        deadline = listener.second + listener.limits.bodyTimeoutSeconds
+        phase = .body(head, reader)
+        announcedBodyBytes = bytes
+        requestBytes = (head.request.head.bytes.allocatedBytes, 0)
+        if head.expectsContinue, input.readableBytes == 0 { sendContinue() }
+    }
+
+    private func sendContinue() {
+        guard let context else { return }
+        enqueueWrite(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n"), to: context)
+        flush()
+    }
+
+    private func readBody(of head: ParsedHead, with reader: BodyReader) -> Bool {
+        // Reserve only once body bytes arrive, so that a client that announces a body and sends nothing blocks no other.
+        if let bytes = announcedBodyBytes, input.readableBytes > 0 {
+            announcedBodyBytes = nil
+            reserveBodyMemory(bytes: bytes)
+        }
+        if isAwaitingBodyReservation { return false }
+        switch reader {
+        case .bytes(let remaining):
+            if body.capacity == 0 {
+                body = context?.channel.allocator.buffer(capacity: min(body.readableBytes + remaining, 1 << 20)) ?? ByteBuffer()
+            }
+            guard let part = withInput({ $0.readSlice(length: min(remaining, $0.readableBytes)) }), part.readableBytes > 0 else { return false }
+            body.writeImmutableBuffer(part)
+            guard part.readableBytes == remaining else {
+                phase = .body(head, .bytes(remaining: remaining - part.readableBytes))
+                return false
+            }
+            dispatchWithBody(head)
+            return true
+        case .chunked(var chunks):
+            switch withInput({ chunks.read(from: &$0, into: &body, maxBytes: listener.limits.maxBodyBytes) }) {
+            case .incomplete:
+                phase = .body(head, .chunked(chunks))
+                // The length of a chunked body is unknown, so assume an ordinary size.
+                if bodyReservation == nil, body.readableBytes > HTTPServerLimits.maxSmallMessageBytes {
+                    reserveBodyMemory(bytes: min(listener.limits.maxBodyBytes, MemoryReservation.Purpose.maxOrdinaryBodyBytes))
+                }
+                return false
+            case .complete: dispatchWithBody(head)
+            case .tooLarge: dispatchTooLarge(head)
+            case .malformed: reject(.malformedBody)
+            }
+            return true
+        }
+    }
+
+    private func dispatchWithBody(_ head: ParsedHead) {
+        var request = head.request
+        request.body = body
+        request.bodyState = .complete
+        body = ByteBuffer()
+        dispatch(request)
+    }
+
+    private func dispatchTooLarge(_ head: ParsedHead) {
+        var request = head.request
+        request.bodyState = .tooLarge
+        body = ByteBuffer()
+        isKeepAlive = false
+        hasUnreadInput = true
+        dispatch(request)
+    }
+
+    private func dispatch(_ request: HTTPRequest) {
+        var request = request
+        request.remoteAddress = remoteAddress
+        if let tlsSession { (request.isEncrypted, request.connectionCommonName) = (true, tlsSession.commonName) }
+        // Only PUT and POST complete in bounded time; other requests must not hold a reservation.
+        if request.verb != .put, request.verb != .post { releaseBodyReservation() }
+        let isSmall = request.byteCount <= HTTPServerLimits.maxUnchargedRequestBytes
+        requestBytes = isSmall ? (0, 0) : (request.head.bytes.readableBytes, request.body.readableBytes)
+        // This is the last request of a half-closed connection.
+        if isInputClosed, input.readableBytes == 0 { isKeepAlive = false }
+        deadline = Int.max
+        phase = .responding
+        generation &+= 1
+        listener.requestsTotal &+= 1
+        listener.responder.respond(to: request, on: HTTPExchange(connection: self, generation: generation))
+    }
+
+    /// Sends an error response and closes the connection. Parse errors get the same responses as from Go's HTTP server.
+    func reject(_ error: HTTPRequestError) {
+        let (code, text): (UInt16, StaticString) =
+            switch error {
+            case .malformed, .malformedBody: (400, "400 Bad Request")
+            case .headTooLarge: (431, "431 Request Header Fields Too Large")
+            case .unsupportedTransferCoding: (501, "501 Not Implemented: unsupported transfer encoding")
+            case .unsupportedVersion: (505, "505 HTTP Version Not Supported: unsupported protocol version")
+            case .unsupportedExpectation: (417, "417 Expectation Failed")
+            case .overloaded: (503, "503 Service Unavailable: the memory limit for client connections is reached")
+            }
+        isHead = false
+        isHTTP10 = false
+        body = ByteBuffer()
+        commonFields = ByteBuffer()
+        phase = .responding
+        generation &+= 1
+        closeAfterResponse()
+        respond(HTTPStatus(code), .text, body: ByteBuffer(staticString: text), fields: { _ in })
+    }
+}

@@ -1,0 +1,137 @@
+import NIOCore
+
+/// Handles requests. Called on the listener's event loop, with one request per connection at a time.
+package protocol HTTPResponder: AnyObject {
+    /// Must produce exactly one response on `exchange`, now or later.
+    func respond(to request: HTTPRequest, on exchange: HTTPExchange)
+}
+
+/// A handle for responding to one request.
+///
+/// Once the response is complete or the connection has closed, all methods do nothing: `generation` distinguishes the requests of
+/// a connection. Confined to the listener's event loop.
+package struct HTTPExchange {
+    let connection: HTTPConnection
+    let generation: UInt64
+
+    /// False once the response is complete or the client has disconnected.
+    package var isOpen: Bool { connection.generation == generation && connection.isResponding }
+
+    /// Sets header lines, such as CORS, that any response to this request carries. Each line ends in CRLF.
+    package func setCommonFields(_ lines: ByteBuffer) {
+        if isOpen { connection.commonFields = lines }
+    }
+
+    /// Sends a complete response. A large one is replaced by a 503 while the memory budget is exhausted
+    /// (`MemoryAccount.maySend`).
+    ///
+    /// - Parameters:
+    ///   - type: Nil omits `Content-Type`.
+    ///   - body: For a HEAD request, only its length is sent.
+    ///   - fields: Writes further field lines, each ending in CRLF, and must not call back into the transport.
+    package func respond(
+        _ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer = ByteBuffer(),
+        fields: (inout ByteBuffer) -> Void = { _ in }
+    ) {
+        if isOpen { connection.respond(status, type, body: body, fields: fields) }
+    }
+
+    /// Like `respond`, but closes the connection afterwards, for a request whose remaining input cannot be trusted.
+    package func respondAndClose(_ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer) {
+        guard isOpen else { return }
+        connection.closeAfterResponse()
+        connection.respond(status, type, body: body, fields: { _ in })
+    }
+
+    /// Starts a streamed response by writing its head. `onClose` fires if the client disconnects before the stream ends.
+    ///
+    /// - Parameters:
+    ///   - type: Nil if `fields` writes the content type.
+    ///   - contentLength: The body length, if known. The body must then be written with `send`, not `push`.
+    package func startStream(
+        _ status: HTTPStatus, _ type: HTTPContentType?, contentLength: UInt64? = nil,
+        fields: (inout ByteBuffer) -> Void = { _ in }
+    ) {
+        if isOpen { connection.startStream(status, type, contentLength: contentLength, fields: fields) }
+    }
+
+    /// Adds a chunk to the stream. It is sent with the next `flush` or `endStream`.
+    ///
+    /// - Returns: False if the client has left too many bytes unread (`HTTPServerLimits.maxUnsentStreamBytes`). The connection is
+    ///   then closed, so that the client does not miss data silently.
+    @discardableResult
+    package func push(_ chunk: StreamChunk) -> Bool {
+        isOpen ? connection.push(chunk) : false
+    }
+
+    /// Writes and flushes a non-empty part of the body. `sent` receives true once the socket has accepted it, or false if the
+    /// connection is closed. Waiting for `sent` before the next part provides backpressure.
+    package func send(_ data: ByteBuffer, sent: @escaping @Sendable (Bool) -> Void) {
+        if isOpen { connection.send(data, sent: sent) } else { sent(false) }
+    }
+
+    package func flush() {
+        if isOpen { connection.flush() }
+    }
+
+    package func endStream() {
+        if isOpen { connection.endStream() }
+    }
+
+    /// Closes the connection and discards unsent output.
+    package func abort() {
+        if isOpen { connection.close() }
+    }
+
+    /// Calls `body` once, in a later event-loop tick, if the connection closes before the response is complete.
+    package func onClose(_ body: @escaping () -> Void) {
+        if isOpen { connection.onClose = body }
+    }
+
+    /// Calls `body` once if the client half-closes, or already has, before the response is complete. Most such clients have gone,
+    /// though some still read, so work that has not started yet may be skipped.
+    package func onInputClosed(_ body: @escaping () -> Void) {
+        if isOpen { connection.onInputClosed = body }
+        if isOpen, connection.isInputClosed { connection.notifyInputClosed() }
+    }
+
+    /// Responder state that persists across the requests of this connection and is released with it.
+    package var responderState: AnyObject? {
+        get { connection.responderState }
+        nonmutating set { if isOpen { connection.responderState = newValue } }
+    }
+
+    package var eventLoop: any EventLoop { connection.eventLoop }
+}
+
+/// A stream payload with its chunked-encoding framing, built once and sent to any number of clients.
+///
+/// The size always has eight digits, so the bare payload for HTTP/1.0 clients is a slice at a fixed offset.
+package struct StreamChunk {
+    private static let prefixBytes = 10
+    private static let suffixBytes = 2
+
+    package let framed: ByteBuffer
+
+    /// Wraps the `framed` bytes of an existing chunk.
+    package init(framed: ByteBuffer) { self.framed = framed }
+
+    /// - Parameter payload: At most 4 GiB, and not empty: an empty chunk would end the stream.
+    package init(_ payload: ByteBuffer, allocator: ByteBufferAllocator) {
+        let size = payload.readableBytes
+        var framed = allocator.buffer(capacity: size + Self.prefixBytes + Self.suffixBytes)
+        for shift in stride(from: 28, through: 0, by: -4) {
+            let digit = UInt8(truncatingIfNeeded: size >> shift) & 0xf
+            framed.writeInteger(digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10)
+        }
+        framed.writeStaticString("\r\n")
+        framed.writeImmutableBuffer(payload)
+        framed.writeStaticString("\r\n")
+        self.framed = framed
+    }
+
+    var payload: ByteBuffer {
+        let length = framed.readableBytes - Self.prefixBytes - Self.suffixBytes
+        return framed.getSlice(at: framed.readerIndex + Self.prefixBytes, length: max(0, length)) ?? ByteBuffer()
+    }
+}

@@ -1,0 +1,58 @@
+/// Limits on the memory and time that clients can make the HTTP server spend.
+package struct HTTPServerLimits: Sendable {
+    /// Limit on concurrent connections. Further ones are closed immediately.
+    package var maxConnections = 20_000
+    /// Size limit of a request head. etcd accepts about 1 MB.
+    package var maxHeadBytes = 1 << 20
+    package var maxHeadFields = 256
+    /// Size limit of a request body. Above it the responder sees `tooLarge`, and the connection closes after the response.
+    package var maxBodyBytes = 10 << 20
+    /// Limit on TLS handshakes in progress. Above it the oldest is closed.
+    package var maxHandshakes = 1024
+    /// Time from accepting a connection to the end of its TLS handshake.
+    package var handshakeTimeoutSeconds = 10
+    /// Time from the first byte of a request, or the start of the connection, to the end of the head.
+    package var headTimeoutSeconds = 30
+    /// Time from the end of the head to the end of the body.
+    package var bodyTimeoutSeconds = 300
+    /// Time a connection may be idle between requests. It is longer than the timeout of common client pools (Go: 90 s), so that
+    /// the client closes first.
+    package var idleTimeoutSeconds = 300
+    /// Time a client may go without reading any byte of a pending response.
+    package var writeTimeoutSeconds = 60
+    /// Limit on the unsent bytes of a stream. Above it the next chunk closes the connection.
+    package var maxUnsentStreamBytes = 512 << 10
+    /// The size of the `MemoryBudget` that a listener creates if it is not given one.
+    package var maxBufferedBytes = MemoryBudget.defaultMaxBytes
+    /// Limit on the total size of the large request bodies (above `maxSmallMessageBytes`) in service, from their first byte to
+    /// their response. Further bodies wait. Bodies of up to 3 MiB have a separate share of half this size.
+    package var maxTotalLargeBodyBytes = MemoryBudget.defaultMaxBodyBytes
+    /// Time a large body may wait for memory before the request is rejected with 503.
+    package var largeBodyWaitTimeoutSeconds = 60
+    /// Time a large body may take to arrive while others are waiting.
+    package var largeBodyTimeoutSeconds = 10
+
+    package init() {}
+
+    /// Limit on pipelined input buffered during an earlier request; above it reading stops. The last read may add 128 KiB.
+    static let maxPipelinedBytes = 64 << 10
+    /// Above this many unsent bytes the connection's next request waits. It must not be below the largest single-write response.
+    static let writeHighWatermark = 17 << 10
+    static let maxSmallMessageBytes = 64 << 10
+    /// `TCP_NOTSENT_LOWAT` for a large response. The kernel accepts more bytes only when half of this has been sent, which lets
+    /// the server see that a slow client is still reading.
+    package static let maxKernelUnsentBytes = 512 << 10
+    /// Time a large body may stall while others wait for its reservation. Some clients send `Expect: 100-continue` and then no
+    /// body.
+    static let largeBodyIdleTimeoutSeconds = 2
+    /// A request in service up to this size is part of the fixed cost of a connection, which `maxConnections` bounds.
+    static let maxUnchargedRequestBytes = 8 << 10
+    /// Size limits of a chunk-size line with its extensions, and of all trailers. Extensions and trailers are discarded.
+    static let maxChunkLineBytes = 256
+    static let maxTrailerBytes = 8 << 10
+    /// Time during which the rest of a rejected request is read and discarded. Closing with unread input would send a TCP reset,
+    /// which can destroy the response.
+    static let lingerSeconds = 5
+    /// A body up to this size is copied after the head and sent in the same write.
+    static let maxInlineBodyBytes = 16 << 10
+}

@@ -1,0 +1,285 @@
+import NIOCore
+import NIOPosix
+import TLS
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#endif
+
+/// Accepts client connections on any number of addresses and enforces their limits and deadlines.
+///
+/// Sockets, parsing and the responder all run on one event loop. One task per second checks the deadlines of all connections, so
+/// connections need no timers. Confined to `loop`, except for `init`.
+package final class Listener {
+    package enum Address: Sendable, Equatable {
+        case tcp(host: String, port: Int)
+        case unix(path: String)
+    }
+
+    package let loop: any EventLoop
+    package let limits: HTTPServerLimits
+    package let budget: MemoryBudget
+    /// Requests passed to the responder since the start.
+    package internal(set) var requestsTotal: UInt64 = 0
+    /// Connections closed immediately because of the connection limit.
+    package private(set) var refusedConnectionsTotal: UInt64 = 0
+    /// Connections closed by the memory budget, across all listeners that share it.
+    package var evictedConnectionsTotal: UInt64 { budget.evictedTotal }
+    /// Bytes buffered for clients: partial requests and unread responses.
+    package var bufferedBytes: Int { budget.bufferedBytes }
+    /// Called when a connection is refused because of the limit, at most once every ten minutes.
+    package var onConnectionLimitReached: (() -> Void)?
+    /// Called when a TLS connection is rejected, at most once per second. `others` counts the rejections suppressed since the
+    /// last call.
+    package var onHandshakeRejected: ((_ address: String, _ reason: String, _ others: Int) -> Void)?
+    package var connectionCount: Int { connections.count + sniffedConnections.count + handshakes.inProgress.count }
+    package var handshakesInProgress: Int { handshakes.inProgress.count }
+    /// TLS connections rejected since the start.
+    package var rejectedHandshakesTotal: UInt64 { handshakes.rejectedTotal }
+    /// A protocol that shares the port with HTTP/1.1; nil disables protocol sniffing. A change affects only new connections.
+    package var secondaryProtocol: SecondaryProtocol?
+
+    let responder: any HTTPResponder
+    /// Whole seconds since the listener was created, as of the last tick. The current second is partly over, so a timeout expires
+    /// only when this value exceeds its start plus its length. No client gets less time than the limit.
+    private(set) var second = 0
+    private(set) var isDraining = false
+    private(set) var dateLine: [UInt8] = []
+    let endOfStream = ByteBuffer(string: "0\r\n\r\n")
+    var scratch: ByteBuffer
+
+    private let start = NIODeadline.now()
+    private var connections = ConnectionList<HTTPConnection>()
+    /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
+    private var sniffedConnections = ConnectionList<ProtocolSniffer>()
+    private var handshakes = TLSHandshakeTracker<TLSNegotiator>()
+    let sanResolver: SANResolver
+    let scheduler: FairScheduler
+    private var channels: [any Channel] = []
+    private var timer: RepeatedTask?
+    private let sender = FanOutSender()
+    /// Streams with a pending chunk, which is sent at the end of the event-loop tick.
+    private var pendingSenders: [HTTPConnection] = []
+    private var lastLimitReportSecond: Int?
+
+    private static let limitReportIntervalSeconds = 600
+    /// A larger scratch buffer is released instead of reused.
+    private static let maxScratchBytes = 64 << 10
+
+    /// - Parameter budget: The budget shared with the other listeners of the process; nil creates a new one.
+    package init(responder: any HTTPResponder, limits: HTTPServerLimits, loop: any EventLoop, budget: MemoryBudget? = nil) {
+        self.responder = responder
+        self.limits = limits
+        self.loop = loop
+        sanResolver = SANResolver(loop: loop)
+        scheduler = FairScheduler(loop: loop)
+        self.budget = budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
+        scratch = ByteBufferAllocator().buffer(capacity: 2048)
+    }
+
+    /// Starts accepting connections. The future fails with the system's `IOError` if the address cannot be bound.
+    ///
+    /// - Returns: The bound port, which the system chooses for port 0; nil for a Unix domain socket.
+    package func bind(_ address: Address, _ security: PortSecurity = .plaintext) -> EventLoopFuture<Int?> {
+        loop.preconditionInEventLoop()
+        if timer == nil { startTimer() }
+        let listener = NIOLoopBound(self, eventLoop: loop)
+        return bindChannel(to: address, security).map { channel in
+            listener.value.channels.append(channel)
+            return channel.localAddress?.port
+        }
+    }
+
+    /// Sets up the pipeline of a new connection, starting with TLS negotiation if the port uses TLS.
+    func adopt(_ channel: any Channel, _ security: PortSecurity) throws {
+        guard !isDraining, connectionCount < limits.maxConnections || evictForNewConnection() else {
+            recordRefusedConnection()
+            throw ChannelError.operationUnsupported
+        }
+        switch security {
+        case .plaintext: try startProtocol(channel, tlsSession: nil, after: nil)
+        case .encrypted(let policy): try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: false))
+        case .both(let policy): try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: true))
+        }
+    }
+
+    private func startTLSNegotiation(_ channel: any Channel, with negotiator: TLSNegotiator) throws {
+        if let oldest = handshakes.evictionCandidate(limit: limits.maxHandshakes) {
+            // Remove before closing, as in `evictForNewConnection`.
+            remove(oldest)
+            oldest.close()
+        }
+        handshakes.inProgress.add(negotiator)
+        do {
+            try channel.pipeline.syncOperations.addHandler(negotiator)
+        } catch {
+            remove(negotiator)
+            throw error
+        }
+    }
+
+    /// - Parameter predecessor: The handler after which the new ones are added; nil for an empty pipeline.
+    func startProtocol(_ channel: any Channel, tlsSession: TLSSessionInfo?, after predecessor: (any ChannelHandler)?) throws {
+        guard let secondaryProtocol else { return try addHTTP(to: channel, tlsSession: tlsSession, after: predecessor) }
+        let handler = ProtocolSniffer(listener: self, secondary: secondaryProtocol, tlsSession: tlsSession)
+        sniffedConnections.add(handler)
+        do {
+            try add(handler, to: channel, after: predecessor)
+        } catch {
+            remove(handler)
+            throw error
+        }
+    }
+
+    func addHTTP(to channel: any Channel, tlsSession: TLSSessionInfo?, after handler: (any ChannelHandler)?) throws {
+        let connection = HTTPConnection(listener: self)
+        connections.add(connection)
+        do {
+            if let tlsSession {
+                let writer = TLSWriteBuffer()
+                try add(writer, to: channel, after: handler)
+                connection.attachTLS(tlsSession, writer)
+                try add(connection, to: channel, after: writer)
+            } else {
+                try add(connection, to: channel, after: handler)
+            }
+        } catch {
+            remove(connection)
+            throw error
+        }
+    }
+
+    private func add(_ handler: any ChannelHandler, to channel: any Channel, after predecessor: (any ChannelHandler)?) throws {
+        let pipeline = channel.pipeline.syncOperations
+        if let predecessor {
+            try pipeline.addHandler(handler, position: .after(predecessor))
+        } else {
+            try pipeline.addHandler(handler)
+        }
+    }
+
+    /// Counts a rejected TLS connection and reports it, subject to the rate limit.
+    func reportRejectedHandshake(_ address: SocketAddress?, _ reason: String) {
+        guard let suppressed = handshakes.recordRejection(second: second) else { return }
+        onHandshakeRejected?(String(decoding: ClientAddress.text(address), as: UTF8.self), reason, suppressed)
+    }
+
+    func remove(_ negotiator: TLSNegotiator) { handshakes.inProgress.remove(negotiator) }
+
+    func remove(_ handler: ProtocolSniffer) { sniffedConnections.remove(handler) }
+
+    func remove(_ connection: HTTPConnection) { connections.remove(connection) }
+
+    /// Sends the connection's pending chunk at the end of the event-loop tick, in one batch with those of other connections.
+    func sendSoon(_ connection: HTTPConnection) {
+        pendingSenders.append(connection)
+        guard pendingSenders.count == 1 else { return }
+        let listener = NIOLoopBound(self, eventLoop: loop)
+        loop.execute { listener.value.sendPendingChunks() }
+    }
+
+    private func sendPendingChunks() {
+        var connections: [HTTPConnection] = []
+        swap(&connections, &pendingSenders)
+        var senders: [HTTPConnection] = []
+        var chunks: [FanOutSender.SocketWrite] = []
+        for connection in connections {
+            guard let chunk = connection.takePendingChunk() else { continue }
+            senders.append(connection)
+            chunks.append(chunk)
+        }
+        for (index, sent) in sender.send(chunks).enumerated() { senders[index].handleDirectSend(chunks[index], sent: sent) }
+    }
+
+    /// Stops accepting, closes idle connections now and busy ones after their response.
+    package func drain() {
+        isDraining = true
+        for channel in channels {
+            // Closing a Unix domain socket does not remove its file.
+            if case .unixDomainSocket = channel.localAddress, let path = channel.localAddress?.pathname { unlink(path) }
+            channel.close(promise: nil)
+        }
+        channels = []
+        for connection in connections.all { connection.drain() }
+        for connection in sniffedConnections.all { connection.drain() }
+        for negotiator in handshakes.inProgress.all { negotiator.close() }
+    }
+
+    /// Closes all connections immediately.
+    package func close() {
+        drain()
+        timer?.cancel()
+        timer = nil
+        sender.stop()
+        sanResolver.stop()
+        for connection in connections.all { connection.close() }
+        for connection in sniffedConnections.all { connection.close() }
+    }
+
+    /// Returns the empty scratch buffer. The caller must store it back in `scratch`.
+    func takeScratch() -> ByteBuffer {
+        var buffer = ByteBuffer()
+        swap(&buffer, &scratch)
+        if buffer.capacity > Self.maxScratchBytes { return ByteBufferAllocator().buffer(capacity: 2048) }
+        buffer.clear(minimumCapacity: 1024)
+        return buffer
+    }
+
+    private func startTimer() {
+        refreshDate()
+        let listener = NIOLoopBound(self, eventLoop: loop)
+        timer = loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
+            listener.value.tick()
+        }
+    }
+
+    private func tick() {
+        second = Int((NIODeadline.now() - start).nanoseconds / 1_000_000_000)
+        refreshDate()
+        // Closing a connection removes it from its list at once; the loops iterate over copies.
+        for connection in connections.all { connection.checkDeadline() }
+        for connection in sniffedConnections.all { connection.checkDeadline() }
+        for negotiator in handshakes.inProgress.all { negotiator.checkDeadline() }
+    }
+
+    /// Tries to free a slot by closing the oldest unfinished TLS handshake. If the secondary protocol must always get in, a
+    /// connection that has sent nothing or is between requests may be closed as well.
+    ///
+    /// The evicted connection must stop counting immediately. One that is closed in the tick in which it was accepted would
+    /// otherwise stay listed until the next tick and block all others accepted in this one. One that is sent close_notify would
+    /// stay until it replies.
+    private func evictForNewConnection() -> Bool {
+        if let oldest = handshakes.inProgress.nextToExpire {
+            remove(oldest)
+            oldest.close()
+            return connectionCount < limits.maxConnections
+        }
+        guard secondaryProtocol?.evictsIdleConnections == true else { return false }
+        let waiting = sniffedConnections.all.filter(\.isWaiting).min { ($0.deadline, $0.sequenceNumber) < ($1.deadline, $1.sequenceNumber) }
+        // A connection with a request in service has no deadline and is never evicted.
+        let idle = connections.nextToExpire.flatMap { $0.deadline == .max ? nil : $0 }
+        if let waiting, waiting.deadline <= idle?.deadline ?? .max {
+            remove(waiting)
+            waiting.close()
+        } else {
+            idle?.closeImmediately()
+        }
+        return connectionCount < limits.maxConnections
+    }
+
+    private func recordRefusedConnection() {
+        refusedConnectionsTotal &+= 1
+        if isDraining { return }
+        if let lastLimitReportSecond, second - lastLimitReportSecond < Self.limitReportIntervalSeconds { return }
+        lastLimitReportSecond = second
+        onConnectionLimitReached?()
+    }
+
+    private func refreshDate() {
+        var time = timespec()
+        clock_gettime(CLOCK_REALTIME, &time)
+        dateLine = Array("Date: \(CivilTime(unixSeconds: Int64(time.tv_sec)).httpDate)\r\n".utf8)
+    }
+}

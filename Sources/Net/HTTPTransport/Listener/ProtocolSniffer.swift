@@ -1,0 +1,152 @@
+import NIOCore
+
+/// A protocol that shares a port with HTTP/1.1 and is recognized by a preface with which no HTTP/1.1 request starts.
+package struct SecondaryProtocol {
+    /// The first bytes of every connection. They are consumed before the protocol's handlers see any input.
+    package var preface: [UInt8]
+    /// Whether idle connections are closed at the connection limit to admit a new one, which may belong to this protocol.
+    package var evictsIdleConnections: Bool
+    /// Adds the protocol's handlers to the channel; they then receive the bytes after the preface. A thrown error closes the
+    /// connection, and so does a half-close by the client.
+    package var begin: (any Channel, AcceptedSocket) throws -> Void
+
+    package init(preface: [UInt8], evictsIdleConnections: Bool = true, begin: @escaping (any Channel, AcceptedSocket) throws -> Void) {
+        self.preface = preface
+        self.evictsIdleConnections = evictsIdleConnections
+        self.begin = begin
+    }
+}
+
+/// Describes an accepted connection to the secondary protocol.
+package struct AcceptedSocket {
+    package let isEncrypted: Bool
+    /// The common name of the verified client certificate; empty if there is none or none is required.
+    package let commonName: [UInt8]
+    /// Closes the connection immediately, discarding unsent output and without close_notify.
+    package let close: () -> Void
+
+    package init(isEncrypted: Bool, commonName: [UInt8], close: @escaping () -> Void) {
+        (self.isEncrypted, self.commonName, self.close) = (isEncrypted, commonName, close)
+    }
+}
+
+/// Selects the protocol of a new connection from its first bytes. For HTTP/1.1 it removes itself. For the secondary protocol it
+/// stays in the pipeline and forwards all events, so that the connection is still counted. Confined to the listener's event loop.
+final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, ConnectionListElement {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+
+    private enum Phase {
+        case waiting
+        /// The secondary protocol handles the connection.
+        case secondaryProtocol
+        /// HTTP/1.1 handles the connection, and this handler is being removed.
+        case handedOver
+    }
+
+    let listener: Listener
+    var position = 0
+    var sequenceNumber: UInt64 = 0
+    private let secondary: SecondaryProtocol
+    private let tlsSession: TLSSessionInfo?
+    let deadline: Int
+    private var phase = Phase.waiting
+    private var input = ByteBuffer()
+    private var context: ChannelHandlerContext?
+
+    init(listener: Listener, secondary: SecondaryProtocol, tlsSession: TLSSessionInfo?) {
+        self.listener = listener
+        self.secondary = secondary
+        self.tlsSession = tlsSession
+        deadline = listener.second + listener.limits.headTimeoutSeconds
+    }
+
+    var isWaiting: Bool {
+        if case .waiting = phase { true } else { false }
+    }
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        listener.remove(self)
+        self.context = nil
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard case .waiting = phase else { return context.fireChannelRead(data) }
+        var received = unwrapInboundIn(data)
+        if input.readableBytes == 0 {
+            input = received
+        } else {
+            input.writeBuffer(&received)
+        }
+        let count = min(input.readableBytes, secondary.preface.count)
+        guard input.readableBytesView.prefix(count).elementsEqual(secondary.preface.prefix(count)) else { return switchToHTTP(context) }
+        if count == secondary.preface.count { switchToSecondary(context) }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if case .some(.inputClosed) = event as? ChannelEvent {
+            switch phase {
+            // EOF inside the preface. This is no valid HTTP request either, but `HTTPConnection` handles the close.
+            case .waiting: return switchToHTTP(context, event)
+            case .secondaryProtocol: return context.close(promise: nil)
+            case .handedOver: break
+            }
+        }
+        context.fireUserInboundEventTriggered(event)
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        listener.remove(self)
+        context.fireChannelInactive()
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if case .waiting = phase { return context.close(promise: nil) }
+        context.fireErrorCaught(error)
+    }
+
+    /// - Parameter event: An event to fire after the buffered bytes.
+    private func switchToHTTP(_ context: ChannelHandlerContext, _ event: Any? = nil) {
+        phase = .handedOver
+        listener.remove(self)
+        do {
+            try listener.addHTTP(to: context.channel, tlsSession: tlsSession, after: self)
+        } catch {
+            return context.close(promise: nil)
+        }
+        if input.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(input)) }
+        input = ByteBuffer()
+        if let event { context.fireUserInboundEventTriggered(event) }
+        // This must come last: a removed handler cannot forward events.
+        context.pipeline.syncOperations.removeHandler(self, promise: nil)
+    }
+
+    private func switchToSecondary(_ context: ChannelHandlerContext) {
+        phase = .secondaryProtocol
+        input.moveReaderIndex(forwardBy: secondary.preface.count)
+        do {
+            let socket = AcceptedSocket(isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? []) { [weak self] in self?.close() }
+            try secondary.begin(context.channel, socket)
+        } catch {
+            return context.close(promise: nil)
+        }
+        if input.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(input)) }
+        input = ByteBuffer()
+    }
+
+    func close() {
+        if let tlsSession { tlsSession.socket.close() } else { context?.close(promise: nil) }
+    }
+
+    /// Called once a second.
+    func checkDeadline() {
+        if case .waiting = phase, listener.second > deadline { close() }
+    }
+
+    /// Graceful shutdown: closes the connection if it has no protocol yet. The secondary protocol drains its own connections.
+    func drain() {
+        if case .waiting = phase { close() }
+    }
+}

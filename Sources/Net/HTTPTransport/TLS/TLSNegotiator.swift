@@ -1,0 +1,187 @@
+import NIOCore
+import NIOSSL
+import NIOTLS
+import TLS
+
+/// Runs the TLS handshake of a new connection, applies the admission rules and hands the connection to its application protocol.
+/// It is the only place that decides whether a connection uses TLS. Confined to the listener's event loop.
+///
+/// No TLS state is allocated before the first byte arrives. A connection that does not start with a handshake is closed, or
+/// served in plaintext if the port allows both schemes.
+final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, ConnectionListElement {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+    typealias OutboundIn = ByteBuffer
+
+    private enum Phase {
+        case waiting
+        case handshaking(NIOSSLServerHandler, TLSSocketHandle)
+        /// The handshake is complete, and DNS lookups are checking the certificate against the client's address.
+        case resolvingNames(TLSSocketHandle)
+        case handedOver
+    }
+
+    let listener: Listener
+    var position = 0
+    var sequenceNumber: UInt64 = 0
+    let deadline: Int
+    private let policy: TLSPolicy
+    private let allowsPlaintext: Bool
+    private var phase = Phase.waiting
+    private var input = ByteBuffer()
+    private var isReadDeferred = false
+    /// Set when the handshake is about to fail because of a revoked certificate; the library's error does not name it.
+    private var revocationReason: String?
+    private var context: ChannelHandlerContext?
+
+    /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with it.
+    private static let handshakeByte: UInt8 = 22
+
+    init(listener: Listener, policy: TLSPolicy, allowsPlaintext: Bool) {
+        self.listener = listener
+        self.policy = policy
+        self.allowsPlaintext = allowsPlaintext
+        deadline = listener.second + listener.limits.handshakeTimeoutSeconds
+    }
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        listener.remove(self)
+        self.context = nil
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        switch phase {
+        case .waiting: handleFirstBytes(context, with: unwrapInboundIn(data))
+        // The TLS handler passes on no data before the handshake is complete.
+        case .handshaking: break
+        case .resolvingNames:
+            var received = unwrapInboundIn(data)
+            input.writeBuffer(&received)
+        case .handedOver: context.fireChannelRead(data)
+        }
+    }
+
+    func read(context: ChannelHandlerContext) {
+        if case .resolvingNames = phase { isReadDeferred = true } else { context.read() }
+    }
+
+    private func handleFirstBytes(_ context: ChannelHandlerContext, with bytes: ByteBuffer) {
+        guard let first = bytes.readableBytesView.first else { return }
+        guard first == Self.handshakeByte else {
+            guard allowsPlaintext else { return close() }
+            input = bytes
+            return handOver(from: context, tlsSession: nil)
+        }
+        do {
+            let handler = try policy.serverHandler { [weak self] reason in self?.revocationReason = reason }
+            let pipeline = context.pipeline.syncOperations
+            try pipeline.addHandler(handler, position: .before(self))
+            phase = .handshaking(handler, try TLSSocketHandle(of: handler, in: pipeline))
+            // Replay the bytes from the head of the pipeline, through the new TLS handler.
+            pipeline.fireChannelRead(NIOAny(bytes))
+        } catch {
+            close()
+        }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        switch phase {
+        case .waiting, .resolvingNames:
+            if case .some(.inputClosed) = event as? ChannelEvent { return close() }
+        case .handshaking(let handler, let socket):
+            if case .handshakeCompleted(let name) = event as? TLSUserEvent {
+                return checkAdmission(context, handler, socket, ApplicationProtocol(negotiated: name))
+            }
+            // Any cause has already been delivered to `errorCaught`.
+            if case .some(.inputClosed) = event as? ChannelEvent { return close() }
+        case .handedOver: break
+        }
+        context.fireUserInboundEventTriggered(event)
+    }
+
+    private func checkAdmission(_ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, _ socket: TLSSocketHandle, _ negotiated: ApplicationProtocol) {
+        switch negotiated {
+        // The listener recognizes HTTP/2 by its connection preface, so the ALPN result is not needed.
+        case .http1, .http2: break
+        }
+        let address = context.remoteAddress?.ipAddress
+        switch policy.checkAdmission(handler.peerCertificate, from: address) {
+        case .admitted(let info): admit(context, socket, info)
+        case .rejected(let reason): reject(reason)
+        case .needsDNSLookup(let info):
+            phase = .resolvingNames(socket)
+            let bound = NIOLoopBound(self, eventLoop: listener.loop)
+            let timeout = TimeAmount.seconds(Int64(listener.limits.handshakeTimeoutSeconds))
+            listener.sanResolver.admit(info, from: address ?? "", within: timeout).whenComplete { result in
+                let negotiator = bound.value
+                guard case .resolvingNames(let socket) = negotiator.phase, let context = negotiator.context else { return }
+                switch result {
+                case .success(.admitted(let info)): negotiator.admit(context, socket, info)
+                case .success(.rejected(let reason)): negotiator.reject(reason)
+                case .success(.needsDNSLookup), .failure: negotiator.reject(TLSPolicy.dnsTimeoutMessage)
+                }
+            }
+        }
+    }
+
+    private func admit(_ context: ChannelHandlerContext, _ socket: TLSSocketHandle, _ info: CertificateInfo?) {
+        // A certificate identifies a user only if client certificates are required, as in etcd.
+        let name = policy.settings.requiresCertificate ? info?.commonName ?? "" : ""
+        handOver(from: context, tlsSession: TLSSessionInfo(socket: socket, commonName: Array(name.utf8)))
+    }
+
+    private func handOver(from context: ChannelHandlerContext, tlsSession: TLSSessionInfo?) {
+        let buffered = input
+        input = ByteBuffer()
+        phase = .handedOver
+        listener.remove(self)
+        do {
+            try listener.startProtocol(context.channel, tlsSession: tlsSession, after: self)
+        } catch {
+            return close()
+        }
+        if buffered.readableBytes > 0 {
+            context.fireChannelRead(wrapInboundOut(buffered))
+            context.fireChannelReadComplete()
+        }
+        if isReadDeferred { context.read() }
+        // This must come last: a removed handler cannot forward events.
+        context.pipeline.syncOperations.removeHandler(self, promise: nil)
+    }
+
+    private func reject(_ reason: String) {
+        listener.reportRejectedHandshake(context?.remoteAddress, reason)
+        close()
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        switch phase {
+        case .waiting, .resolvingNames: close()
+        case .handshaking:
+            // A disconnect during the handshake is not logged, because port scanners and load balancers cause many.
+            if let reason = revocationReason ?? TLSErrorText.text(error), reason != "EOF" { listener.reportRejectedHandshake(context.remoteAddress, reason) }
+            close()
+        case .handedOver: context.fireErrorCaught(error)
+        }
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        listener.remove(self)
+        context.fireChannelInactive()
+    }
+
+    /// Closes without close_notify, since no application protocol has started yet.
+    func close() {
+        switch phase {
+        case .handshaking(_, let socket), .resolvingNames(let socket):
+            // The TLS handler has already written its alert, if any.
+            socket.close()
+        case .waiting, .handedOver: context?.close(promise: nil)
+        }
+    }
+
+    /// Called once a second.
+    func checkDeadline() { if listener.second > deadline { close() } }
+}

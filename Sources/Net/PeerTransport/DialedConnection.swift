@@ -1,0 +1,212 @@
+import HTTPTransport
+import NIOCore
+import Raft
+import Codec
+
+/// The reason a peer connection ended.
+enum ConnectionEnd: Sendable {
+    case notConnected(DialError)
+    /// The handshake was rejected by the peer, or by this member if `isLocal` is true.
+    case rejected(HandshakeRejection, peerCluster: MemberID, isLocal: Bool)
+    /// A protocol violation, timeout or I/O error.
+    case broken(String)
+    case closed
+
+    var text: String {
+        switch self {
+        case .notConnected(let error): error.text
+        case .rejected(let rejection, _, _): rejection.text
+        case .broken(let reason): reason
+        case .closed: "connection closed"
+        }
+    }
+}
+
+/// Receives the events of a `DialedConnection`, on the event loop.
+protocol DialedConnectionOwner: AnyObject {
+    /// Both sides have accepted the handshake.
+    func connectionOpened(_ connection: DialedConnection)
+    /// - Parameter body: The frame body, starting with the kind.
+    func handleFrame(_ kind: FrameKind, _ body: [UInt8], on connection: DialedConnection)
+    /// The kernel has accepted pending output, so more can be written.
+    func connectionBecameWritable(_ connection: DialedConnection)
+    /// Called once, as the last event.
+    func connectionEnded(_ connection: DialedConnection, _ end: ConnectionEnd)
+}
+
+/// An outbound peer connection: connects, exchanges handshakes, then carries frames. Confined to the event loop.
+final class DialedConnection: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
+
+    private enum Phase {
+        case connecting
+        case handshaking
+        case open
+        case ended
+    }
+
+    let url: HTTPURL
+    private let handshake: Handshake
+    private let links: PeerLinks
+    /// Weak, because the owner retains this connection.
+    private weak var owner: (any DialedConnectionOwner)?
+    private var phase = Phase.connecting
+    private var input = PeerFrameDecoder()
+    private var context: ChannelHandlerContext?
+    private var deadline: Scheduled<Void>?
+    /// The features that the peer supports; empty before its handshake.
+    private(set) var peerFeatures: Handshake.Features = []
+    /// Bytes passed to `write` so far.
+    private(set) var writtenBytes = 0
+
+    init(_ purpose: Handshake.Purpose, to member: MemberID, at url: HTTPURL, links: PeerLinks, owner: any DialedConnectionOwner) {
+        self.url = url
+        self.links = links
+        self.owner = owner
+        handshake = Handshake(purpose, from: links.identity, to: member)
+    }
+
+    func start() {
+        let connection = NIOLoopBound(self, eventLoop: links.loop)
+        PeerDialer.connect(to: url, for: handshake.purpose, on: links.loop, links.limits, links.tls).whenComplete { result in
+            let connection = connection.value
+            switch result {
+            case .failure(let error): connection.end(.notConnected(DialError(error)))
+            case .success(let channel): connection.adopt(channel)
+            }
+        }
+    }
+
+    private func adopt(_ channel: any Channel) {
+        guard case .connecting = phase else { return channel.close(promise: nil) }
+        do {
+            try channel.pipeline.syncOperations.addHandler(self)
+        } catch {
+            channel.close(promise: nil)
+            end(.closed)
+        }
+    }
+
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        if context.channel.isActive { sendHandshake(context) }
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+
+    func channelActive(context: ChannelHandlerContext) {
+        sendHandshake(context)
+        context.fireChannelActive()
+    }
+
+    private func sendHandshake(_ context: ChannelHandlerContext) {
+        guard case .connecting = phase else { return }
+        phase = .handshaking
+        var first = ByteBuffer(bytes: Handshake.preface)
+        first.writeImmutableBuffer(Frame.wrap(.handshake) { handshake.encode(into: &$0) })
+        context.writeAndFlush(wrapOutboundOut(first), promise: nil)
+        let connection = NIOLoopBound(self, eventLoop: links.loop)
+        deadline = links.loop.scheduleTask(in: .seconds(Int64(links.limits.handshakeTimeoutSeconds))) {
+            connection.value.end(.broken("handshake timed out"))
+        }
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if case .ended = phase { return }
+        input.append(unwrapInboundIn(data))
+        while true {
+            let maxBytes: Int
+            switch phase {
+            case .connecting, .handshaking: maxBytes = PeerLimits.maxHandshakeBytes
+            case .open: maxBytes = PeerLimits.maxSnapshotHeaderBytes
+            case .ended: return
+            }
+            switch input.next(maxBytes: maxBytes) {
+            case .incomplete: return
+            case .invalid(let error): return end(.broken(error.text))
+            case .unknown(let kind): return end(.broken(PeerFrameError.unknownKindMessage(kind)))
+            case .frame(let kind, let body): handleFrame(kind, body)
+            }
+        }
+    }
+
+    private func handleFrame(_ kind: FrameKind, _ body: [UInt8]) {
+        guard case .handshaking = phase else {
+            owner?.handleFrame(kind, body, on: self)
+            return
+        }
+        guard kind == .handshakeReply, let reply = HandshakeReply(body) else { return end(.broken("expected a handshake reply")) }
+        let cluster = reply.handshake.cluster
+        if let rejection = reply.rejection { return end(.rejected(rejection, peerCluster: cluster, isLocal: false)) }
+        if let rejection = links.rejection(of: reply.handshake, expected: handshake.to) {
+            return end(.rejected(rejection, peerCluster: cluster, isLocal: true))
+        }
+        deadline?.cancel()
+        phase = .open
+        peerFeatures = reply.handshake.features
+        owner?.connectionOpened(self)
+    }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        if case .open = phase, context.channel.isWritable { owner?.connectionBecameWritable(self) }
+        context.fireChannelWritabilityChanged()
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        end(.closed)
+        context.fireChannelInactive()
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if let error = error as? IOError {
+            end(.broken(DialError(error).text))
+        } else {
+            end(.closed)
+        }
+    }
+
+    func end(_ reason: ConnectionEnd) {
+        if case .ended = phase { return }
+        phase = .ended
+        deadline?.cancel()
+        input = PeerFrameDecoder()
+        context?.close(promise: nil)
+        let owner = owner
+        self.owner = nil
+        owner?.connectionEnded(self, reason)
+    }
+
+    /// Closes without notifying the owner.
+    func abandon() {
+        owner = nil
+        end(.closed)
+    }
+
+    // MARK: Sending (frames are discarded unless the connection is open)
+
+    func write(_ frame: ByteBuffer) {
+        guard case .open = phase, let context else { return }
+        writtenBytes += frame.readableBytes
+        context.write(wrapOutboundOut(frame), promise: nil)
+    }
+
+    func flush() { context?.flush() }
+
+    /// Calls `sent` with true once the kernel has accepted the bytes, or with false if it never will.
+    func send(_ frame: ByteBuffer, sent: @escaping (Bool) -> Void) {
+        guard case .open = phase, let context else { return sent(false) }
+        let sent = NIOLoopBound(sent, eventLoop: links.loop)
+        let promise = context.eventLoop.makePromise(of: Void.self)
+        promise.futureResult.whenComplete { result in
+            if case .success = result { sent.value(true) } else { sent.value(false) }
+        }
+        context.writeAndFlush(wrapOutboundOut(frame), promise: promise)
+    }
+
+    /// False while the channel's write buffer is above its watermark.
+    var isWritable: Bool { context?.channel.isWritable ?? false }
+
+    /// Bytes that the kernel has not accepted yet.
+    var unsentBytes: Int { (try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
+}

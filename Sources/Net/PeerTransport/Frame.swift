@@ -1,0 +1,113 @@
+import NIOCore
+import Codec
+
+/// The type of a frame, stored in the first byte of its body. The raw values are part of the wire format; never renumber them.
+enum FrameKind: UInt8, Sendable {
+    case handshake = 1
+    case handshakeReply = 2
+    /// Consecutive messages encoded by `PeerMessageCodec`.
+    case messages = 3
+    /// A 64-bit value that the peer echoes in a pong.
+    case ping = 4
+    case pong = 5
+    case snapshotHeader = 6
+    case snapshotReply = 7
+    case snapshotChunk = 8
+    case snapshotEnd = 9
+    /// The leader's wall clock, nanoseconds since 1970 UTC.
+    case time = 10
+    /// The sender's peer URLs: a count byte followed by the URLs.
+    case addresses = 11
+    /// A fragment of a `messages` body without its kind: a byte that is 1 for the last fragment and otherwise 0, then the data.
+    /// Fragments are sent in order, never interleaved with those of another body, and only to peers whose handshake has
+    /// `Features.parts`.
+    case part = 12
+    /// The sender's disk was full and has free space again. No payload.
+    case diskSpaceAvailable = 13
+}
+
+/// The peer protocol's framing: body length (u32, little-endian), CRC32C of the body (likewise), then the body.
+enum Frame {
+    static let headerBytes = 8
+
+    /// - Parameter body: The frame body, starting with the kind.
+    static func wrap(_ body: [UInt8]) -> ByteBuffer {
+        var checksum = CRC32C()
+        checksum.update(body)
+        var frame = ByteBuffer()
+        frame.reserveCapacity(headerBytes + body.count)
+        frame.writeInteger(UInt32(clamping: body.count), endianness: .little)
+        frame.writeInteger(checksum.value, endianness: .little)
+        frame.writeBytes(body)
+        return frame
+    }
+
+    static func wrap(_ kind: FrameKind, _ fill: (inout ByteWriter) -> Void) -> ByteBuffer {
+        var writer = ByteWriter()
+        writer.write(kind.rawValue)
+        fill(&writer)
+        return wrap(writer.bytes)
+    }
+}
+
+/// The reason a frame is invalid.
+enum PeerFrameError: Equatable, Sendable {
+    case tooLong(UInt32)
+    case checksum
+    case empty
+
+    var text: String {
+        switch self {
+        case .tooLong(let count): "frame of \(count) bytes is too long"
+        case .checksum: "frame checksum mismatch"
+        case .empty: "empty frame"
+        }
+    }
+
+    static func unknownKindMessage(_ kind: UInt8) -> String { "frame of unknown kind \(kind)" }
+}
+
+/// Buffers socket input and extracts frames. Memory grows with the bytes received, not with the announced length.
+struct PeerFrameDecoder {
+    enum Next {
+        case incomplete
+        /// The body starts with the kind.
+        case frame(FrameKind, [UInt8])
+        /// A complete frame with a valid checksum, of a kind that this version does not know.
+        case unknown(UInt8)
+        case invalid(PeerFrameError)
+    }
+
+    private var input = ByteBuffer()
+
+    var isEmpty: Bool { input.readableBytes == 0 }
+
+    mutating func append(_ buffer: ByteBuffer) {
+        var buffer = buffer
+        if input.readableBytes == 0 {
+            input = buffer
+        } else {
+            if input.readerIndex > 64 << 10 { input.discardReadBytes() }
+            input.writeBuffer(&buffer)
+        }
+    }
+
+    mutating func next(maxBytes: Int) -> Next {
+        guard let length = input.getInteger(at: input.readerIndex, endianness: .little, as: UInt32.self) else {
+            if input.readableBytes == 0 { input = ByteBuffer() }
+            return .incomplete
+        }
+        guard length > 0 else { return .invalid(.empty) }
+        guard Int(length) <= maxBytes else { return .invalid(.tooLong(length)) }
+        guard input.readableBytes >= Frame.headerBytes + Int(length),
+            let checksum = input.getInteger(at: input.readerIndex + 4, endianness: .little, as: UInt32.self)
+        else { return .incomplete }
+        input.moveReaderIndex(forwardBy: Frame.headerBytes)
+        guard let body = input.readBytes(length: Int(length)), let first = body.first else { return .invalid(.empty) }
+        var actual = CRC32C()
+        actual.update(body)
+        guard actual.value == checksum else { return .invalid(.checksum) }
+        guard let kind = FrameKind(rawValue: first) else { return .unknown(first) }
+        return .frame(kind, body)
+    }
+}

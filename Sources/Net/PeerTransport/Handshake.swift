@@ -1,0 +1,166 @@
+import HTTPTransport
+import Raft
+import Codec
+
+/// The identity that this member presents in every handshake.
+package struct PeerIdentity: Equatable, Sendable {
+    package var cluster: MemberID
+    package var member: MemberID
+    package var serverVersion: String
+    /// The lowest cluster version that this server can work with.
+    package var minimumVersion: String
+
+    package init(cluster: MemberID, member: MemberID, serverVersion: String, minimumVersion: String) {
+        self.cluster = cluster
+        self.member = member
+        self.serverVersion = serverVersion
+        self.minimumVersion = minimumVersion
+    }
+}
+
+/// The first frame that each side sends on a peer connection.
+package struct Handshake: Equatable, Sendable {
+    /// The use of the connection. The raw values are part of the wire format; never renumber them.
+    package enum Purpose: UInt8, Sendable {
+        case messages = 1
+        case snapshot = 2
+    }
+
+    /// The bytes before the first frame of every connection. No HTTP request starts with them.
+    package static let preface = Array("ETCLITE/PEER/1\r\n".utf8)
+    package static let protocolVersion: UInt8 = 1
+
+    package var protocolVersion = Handshake.protocolVersion
+    package var purpose: Purpose
+    package var cluster: MemberID
+    package var from: MemberID
+    package var to: MemberID
+    package var serverVersion: String
+    package var minimumVersion: String
+    /// The optional features that the sender supports. Older versions omit the field.
+    package var features = Features.supported
+
+    /// Protocol extensions that a member supports. The raw values are part of the wire format.
+    package struct Features: OptionSet, Sendable {
+        package let rawValue: UInt8
+
+        package init(rawValue: UInt8) { self.rawValue = rawValue }
+
+        /// Frames of kind `part`.
+        package static let parts = Features(rawValue: 1)
+        /// Entries that change users and roles.
+        package static let auth = Features(rawValue: 2)
+        /// Messages that query and report the results of requests.
+        package static let outcomes = Features(rawValue: 4)
+        /// Entries of the MVCC store, and messages about its leases.
+        package static let mvcc = Features(rawValue: 8)
+        /// Messages with digests of the sender's state.
+        package static let stateReports = Features(rawValue: 16)
+        /// Entries with a lease checkpoint.
+        package static let leaseCheckpoints = Features(rawValue: 64)
+        static let supported: Features = [.parts, .auth, .outcomes, .mvcc, .stateReports, .leaseCheckpoints]
+    }
+
+    package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {
+        self.purpose = purpose
+        cluster = identity.cluster
+        from = identity.member
+        to = member
+        serverVersion = identity.serverVersion
+        minimumVersion = identity.minimumVersion
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(protocolVersion)
+        writer.write(purpose.rawValue)
+        writer.write(cluster.value)
+        writer.write(from.value)
+        writer.write(to.value)
+        writer.write(Array(serverVersion.utf8))
+        writer.write(Array(minimumVersion.utf8))
+        writer.write(features.rawValue)
+    }
+
+    /// Fails for malformed input. Fields that a newer version appends are ignored.
+    init?(from reader: inout ByteReader) {
+        guard let version = reader.readByte(), let purpose = reader.readByte().flatMap({ Purpose(rawValue: $0) }),
+            let cluster = reader.readWord(), let from = reader.readWord(), let to = reader.readWord(),
+            let serverVersion = PeerText.read(from: &reader), let minimumVersion = PeerText.read(from: &reader)
+        else { return nil }
+        protocolVersion = version
+        self.purpose = purpose
+        self.cluster = MemberID(cluster)
+        self.from = MemberID(from)
+        self.to = MemberID(to)
+        self.serverVersion = serverVersion
+        self.minimumVersion = minimumVersion
+        features = Features(rawValue: reader.readByte() ?? 0)
+    }
+}
+
+/// The reason one member rejects another's handshake.
+package struct HandshakeRejection: Equatable, Sendable {
+    /// The raw values are part of the wire format; never renumber them.
+    package enum Reason: UInt8, Sendable {
+        /// The protocol version or the server version is incompatible.
+        case incompatibleVersion = 1
+        case clusterMismatch = 2
+        /// The sender has been removed from the cluster and must stop.
+        case senderRemoved = 3
+        case senderNotFound = 4
+        /// The dialed address belongs to a different member.
+        case toMismatch = 5
+        /// Temporarily unavailable; the sender should retry.
+        case busy = 6
+        /// A reason that this version does not know.
+        case other = 255
+    }
+
+    package var reason: Reason
+    /// A single-line description for the log.
+    package var text: String
+
+    package init(_ reason: Reason, _ text: String) {
+        self.reason = reason
+        self.text = text
+    }
+}
+
+/// The response to a handshake: the responder's own handshake and an optional rejection.
+struct HandshakeReply: Equatable, Sendable {
+    var handshake: Handshake
+    var rejection: HandshakeRejection?
+
+    var frame: [UInt8] {
+        var writer = ByteWriter()
+        writer.write(FrameKind.handshakeReply.rawValue)
+        writer.write(rejection?.reason.rawValue ?? 0)
+        writer.write(PeerText.bytes(rejection?.text ?? ""))
+        handshake.encode(into: &writer)
+        return writer.bytes
+    }
+
+    init(handshake: Handshake, rejection: HandshakeRejection?) {
+        self.handshake = handshake
+        self.rejection = rejection
+    }
+
+    /// - Parameter bytes: The frame body, including the kind.
+    init?(_ bytes: [UInt8]) {
+        var reader = ByteReader(bytes, from: 1)
+        guard let status = reader.readByte(), let text = PeerText.read(from: &reader), let handshake = Handshake(from: &reader)
+        else { return nil }
+        self.handshake = handshake
+        rejection = status == 0 ? nil : HandshakeRejection(HandshakeRejection.Reason(rawValue: status) ?? .other, text)
+    }
+}
+
+/// Strings exchanged with peers. They are limited in length and sanitized on reading, to prevent log injection.
+enum PeerText {
+    static func bytes(_ text: String) -> [UInt8] { Array(text.utf8.prefix(PeerLimits.maxTextBytes)) }
+
+    static func read(from reader: inout ByteReader) -> String? {
+        guard let bytes = reader.readString(), bytes.count <= PeerLimits.maxTextBytes else { return nil }
+        return String(decoding: bytes.map { (0x20..<0x7f).contains($0) ? $0 : UInt8(ascii: "?") }, as: UTF8.self)
+    }
+}

@@ -1,0 +1,72 @@
+import NIOCore
+import Codec
+
+/// Limits on the memory and time that peers can make each other spend.
+package struct PeerLimits: Sendable {
+    /// Size limit of a frame; a larger one closes its connection. It is several times the largest client request (10 MiB).
+    package var maxFrameBytes = 64 << 20
+    /// Limit on the bytes queued for one peer, in the send queue and the channel. Further messages are dropped.
+    package var maxQueueBytes = 64 << 20
+    /// Timeout of the TCP connect, for a host that does not respond at all.
+    package var connectTimeoutMilliseconds = 2000
+    /// Time from connecting to the end of the handshake.
+    package var handshakeTimeoutSeconds = 5
+    /// Time without progress, despite pings, after which a connection is closed.
+    package var idleTimeoutSeconds = 15
+    /// Reconnect backoff: the first retry is immediate, then the delay doubles from the minimum to the maximum, with 25 % jitter.
+    package var minReconnectMilliseconds = 10
+    package var maxReconnectMilliseconds = 500
+    /// The unit in which a snapshot is read, sent and written. Two chunks are in flight at a time.
+    package var maxChunkBytes = 256 << 10
+    /// Time without progress after which a snapshot transfer fails.
+    package var transferIdleTimeoutSeconds = 60
+    /// Time from the last byte of a snapshot to the receiver's reply. The receiver may have to read the whole file.
+    package var transferReplyTimeoutSeconds = 600
+    /// Minimum interval between identical log events about one peer.
+    package var logIntervalSeconds = 60
+
+    package init() {}
+
+    /// The largest `EntryPayload.size` that can be sent to a member, in a frame of its own. The storage limit is higher: a log
+    /// row holds one entry and an event the values of two, while SQLite allows 1,000,000,000 bytes per row.
+    package var maxEntryBytes: Int {
+        maxFrameBytes - Frame.headerBytes - PeerMessageCodec.maxMessageOverhead - PeerMessageCodec.maxEntryOverhead
+    }
+
+    /// Size limit of a handshake or its reply.
+    static let maxHandshakeBytes = 4 << 10
+    /// Size limit of a string in a handshake, such as a version or a reason.
+    static let maxTextBytes = 256
+    /// Limit on peers that have introduced themselves but are not in the local membership.
+    static let maxUnknownPeers = 16
+    /// Limits on the addresses that a member announces.
+    static let maxAddresses = 16
+    static let maxAddressBytes = 1024
+    /// Size limit of a snapshot's header, reply and end frames.
+    static let maxSnapshotHeaderBytes = 64 << 10
+    /// Limit on received snapshot bytes waiting to be written; above it reading stops.
+    static let maxUnwrittenBytes = 512 << 10
+    /// Larger messages are split into parts of this size, between which other frames fit. The kernel's and the channel's buffers
+    /// hold little more, so this size, not that of the message, bounds the delay of a heartbeat on a slow link.
+    static let partBytes = 32 << 10
+    static let writeHighWatermark = 64 << 10
+    static let maxKernelUnsentBytes = 32 << 10
+    /// `TCP_USER_TIMEOUT`: the network is considered down when data stays unacknowledged this long. The kernel would otherwise
+    /// retransmit at ever longer intervals and notice a recovery late. A slow or stopped member is not affected, because its
+    /// kernel still acknowledges.
+    static let tcpUserTimeoutMilliseconds = 3000
+    /// Limit on the bytes sent to one peer per event-loop tick.
+    static let maxBytesPerTick = 1 << 20
+    /// A batch of small messages is sent once it reaches this size.
+    static let batchBytesTarget = 256 << 10
+    /// The frame size limit for a peer that is not a known member. It may still be the leader and send large entries.
+    static let maxUnknownPeerFrameBytes = 16 << 20
+    /// Limit on inbound connections. Before its handshake, each buffers at most `maxHandshakeBytes`.
+    static let maxAcceptedConnections = 256
+    /// The most messages that this member writes per frame; `PeerMessageCodec` has its own limit for reading.
+    static let frameMessagesTarget = 1 << 14
+    /// A batch buffer retains its capacity up to this size.
+    static let maxRetainedBatchBytes = 256 << 10
+    /// Bounds the log rate limiter, because untrusted clients can invent any number of member IDs.
+    static let maxLogRateLimiterKeys = 256
+}

@@ -1,0 +1,225 @@
+import HTTPTransport
+import NIOCore
+import Raft
+import Codec
+
+/// The connection state for one peer: the outbound stream, the inbound stream and reconnection. Messages are dropped, not queued,
+/// while there is no connection. Confined to the event loop.
+///
+/// This file handles connecting and disconnecting; `PeerLink+Messages.swift` handles sending.
+final class PeerLink: DialedConnectionOwner {
+    private enum Phase {
+        case waiting(Scheduled<Void>)
+        case dialing(DialedConnection)
+        case open(DialedConnection, since: NIODeadline)
+        /// There is no usable URL, or the link is closed.
+        case idle
+    }
+
+    let member: MemberID
+    /// The inbound stream from the peer.
+    var incoming: AcceptedConnection?
+    var statistics: PeerStatistics
+    /// The URLs to dial: those from the membership, then those that the peer has announced.
+    private(set) var urls: [HTTPURL] = []
+    private var memberURLs: [HTTPURL] = []
+    private var announcedURLs: [HTTPURL] = []
+    let links: PeerLinks
+    private var phase = Phase.idle
+    /// Set when the peer has been removed or the transport has closed.
+    private var isClosed = false
+    private var backoff: ReconnectBackoff
+    /// The state of the current pass over `urls`.
+    private var urlIndex = 0
+    private var refusedURLs = 0
+    private var failureDetector = FailureDetector()
+
+    // Messages: see `PeerLink+Messages`.
+    var sendQueue = PeerSendQueue()
+    var isPumping = false
+    /// The channel's unsent bytes, as last queried plus later writes.
+    var unsentBytes = 0
+    var silentSeconds = 0
+    /// As of the last check: the total bytes that the socket had accepted, and whether there was a backlog.
+    var acceptedAtLastCheck = 0
+    var hadBacklog = false
+
+    init(member: MemberID, links: PeerLinks) {
+        self.member = member
+        self.links = links
+        statistics = PeerStatistics(member: member)
+        backoff = ReconnectBackoff(links.limits)
+    }
+
+    var isOpen: Bool { open != nil }
+
+    /// The outbound stream to the peer.
+    var open: DialedConnection? {
+        if case .open(let connection, _) = phase { connection } else { nil }
+    }
+
+    var openSince: NIODeadline? {
+        if case .open(_, let since) = phase { since } else { nil }
+    }
+
+    var currentStatistics: PeerStatistics {
+        var current = statistics
+        current.connectedFor = openSince.map { NIODeadline.now() - $0 }
+        current.hasIncoming = incoming != nil
+        if let open { current.bytesUnsent = open.unsentBytes + sendQueue.bytes }
+        return current
+    }
+
+    // MARK: Connecting
+
+    /// Sets the URLs from the cluster membership.
+    func setMemberURLs(_ urls: [HTTPURL]) {
+        memberURLs = urls
+        updateURLs()
+    }
+
+    /// Sets the URLs that the peer has announced. They may be newer than the local membership, and if the peer is the leader, it
+    /// cannot replicate its move to this member unless this member can respond.
+    func setAnnouncedURLs(_ urls: [HTTPURL]) {
+        announcedURLs = urls
+        updateURLs()
+    }
+
+    private func updateURLs() {
+        let urls = memberURLs + announcedURLs.filter { !memberURLs.contains($0) }
+        guard urls != self.urls else { return }
+        self.urls = urls
+        switch phase {
+        // Keep the connection: the peer has identified itself, and a member keeps its old address until it restarts.
+        case .open: return
+        case .dialing(let connection): connection.abandon()
+        case .waiting(let task): task.cancel()
+        case .idle: break
+        }
+        phase = .idle
+        backoff.reset()
+        dialFirst()
+    }
+
+    /// Skips the backoff, because the peer has just connected or disconnected.
+    func dialNow() {
+        guard case .waiting(let task) = phase else { return }
+        task.cancel()
+        dialFirst()
+    }
+
+    private func dialFirst() {
+        urlIndex = 0
+        refusedURLs = 0
+        dial()
+    }
+
+    private func dial() {
+        guard !isClosed, urls.indices.contains(urlIndex) else {
+            phase = .idle
+            return
+        }
+        let connection = DialedConnection(.messages, to: member, at: urls[urlIndex], links: links, owner: self)
+        phase = .dialing(connection)
+        connection.start()
+    }
+
+    /// Schedules a new pass over the URLs, or the next URL of this pass.
+    private func dial(in wait: TimeAmount, newRound: Bool) {
+        let link = NIOLoopBound(self, eventLoop: links.loop)
+        phase = .waiting(
+            links.loop.scheduleTask(in: wait) { if newRound { link.value.dialFirst() } else { link.value.dial() } })
+    }
+
+    func connectionOpened(_ connection: DialedConnection) {
+        guard case .dialing(let dialed) = phase, dialed === connection else { return }
+        phase = .open(connection, since: .now())
+        dropQueuedMessages()
+        failureDetector.connected()
+        statistics.connectsTotal += 1
+        sendTime()
+        sendAddresses()
+        links.logEvent(.active(member))
+        links.event(.linkUp(member))
+    }
+
+    func connectionEnded(_ connection: DialedConnection, _ end: ConnectionEnd) {
+        switch phase {
+        case .dialing(let dialed) where dialed === connection: dialFailed(connection, end)
+        case .open(let open, let since) where open === connection:
+            if NIODeadline.now() - since >= .seconds(1) { backoff.reset() }
+            dropQueuedMessages()
+            failureDetector.disconnected(isAnotherOpen: incoming != nil)
+            dial(in: backoff.next(), newRound: true)
+            reportLinkLost(end)
+        case .waiting, .dialing, .open, .idle: return
+        }
+    }
+
+    private func dialFailed(_ connection: DialedConnection, _ end: ConnectionEnd) {
+        urlIndex += 1
+        switch end {
+        case .notConnected(let error) where error.isRefused: refusedURLs += 1
+        // A different member listens at this URL, which counts as a refused connection.
+        case .rejected(let rejection, _, _) where rejection.reason == .toMismatch: refusedURLs += 1
+        case .rejected: backoff.jumpToMaxDelay()
+        case .notConnected, .broken, .closed: break
+        }
+        let isRoundOver = urlIndex >= urls.count
+        let isDown = isRoundOver && failureDetector.recordDialRound(allRefused: refusedURLs == urls.count)
+        dial(in: isRoundOver ? backoff.next() : .zero, newRound: isRoundOver)
+        report(end, at: connection.url)
+        if isDown, !isClosed { links.event(.memberDown(member)) }
+    }
+
+    private func report(_ end: ConnectionEnd, at url: HTTPURL) {
+        switch end {
+        case .rejected(let rejection, let peerCluster, let isLocal):
+            links.logEvent(.rejectedBy(member, rejection, peerCluster: peerCluster, local: links.identity))
+            if !isLocal, rejection.reason == .senderRemoved { links.event(.removedFromCluster(by: member)) }
+        case .notConnected, .broken, .closed: links.logEvent(.unreachable(member, url: url.text, reason: end.text))
+        }
+    }
+
+    /// Reports that the outbound stream has closed. The next dial is already scheduled.
+    private func reportLinkLost(_ end: ConnectionEnd) {
+        guard !isClosed else { return }
+        links.logEvent(.inactive(member, reason: end.text))
+        links.event(.linkLost(member, .outgoing))
+    }
+
+    // MARK: Inbound stream
+
+    func incomingBegan(_ connection: AcceptedConnection) {
+        let previous = incoming
+        incoming = connection
+        failureDetector.connected()
+        // The newest connection wins; the peer has abandoned the older one.
+        previous?.close()
+        dialNow()
+    }
+
+    func incomingEnded(_ connection: AcceptedConnection) {
+        guard incoming === connection else { return }
+        incoming = nil
+        failureDetector.disconnected(isAnotherOpen: isOpen)
+        // Dialing at once distinguishes a dead process from a lost connection.
+        dialNow()
+        links.event(.linkLost(member, .incoming))
+    }
+
+    /// Closes the link without reporting any event.
+    func close() {
+        isClosed = true
+        switch phase {
+        case .waiting(let task): task.cancel()
+        case .dialing(let connection), .open(let connection, _): connection.abandon()
+        case .idle: break
+        }
+        phase = .idle
+        dropQueuedMessages()
+        let incoming = incoming
+        self.incoming = nil
+        incoming?.close()
+    }
+}

@@ -1,0 +1,195 @@
+import NIOCore
+import Raft
+import Codec
+
+/// Receives one snapshot from one connection into a file. File operations run off the event loop, one at a time. An aborted
+/// transfer leaves no file behind. Confined to the event loop.
+final class SnapshotReceiver {
+    private enum Phase {
+        case header
+        case chunks
+        /// The end frame has arrived and its step is queued.
+        case finishing
+        /// The file has been passed to the owner.
+        case handedOver
+        case finished
+    }
+
+    private enum Step {
+        case create
+        case write([UInt8])
+        case finish(SnapshotEnd)
+    }
+
+    private let links: PeerLinks
+    private let member: MemberID
+    /// Weak, because the connection retains this receiver.
+    private weak var connection: AcceptedConnection?
+    private var phase = Phase.header
+    private var header: SnapshotHeader?
+    private var file: IncomingFile?
+    private var steps: [Step] = []
+    private var isBusy = false
+    private var unwrittenBytes = 0
+    private var announcedBytes: UInt64 = 0
+    private var receivedBytes: UInt64 = 0
+
+    init(links: PeerLinks, connection: AcceptedConnection, from member: MemberID) {
+        self.links = links
+        self.connection = connection
+        self.member = member
+    }
+
+    /// Whether too many received bytes are waiting to be written.
+    var isBacklogged: Bool { unwrittenBytes > PeerLimits.maxUnwrittenBytes }
+
+    /// Whether the transfer is waiting for this side rather than for the sender.
+    var isWorking: Bool {
+        switch phase {
+        case .header, .chunks: isBusy
+        case .finishing, .handedOver: true
+        case .finished: false
+        }
+    }
+
+    func handleFrame(_ kind: FrameKind, _ body: [UInt8]) {
+        var reader = ByteReader(body, from: 1)
+        switch (phase, kind) {
+        case (.header, .snapshotHeader):
+            guard let header = SnapshotHeader(from: &reader) else { return failTransfer("malformed snapshot header") }
+            begin(header)
+        case (.chunks, .snapshotChunk):
+            let count = body.count - 1
+            guard count > 0, UInt64(count) <= announcedBytes - receivedBytes else {
+                return failTransfer("received more data than announced")
+            }
+            receivedBytes += UInt64(count)
+            unwrittenBytes += count
+            add(.write(body))
+        case (.chunks, .snapshotEnd):
+            guard let end = SnapshotEnd(from: &reader), end.bytes == announcedBytes, receivedBytes == announcedBytes else {
+                return failTransfer("received less data than announced")
+            }
+            phase = .finishing
+            add(.finish(end))
+        case (.handedOver, _), (.finished, _): return
+        default: failTransfer("unexpected frame of kind \(kind.rawValue)")
+        }
+    }
+
+    private func begin(_ header: SnapshotHeader) {
+        guard let directory = links.transferDirectory else { return reject("this member does not accept snapshots") }
+        guard links.receiver == nil else { return reject("another snapshot is being received") }
+        if let reason = links.handlers.snapshotOffered(header, member) { return reject(reason) }
+        links.receiver = self
+        self.header = header
+        announcedBytes = header.bytes
+        let name = "snapshot-\(header.position.term)-\(header.position.index)-\(links.nextSnapshotNumber())"
+        file = IncomingFile(directory: directory, name: name)
+        phase = .chunks
+        links.logEvent(.snapshotReceiving(member, header.position, bytes: header.bytes))
+        add(.create)
+    }
+
+    // MARK: File operations
+
+    private func add(_ step: Step) {
+        steps.append(step)
+        advance()
+    }
+
+    private func advance() {
+        guard !isBusy, !steps.isEmpty, let file else { return }
+        isBusy = true
+        let step = steps.removeFirst()
+        links.offLoop({ () throws -> String? in
+            switch step {
+            case .create: try file.create()
+            case .write(let bytes): try file.write(bytes)
+            case .finish(let end): return try file.finish(end)
+            }
+            return nil
+        }) { [self] result in
+            isBusy = false
+            handleStepResult(step, result)
+        }
+    }
+
+    private func handleStepResult(_ step: Step, _ result: Result<String?, any Error>) {
+        if case .finished = phase { return cleanUp(after: result) }
+        switch result {
+        case .failure(let error):
+            links.logEvent(.snapshotReceiveFailed(member, reason: "\(error)"))
+            reject("\(error)")
+        case .success(let path):
+            switch step {
+            case .create: connection?.send(Frame.wrap(SnapshotReply.frame(nil)))
+            case .write(let bytes):
+                unwrittenBytes -= bytes.count - 1
+                if !isBacklogged { connection?.resumeReading() }
+            case .finish: if let path { handOver(path) }
+            }
+            advance()
+        }
+    }
+
+    private func handOver(_ path: String) {
+        guard let header else { return }
+        phase = .handedOver
+        file = nil
+        links.logEvent(.snapshotReceived(member, header.position, bytes: header.bytes))
+        links.handlers.snapshotReceived(header, member, path) { [self] rejection in
+            guard case .handedOver = phase else { return }
+            phase = .finished
+            links.receiver = nil
+            connection?.send(Frame.wrap(SnapshotReply.frame(rejection)))
+            connection?.closeAfterSending()
+        }
+    }
+
+    // MARK: Failures
+
+    /// Sends a rejection and ends the transfer.
+    private func reject(_ reason: String) {
+        connection?.send(Frame.wrap(SnapshotReply.frame(reason)))
+        connection?.closeAfterSending()
+        abandon()
+    }
+
+    private func failTransfer(_ reason: String) {
+        links.logEvent(.snapshotReceiveFailed(member, reason: reason))
+        connection?.send(Frame.wrap(SnapshotReply.frame(reason)))
+        connection?.closeAfterSending()
+        abandon()
+    }
+
+    func connectionEnded(_ reason: String) {
+        switch phase {
+        case .header, .finished, .handedOver: break
+        case .chunks, .finishing: links.logEvent(.snapshotReceiveFailed(member, reason: reason))
+        }
+        if case .handedOver = phase { return }
+        abandon()
+    }
+
+    private func abandon() {
+        if case .finished = phase { return }
+        phase = .finished
+        steps = []
+        if !isBusy { cleanUp(after: .success(nil)) }
+    }
+
+    /// Runs after the last step: removes the file, then admits the next snapshot.
+    private func cleanUp(after result: Result<String?, any Error>) {
+        guard let file else { return releaseSlot() }
+        self.file = nil
+        // The last step may have renamed the file, and the owner does not know the new name.
+        let completePath = (try? result.get()) ?? nil
+        links.offLoop({
+            file.discard()
+            if let completePath { IncomingFile.remove(completePath) }
+        }) { [self] _ in releaseSlot() }
+    }
+
+    private func releaseSlot() { if links.receiver === self { links.receiver = nil } }
+}

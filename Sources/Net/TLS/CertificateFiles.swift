@@ -1,0 +1,75 @@
+/// The key pair, CA file and CRL of one `TLSPolicy`. Each is reloaded independently, so an invalid one does not block the others.
+struct CertificateFiles: Sendable {
+    private let settings: TLSSettings
+    /// Holds nil if no certificate is configured.
+    private var keyPairSource: ReloadableFile<KeyPair?>
+    private var trustRootsSource: ReloadableFile<TrustRoots>
+    private var revocationSource: ReloadableFile<RevocationList?>
+
+    var keyPair: KeyPair? { keyPairSource.value }
+    var trustRoots: TrustRoots { trustRootsSource.value }
+    /// Nil if no CRL is configured.
+    var revocations: RevocationList? { revocationSource.value }
+
+    /// - Throws: A one-sentence error that names the first unusable file.
+    init(_ settings: TLSSettings) throws(TLSError) {
+        self.settings = settings
+        if let file = settings.trustedCAFile {
+            trustRootsSource = try ReloadableFile([file]) { () throws(TLSError) in try TrustRoots(file: file) }
+        } else {
+            trustRootsSource = ReloadableFile(constant: .system)
+        }
+        let trustRoots = trustRootsSource.value
+        if let file = settings.revocationFile {
+            revocationSource = try ReloadableFile([file]) { () throws(TLSError) in try RevocationList(file: file, trustRoots) }
+        } else {
+            revocationSource = ReloadableFile(constant: nil)
+        }
+        if let (certificate, key) = settings.keyPairFiles {
+            keyPairSource = try ReloadableFile([certificate, key]) { () throws(TLSError) in try KeyPair(certificate, key) }
+        } else {
+            keyPairSource = ReloadableFile(constant: nil)
+        }
+    }
+
+    /// Reloads the files that have changed, or all of them if `force` is set.
+    mutating func reload(force: Bool) -> TLSPolicy.ReloadOutcome {
+        var outcome = TLSPolicy.ReloadOutcome.unchanged
+        if let (certificate, key) = settings.keyPairFiles {
+            let keyPairResult = keyPairSource.reload(force: force) { () throws(TLSError) in
+                let keyPair = try KeyPair(certificate, key)
+                // Every handshake would fail with this certificate, while the previous one may still be valid.
+                if let problem = keyPair.leaf.validityError(at: CertificateTime.now()) { throw TLSError("\(certificate): \(problem)") }
+                return keyPair
+            }
+            outcome.record(keyPairResult, Self.describe(keyPair?.leaf, certificate))
+        }
+        var hasNewTrustRoots = false
+        if let file = settings.trustedCAFile {
+            let trustRootsResult = trustRootsSource.reload(force: force) { () throws(TLSError) in try TrustRoots(file: file) }
+            if case .reloaded = trustRootsResult { hasNewTrustRoots = true }
+            outcome.record(trustRootsResult, "CA certificates in \(file)")
+        }
+        if let file = settings.revocationFile {
+            // The CAs sign the CRLs, so new CAs require verifying the CRLs again.
+            let trustRoots = trustRoots
+            let revocationResult = revocationSource.reload(force: force || hasNewTrustRoots) { () throws(TLSError) in try RevocationList(file: file, trustRoots) }
+            outcome.record(revocationResult, "revocation list \(file)")
+        }
+        return outcome
+    }
+
+    private static func describe(_ leaf: CertificateInfo?, _ file: String) -> String {
+        leaf.map { "certificate \($0.subject) in \(file), valid until \(CertificateTime.format($0.notAfter))" } ?? file
+    }
+}
+
+extension TLSPolicy.ReloadOutcome {
+    fileprivate mutating func record(_ result: ReloadResult, _ summary: @autoclosure () -> String) {
+        switch result {
+        case .unchanged: return
+        case .reloaded: renewed = (renewed.map { $0 + "; " } ?? "") + summary()
+        case .failed(let reason): failure = (failure.map { $0 + "; " } ?? "") + reason
+        }
+    }
+}

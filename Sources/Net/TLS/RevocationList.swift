@@ -1,0 +1,105 @@
+import NIOSSL
+import SwiftASN1
+import X509
+
+/// Revoked certificates (RFC 5280 §5), loaded from a file with one or more CRLs.
+struct RevocationList: Sendable {
+    /// Serial numbers by DER-encoded issuer name.
+    private var revoked: [[UInt8]: Set<[UInt8]>] = [:]
+
+    func contains(_ certificate: CertificateInfo) -> Bool { revoked[certificate.issuer]?.contains(certificate.serial) ?? false }
+
+    /// The log message for a revoked certificate; nil when it is not revoked.
+    func rejectionMessage(of certificate: CertificateInfo) -> String? {
+        guard contains(certificate) else { return nil }
+        let serial = certificate.serial.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        return "transport: certificate \(certificate.subject) with serial number \(serial) revoked"
+    }
+
+    /// - Parameter trustRoots: A CRL issued by one of these CAs must carry its signature. CRLs of other issuers, such as
+    ///   intermediate CAs, are accepted unverified, as in etcd.
+    /// - Throws: A one-sentence error that names the file, if it is not a CRL or a signature is invalid.
+    init(file: String, _ trustRoots: TrustRoots) throws(TLSError) {
+        let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxCRLFileBytes)
+        let trusted: [Certificate]
+        do { trusted = try trustRoots.certificates.map { try Certificate(derEncoded: $0.toDERBytes()) } } catch {
+            // Skipping that CA would accept its CRLs unverified.
+            throw TLSError("\(file): cannot verify the signature because a CA certificate cannot be parsed: \(error)")
+        }
+        do {
+            for der in try RevocationList.documents(bytes) { try add(SignedList(der), trusted) }
+        } catch let failure as TLSError {
+            throw TLSError("\(file): \(failure)")
+        } catch {
+            throw TLSError("\(file) is not a certificate revocation list: \(error)")
+        }
+    }
+
+    private static func documents(_ bytes: [UInt8]) throws -> [[UInt8]] {
+        // DER starts with the SEQUENCE tag; PEM text does not.
+        if bytes.first == DERReader.Tag.sequence.byte { return [bytes] }
+        let text = String(decoding: bytes, as: UTF8.self)
+        let documents = try PEMDocument.parseMultiple(pemString: text).filter { $0.discriminator == "X509 CRL" }
+        guard !documents.isEmpty else { throw ASN1Error.invalidPEMDocument(reason: "no X509 CRL block found") }
+        return documents.map(\.derBytes)
+    }
+
+    private mutating func add(_ list: SignedList, _ trusted: [Certificate]) throws {
+        let issuers = try trusted.filter { try CertificateInfo.der($0.subject) == list.issuer }
+        if !issuers.isEmpty {
+            guard let algorithm = list.algorithm else { throw TLSError("unsupported signature algorithm") }
+            guard issuers.contains(where: { $0.publicKey.isValidSignature(list.signature, for: list.signedBytes, signatureAlgorithm: algorithm) })
+            else { throw TLSError("the signature does not match the CA \(issuers[0].subject)") }
+        }
+        revoked[list.issuer, default: []].formUnion(list.serials)
+    }
+}
+
+/// The fields of `CertificateList` (RFC 5280 §5.1) that the revocation check needs.
+private struct SignedList {
+    let signedBytes: ArraySlice<UInt8>
+    /// Nil for an unsupported algorithm.
+    let algorithm: Certificate.SignatureAlgorithm?
+    let signature: ArraySlice<UInt8>
+    private(set) var issuer: [UInt8] = []
+    private(set) var serials: [[UInt8]] = []
+
+    private static let algorithms: [[UInt8]: Certificate.SignatureAlgorithm] = [
+        // 1.2.840.10045.4.3.{2,3,4}, 1.2.840.113549.1.1.{11,12,13}, 1.3.101.112
+        [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2]: .ecdsaWithSHA256, [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 3]: .ecdsaWithSHA384,
+        [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 4]: .ecdsaWithSHA512, [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 11]: .sha256WithRSAEncryption,
+        [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 12]: .sha384WithRSAEncryption,
+        [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 13]: .sha512WithRSAEncryption, [0x2b, 0x65, 0x70]: .ed25519,
+    ]
+
+    init(_ der: [UInt8]) throws(TLSError) {
+        var outer = DERReader(der[...])
+        var parts = DERReader(try outer.next(.sequence).content)
+        let contents = try parts.next(.sequence)
+        var algorithm = DERReader(try parts.next(.sequence).content)
+        signedBytes = contents.encoded
+        self.algorithm = SignedList.algorithms[Array(try algorithm.next(.objectIdentifier).content)]
+        let bits = try parts.next(.bitString).content
+        // The first byte of a BIT STRING counts the unused bits, which is zero in a signature.
+        guard bits.first == 0 else { throw TLSError("malformed signature") }
+        signature = bits.dropFirst()
+        try read(contents.content)
+    }
+
+    /// Parses `TBSCertList`: optional version, signature algorithm, issuer, one or two times, and the revoked certificates.
+    private mutating func read(_ contents: ArraySlice<UInt8>) throws(TLSError) {
+        var fields = DERReader(contents)
+        if fields.nextTag == .integer { _ = try fields.next(.integer) }
+        _ = try fields.next(.sequence)
+        issuer = Array(try fields.next(.sequence).encoded)
+        while let tag = fields.nextTag {
+            let field = try fields.next(tag)
+            guard tag == .sequence else { continue }
+            var entries = DERReader(field.content)
+            while entries.nextTag != nil {
+                var entry = DERReader(try entries.next(.sequence).content)
+                serials.append(CertificateInfo.normalizedSerial(try entry.next(.integer).content))
+            }
+        }
+    }
+}

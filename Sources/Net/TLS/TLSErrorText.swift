@@ -1,0 +1,66 @@
+import NIOSSL
+
+/// Describes TLS errors, in the wording of Go's `crypto/tls` where it has one, because users and scripts of etcd know it.
+package enum TLSErrorText {
+    /// Whether the connection ended without close_notify, so that an attacker may have truncated the data.
+    package static func isUncleanShutdown(_ error: any Error) -> Bool { error as? NIOSSLError == .uncleanShutdown }
+
+    /// Nil for an error that is unrelated to TLS.
+    package static func text(_ error: any Error) -> String? {
+        switch error {
+        case let error as TLSError: return error.description
+        case let error as NIOSSLExtraError:
+            return error == .failedToValidateHostname
+                ? "x509: certificate is not valid for the requested name or address (\(detail(error)))" : "tls: \(error)"
+        case NIOSSLError.uncleanShutdown: return "unexpected EOF"
+        case NIOSSLError.handshakeFailed(let inner): return text(of: inner)
+        case NIOSSLError.unableToValidateCertificate: return "x509: certificate is not valid for the requested address"
+        case let error as NIOSSLError: return "tls: \(error)"
+        case let error as BoringSSLError: return text(of: error)
+        default: return nil
+        }
+    }
+
+    private static func detail(_ error: NIOSSLExtraError) -> String {
+        let text = "\(error)"
+        return text.firstRange(of: ": ").map { String(text[$0.upperBound...]) } ?? text
+    }
+
+    private static func text(of error: BoringSSLError) -> String {
+        let reasons: [BoringSSLInternalError]
+        switch error {
+        case .sslError(let stack), .unknownError(let stack): reasons = stack
+        default: return "tls: \(error)"
+        }
+        let combined = reasons.map(\.description).joined(separator: "; ")
+        if let known = known.first(where: { combined.contains($0.key) }) { return known.text }
+        return "tls: \(combined.isEmpty ? "the handshake failed" : reason(combined))"
+    }
+
+    /// Most specific first.
+    private static let known: [(key: String, text: String)] = [
+        ("CERTIFICATE_VERIFY_FAILED", "x509: certificate signed by unknown authority, or expired or not yet valid"),
+        ("PEER_DID_NOT_RETURN_A_CERTIFICATE", "tls: client didn't provide a certificate"),
+        ("ALERT_BAD_CERTIFICATE", "remote error: tls: bad certificate"),
+        ("ALERT_CERTIFICATE_REQUIRED", "remote error: tls: certificate required"),
+        ("ALERT_UNKNOWN_CA", "remote error: tls: unknown certificate authority"),
+        ("ALERT_CERTIFICATE_EXPIRED", "remote error: tls: expired certificate"),
+        ("ALERT_CERTIFICATE_UNKNOWN", "remote error: tls: unknown certificate"),
+        ("ALERT_UNSUPPORTED_CERTIFICATE", "remote error: tls: unsupported certificate"),
+        ("ALERT_ACCESS_DENIED", "remote error: tls: access denied"),
+        ("ALERT_HANDSHAKE_FAILURE", "remote error: tls: handshake failure"),
+        ("ALERT_PROTOCOL_VERSION", "remote error: tls: protocol version not supported"),
+        ("HTTP_REQUEST", "tls: first record does not look like a TLS handshake"),
+        ("WRONG_VERSION_NUMBER", "tls: first record does not look like a TLS handshake"),
+        ("NO_COMMON_SIGNATURE_ALGORITHMS", "tls: peer doesn't support any of the certificate's signature algorithms"),
+        ("NO_SHARED_CIPHER", "tls: no cipher suite supported by both client and server"),
+        ("UNSUPPORTED_PROTOCOL", "tls: client offered only unsupported versions"),
+        ("EOF during handshake", "EOF"),
+    ]
+
+    /// Extracts the reason from `error:1000007d:SSL routines:OPENSSL_internal:SOME_REASON at …`.
+    private static func reason(_ message: String) -> String {
+        guard let begin = message.firstRange(of: "OPENSSL_internal:")?.upperBound else { return message }
+        return message[begin...].prefix { $0 != " " && $0 != ";" }.lowercased().split(separator: "_").joined(separator: " ")
+    }
+}

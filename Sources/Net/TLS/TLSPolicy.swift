@@ -1,0 +1,227 @@
+import NIOCore
+import NIOSSL
+import Synchronization
+
+/// The TLS configuration and admission rules for one kind of connection (client or peer), inbound and outbound.
+///
+/// New connections use the most recently loaded files; established connections are not affected by a reload. Thread-safe.
+/// `reload` and `poll` do blocking file I/O and must not run on an event loop.
+package final class TLSPolicy: Sendable {
+    /// The result of `reload` or `poll`.
+    package struct ReloadOutcome: Equatable, Sendable {
+        /// Describes the files that new connections use from now on; nil if nothing was reloaded.
+        package var renewed: String?
+        /// Describes the new files that are invalid, whose previous versions stay in use. Reported once per version of the files.
+        package var failure: String?
+
+        package static let unchanged = ReloadOutcome()
+    }
+
+    private struct State {
+        var contexts: TLSContexts
+        var client: NIOSSLContext?
+        var renewals = 0
+        var failures = 0
+    }
+
+    package let settings: TLSSettings
+    /// Locked during file I/O, so connections never take this lock. Nil if the policy has no files.
+    private let files: Mutex<CertificateFiles?>
+    private let state: Mutex<State>
+
+    /// Loads and validates the files.
+    ///
+    /// - Throws: A one-sentence error that names the file.
+    package init(_ settings: TLSSettings) throws(TLSError) {
+        self.settings = settings
+        let files = try CertificateFiles(settings)
+        state = Mutex(State(contexts: try TLSContexts(settings, files)))
+        self.files = Mutex(files)
+    }
+
+    /// Uses the system's trust store and presents no certificate.
+    package static let system = TLSPolicy()
+
+    private init() {
+        settings = TLSSettings()
+        files = Mutex(nil)
+        state = Mutex(State(contexts: .system))
+    }
+
+    // MARK: Connections
+
+    /// Whether a server certificate is configured.
+    package var canListen: Bool { state.withLock { $0.contexts.server != nil } }
+
+    /// Creates the TLS handler for an inbound connection.
+    ///
+    /// - Parameter onRevoked: Called during the handshake, which then fails, with the reason when the chain has a revoked certificate.
+    /// - Throws: If no certificate is configured.
+    package func serverHandler(onRevoked: @escaping (String) -> Void = { _ in }) throws -> NIOSSLServerHandler {
+        let contexts = state.withLock { $0.contexts }
+        guard let context = contexts.server else { throw TLSError("no server certificate is configured") }
+        guard let revocations = contexts.revocations else { return NIOSSLServerHandler(context: context) }
+        return try RevocationCheck.make(revocations, onRevoked: onRevoked).serverHandler(context)
+    }
+
+    /// Creates the TLS handler for an outbound connection. The server's certificate must be valid for `host` unless
+    /// `trustsAnyServer` is set.
+    ///
+    /// - Parameter host: A name or an IP address; nil for a Unix domain socket, which is verified as `localhost`.
+    package func clientHandler(to host: String?) throws -> NIOSSLClientHandler {
+        let host = host ?? "localhost"
+        // An IP address is not sent as SNI; NIOSSL then verifies the certificate against the address it connected to.
+        let (context, name) = (try clientContext(), IPAddress.bytes(host) == nil ? host : nil)
+        guard let revocations = state.withLock({ $0.contexts.revocations }) else {
+            return try NIOSSLClientHandler(context: context, serverHostname: name)
+        }
+        return try RevocationCheck.make(revocations, onRevoked: { _ in }).clientHandler(context, serverName: name)
+    }
+
+    private func clientContext() throws -> NIOSSLContext {
+        try state.withLock { state in
+            if let context = state.client { return context }
+            // With the system's trust store this takes tens of milliseconds, so the context is cached.
+            let context = try NIOSSLContext(configuration: state.contexts.clientConfiguration)
+            state.client = context
+            return context
+        }
+    }
+
+    // MARK: Admission
+
+    /// The decision about the other side of a connection after the TLS handshake.
+    package enum Admission: Sendable {
+        case admitted(CertificateInfo?)
+        case rejected(String)
+        /// The decision needs DNS: call `admitByDNSLookup` on a thread that may block.
+        case needsDNSLookup(CertificateInfo)
+    }
+
+    /// Applies the admission rules after a successful handshake, which has already verified the certificate chain.
+    ///
+    /// - Parameters:
+    ///   - certificate: The other side's certificate, if it presented one.
+    ///   - address: The remote IP address without a port; nil for a Unix domain socket.
+    ///   - isOutbound: Whether this side opened the connection.
+    package func checkAdmission(_ certificate: NIOSSLCertificate?, from address: String?, isOutbound: Bool = false) -> Admission {
+        // The handshake succeeded without a certificate, so none is required.
+        guard let certificate else { return .admitted(nil) }
+        if isOutbound, settings.trustsAnyServer { return .admitted(nil) }
+        let info: CertificateInfo
+        do {
+            info = try CertificateInfo(certificate, in: nil)
+        } catch {
+            return .rejected("tls: \(error)")
+        }
+        if let reason = state.withLock({ $0.contexts.revocations?.rejectionMessage(of: info) }) { return .rejected(reason) }
+        // A resumed session skips verification, and its certificate may have expired since the first handshake.
+        if !isOutbound, let problem = info.validityError(at: CertificateTime.now()) { return .rejected("tls: \(problem)") }
+        if !settings.allowedCommonNames.isEmpty, !settings.allowedCommonNames.contains(info.commonName) {
+            let names = settings.allowedCommonNames.joined(separator: " or ")
+            return .rejected("tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)")
+        }
+        if !settings.allowedHostnames.isEmpty, !settings.allowedHostnames.contains(where: info.matchesHost) {
+            let names = settings.allowedHostnames.joined(separator: " or ")
+            return .rejected("tls: client certificate authentication failed: \(info.subject) is not valid for \(names)")
+        }
+        guard settings.checksAddress, !isOutbound, let address, !(info.addresses.isEmpty && info.dnsNames.isEmpty) else {
+            return .admitted(info)
+        }
+        guard let bytes = IPAddress.bytes(address) else { return .rejected(TLSPolicy.mismatchMessage(address, info)) }
+        if info.addresses.contains(bytes) { return .admitted(info) }
+        return info.dnsNames.isEmpty ? .rejected(TLSPolicy.mismatchMessage(address, info)) : .needsDNSLookup(info)
+    }
+
+    /// The most names of one certificate that are resolved. A member's certificate has only a few.
+    static let maxDNSLookups = 16
+
+    /// Admits the certificate if one of its DNS names resolves to the address. Blocks.
+    ///
+    /// - Parameter isCancelled: Checked before each lookup; true once the caller has stopped waiting.
+    package static func admitByDNSLookup(_ info: CertificateInfo, from address: String, isCancelled: () -> Bool) -> Admission {
+        admitByDNSLookup(info, from: address, isCancelled: isCancelled, resolve: IPAddress.resolve)
+    }
+
+    /// - Parameter resolve: Returns the addresses of a name, 4 or 16 bytes each.
+    static func admitByDNSLookup(
+        _ info: CertificateInfo, from address: String, isCancelled: () -> Bool, resolve: (String) -> [[UInt8]]
+    ) -> Admission {
+        guard let bytes = IPAddress.bytes(address) else { return .rejected(mismatchMessage(address, info)) }
+        let (hasWildcard, exactNames) = (info.dnsNames.contains { $0.hasPrefix("*.") }, info.dnsNames.filter { !$0.hasPrefix("*.") })
+        for name in exactNames.prefix(maxDNSLookups) {
+            if isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
+            if resolve(name).contains(bytes) { return .admitted(info) }
+        }
+        if hasWildcard, isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
+        if hasWildcard, let host = IPAddress.reverseLookup(of: address), info.matchesHost(host) { return .admitted(info) }
+        return .rejected(mismatchMessage(address, info))
+    }
+
+    /// The rejection reason when the DNS lookups did not finish in time.
+    package static let dnsTimeoutMessage = "tls: DNS lookup of the certificate's names timed out"
+
+    private static func mismatchMessage(_ address: String, _ info: CertificateInfo) -> String {
+        let names = info.dnsNames.map { "\"\($0)\"" }.joined(separator: " ")
+        return info.dnsNames.isEmpty
+            ? "tls: certificate \(info.subject) is not valid for \(address)"
+            : "tls: \"\(address)\" does not match any of DNSNames [\(names)]"
+    }
+
+    // MARK: Reloading
+
+    /// Reloads all files, whether or not they have changed.
+    package func reload() -> ReloadOutcome { reloadFiles(force: true) }
+
+    /// Reloads the files that have changed. A half-written key pair is not reported as an error until the next call.
+    package func poll() -> ReloadOutcome { reloadFiles(force: false) }
+
+    private func reloadFiles(force: Bool) -> ReloadOutcome {
+        files.withLock { files in
+            guard var outcome = files?.reload(force: force), outcome != .unchanged else { return .unchanged }
+            do throws(TLSError) {
+                if outcome.renewed != nil, let files {
+                    let contexts = try TLSContexts(settings, files)
+                    state.withLock { ($0.contexts, $0.client, $0.renewals) = (contexts, nil, $0.renewals + 1) }
+                }
+            } catch {
+                outcome = ReloadOutcome(failure: error.description)
+            }
+            if outcome.failure != nil { state.withLock { $0.failures += 1 } }
+            return outcome
+        }
+    }
+
+    // MARK: Metrics and warnings
+
+    /// Values for `/metrics`.
+    package struct TLSMetrics: Sendable, Equatable {
+        /// Unix time in seconds; nil without a certificate.
+        package var certificateExpires: Int?
+        /// The earliest expiry among the CA certificates; nil with the system's trust store.
+        package var caExpires: Int?
+        package var renewals: Int
+        /// Reloads that failed because of invalid files.
+        package var failures: Int
+    }
+
+    package var metrics: TLSMetrics {
+        state.withLock {
+            TLSMetrics(
+                certificateExpires: $0.contexts.leaf?.notAfter, caExpires: $0.contexts.nextExpiringCA?.notAfter, renewals: $0.renewals,
+                failures: $0.failures)
+        }
+    }
+
+    /// Returns a warning with file, subject and date for each certificate in use that is not valid now or expires within
+    /// `secondsAhead`.
+    package func validityWarnings(at now: Int = CertificateTime.now(), secondsAhead: Int = 0) -> [String] {
+        let (leaf, authority) = state.withLock { ($0.contexts.leaf, $0.contexts.nextExpiringCA) }
+        return [(leaf, settings.certificateFile), (authority, settings.trustedCAFile)].compactMap { info, file in
+            guard let info, let file else { return nil }
+            if let problem = info.validityError(at: now) { return "\(file): \(problem)" }
+            guard info.validityError(at: now + secondsAhead) != nil else { return nil }
+            return "\(file): certificate \(info.subject) expires soon: it is valid until \(CertificateTime.format(info.notAfter))"
+        }
+    }
+}

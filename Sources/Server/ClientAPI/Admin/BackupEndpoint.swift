@@ -1,0 +1,52 @@
+import HTTPTransport
+import NIOCore
+import ReplicaRuntime
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#endif
+
+/// `GET /etclite/backup`: streams a hot backup as one file.
+final class BackupEndpoint {
+    private let replica: any V2Backend
+
+    init(replica: any V2Backend) { self.replica = replica }
+
+    /// - Parameter isStillAllowed: Checked when the copy is ready, because it may contain entries applied since the request
+    ///   arrived.
+    func respond(on exchange: HTTPExchange, isStillAllowed: @escaping () -> Bool) {
+        let token = replica.backup { result in
+            switch result {
+            case .failure(let reason):
+                let error = V2Error(reason)
+                HTTPResponses.message(exchange, .serviceUnavailable, error.cause)
+            case .success(let copy):
+                guard exchange.isOpen else { return copy.done() }
+                guard isStillAllowed() else {
+                    copy.done()
+                    return HTTPResponses.insufficientCredentials(exchange)
+                }
+                Self.send(copy, on: exchange)
+            }
+        }
+        // Cancel the backup if the client disconnects.
+        exchange.onClose { [self] in replica.withdraw(token) }
+    }
+
+    private static func send(_ copy: BackupCopy, on exchange: HTTPExchange) {
+        let descriptor = open(copy.path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else {
+            HTTPResponses.message(exchange, .internalServerError, "cannot open the backup: errno \(errno)")
+            return copy.done()
+        }
+        exchange.startStream(.ok, .octetStream, contentLength: copy.size) { fields in
+            fields.writeString("X-Etclite-State-Hash: \(copy.stateHash)\r\n")
+        }
+        FileTransfer(descriptor, size: copy.size, on: exchange, hasWaiter: copy.hasWaiter) {
+            close(descriptor)
+            copy.done()
+        }.start()
+    }
+}

@@ -1,0 +1,33 @@
+import NIOCore
+
+/// A metric type of the Prometheus text format, version 0.0.4.
+enum MetricKind: String {
+    case counter, gauge, histogram
+}
+
+extension ByteBuffer {
+    mutating func writeType(_ name: String, _ kind: MetricKind) { writeString("# TYPE \(name) \(kind.rawValue)\n") }
+
+    mutating func writeMetric(_ name: String, _ kind: MetricKind, _ value: UInt64) {
+        writeType(name, kind)
+        writeString("\(name) \(value)\n")
+    }
+
+    /// Writes one line per label value. Label values are not escaped, so they must not come from clients.
+    mutating func writeMetric(_ name: String, _ kind: MetricKind, _ lines: [(label: String, is: String, value: String)]) {
+        writeType(name, kind)
+        for line in lines { writeString("\(name){\(line.label)=\"\(line.is)\"} \(line.value)\n") }
+    }
+
+    /// - Parameter counts: The non-cumulative count of each bucket, plus one for values above the last bound.
+    mutating func writeHistogram(_ name: String, _ labels: String, _ bounds: [String], _ counts: [UInt64], _ nanoseconds: UInt64) {
+        let comma = labels.isEmpty ? "" : ","
+        let braces = labels.isEmpty ? "" : "{\(labels)}"
+        var total: UInt64 = 0
+        for (bound, count) in zip(bounds + ["+Inf"], counts) {
+            total &+= count
+            writeString("\(name)_bucket{\(labels)\(comma)le=\"\(bound)\"} \(total)\n")
+        }
+        writeString("\(name)_sum\(braces) \(Double(nanoseconds) / 1e9)\n\(name)_count\(braces) \(total)\n")
+    }
+}

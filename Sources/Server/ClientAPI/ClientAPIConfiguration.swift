@@ -1,0 +1,53 @@
+import ReplicaRuntime
+
+/// The operator's settings for the client API.
+package struct ClientAPIConfiguration: Sendable {
+    /// The origins from which browsers may send requests (`--cors`); `*` allows all.
+    package var corsOrigins = ["*"]
+    /// The names that clients may use in `Host` (`--host-whitelist`); `*` allows all. Not checked on TLS connections.
+    package var hostWhitelist = ["*"]
+    package var isHostChecked = true
+    /// If false, every path under `/v2` returns 404.
+    package var isV2Enabled = true
+    package var accessPolicy = AccessPolicy()
+    /// If false, the v3 API is served over gRPC only, and every path under `/v3` returns 404.
+    package var isJSONEnabled = true
+    /// The etcd version that `/version` reports.
+    package var serverVersion = "3.4.23"
+    package var v3 = V3Limits()
+    /// The etclite version, for `/metrics`.
+    package var productVersion = "0.0.0"
+    /// The time that a request may wait for the member to become ready; the same as the timeout of a write.
+    package var requestTimeoutMilliseconds = 7000
+    /// The maximum number of requests that wait for the member to become ready.
+    package var maxQueuedRequests = 1024
+    /// The process arguments, for `/debug/vars`.
+    package var commandLine: [String] = []
+    /// Sets the process's log level by its upper-case name. Returns false for an unknown name.
+    package var setLogLevel: @Sendable (String) -> Bool = { _ in false }
+    /// Returns the current metrics of the process's certificates.
+    package var certificates: @Sendable () -> [CertificateMetrics] = { [] }
+
+    package init() {}
+}
+
+/// The certificate metrics of the client or the peer port, for `/metrics`.
+package struct CertificateMetrics: Sendable {
+    /// `client` or `peer`.
+    package var port: String
+    /// Unix time in seconds; nil if there is no certificate.
+    package var certificateExpires: Int?
+    /// The earliest expiry among the trusted CAs; nil if the system trust store is used.
+    package var authorityExpires: Int?
+    package var renewals: Int
+    /// The number of changed files that could not be loaded.
+    package var failures: Int
+
+    package init(port: String, certificateExpires: Int?, authorityExpires: Int?, renewals: Int, failures: Int) {
+        self.port = port
+        self.certificateExpires = certificateExpires
+        self.authorityExpires = authorityExpires
+        self.renewals = renewals
+        self.failures = failures
+    }
+}

@@ -1,0 +1,113 @@
+import HTTPTransport
+import NIOCore
+import NIOPosix
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#endif
+
+/// Streams a file as a response body. Each chunk is read on the thread pool after the previous one has been written to the
+/// socket.
+///
+/// Only a few such files may exist at a time, so a slow client is disconnected when others are waiting for its slot.
+final class FileTransfer {
+    private let descriptor: Int32
+    private let size: UInt64
+    private let exchange: HTTPExchange
+    private let hasWaiter: () -> Bool
+    private let done: () -> Void
+    private var task: RepeatedTask?
+    private var pace = TransferPace()
+    private var sentBytes: UInt64 = 0
+    private var isFinished = false
+
+    private static let chunkBytes = 256 << 10
+
+    /// - Parameters:
+    ///   - descriptor: Must stay open until `done` is called, which happens exactly once, even if the client disconnects.
+    ///   - size: The file size in bytes.
+    ///   - exchange: An exchange whose headers have been sent, with `size` as the content length.
+    ///   - hasWaiter: Whether another request is waiting for this transfer to end. Polled at most once a second.
+    init(
+        _ descriptor: Int32, size: UInt64, on exchange: HTTPExchange, hasWaiter: @escaping () -> Bool, done: @escaping () -> Void
+    ) {
+        self.descriptor = descriptor
+        self.size = size
+        self.exchange = exchange
+        self.hasWaiter = hasWaiter
+        self.done = done
+    }
+
+    func start() {
+        let transfer = NIOLoopBound(self, eventLoop: exchange.eventLoop)
+        task = exchange.eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in transfer.value.evictIfSlow() }
+        sendNext()
+    }
+
+    private func evictIfSlow() {
+        guard pace.isTooSlow(sentBytes), hasWaiter() else { return }
+        exchange.abort()
+        finish()
+    }
+
+    private func sendNext() {
+        guard sentBytes < size else {
+            exchange.endStream()
+            return finish()
+        }
+        let transfer = NIOLoopBound(self, eventLoop: exchange.eventLoop)
+        let (descriptor, offset) = (descriptor, sentBytes)
+        let length = Int(min(UInt64(Self.chunkBytes), size - sentBytes))
+        NIOThreadPool.singleton.runIfActive(eventLoop: exchange.eventLoop) {
+            var chunk = ByteBufferAllocator().buffer(capacity: length)
+            chunk.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { bytes in
+                max(0, pread(descriptor, bytes.baseAddress, length, off_t(offset)))
+            }
+            return chunk
+        }.whenComplete { result in
+            // If the pool has shut down, treat it as a failed read.
+            let chunk = (try? result.get()) ?? ByteBuffer()
+            transfer.value.send(chunk)
+        }
+    }
+
+    private func send(_ chunk: ByteBuffer) {
+        guard chunk.readableBytes > 0 else {
+            // The file has shrunk or is unreadable. The client sees a truncated response.
+            exchange.abort()
+            return finish()
+        }
+        sentBytes += UInt64(chunk.readableBytes)
+        let transfer = NIOLoopBound(self, eventLoop: exchange.eventLoop)
+        exchange.send(chunk) { isSent in
+            if isSent { transfer.value.sendNext() } else { transfer.value.finish() }
+        }
+    }
+
+    private func finish() {
+        if isFinished { return }
+        isFinished = true
+        task?.cancel()
+        done()
+    }
+}
+
+/// Detects a client that downloads too slowly to keep others waiting.
+struct TransferPace {
+    /// The byte count at the last check, and the number of consecutive checks with too little progress.
+    private var sentBefore: UInt64 = 0
+    private var slowSeconds = 0
+
+    /// The slowest acceptable rate.
+    private static let minBytesPerSecond: UInt64 = 256 << 10
+    private static let maxSlowSeconds = 3
+
+    /// Call once a second.
+    mutating func isTooSlow(_ sentBytes: UInt64) -> Bool {
+        slowSeconds = sentBytes - sentBefore < Self.minBytesPerSecond ? slowSeconds + 1 : 0
+        sentBefore = sentBytes
+        return slowSeconds >= Self.maxSlowSeconds
+    }
+}

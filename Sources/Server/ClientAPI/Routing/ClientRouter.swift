@@ -1,0 +1,161 @@
+import HTTPTransport
+import V2Store
+import NIOCore
+import ReplicaRuntime
+
+/// The client API of one member: routes each request on the client port (2379) to the endpoint for its path.
+///
+/// Until the member is ready, probes are served and all other requests wait in a `StartupQueue`. Confined to the replica's event
+/// loop, on which the listener must also run.
+package final class ClientRouter: HTTPResponder {
+    /// The listener whose metrics `/metrics` reports.
+    package weak var listener: Listener? {
+        didSet { metrics.listener = listener }
+    }
+
+    /// The router for gRPC calls.
+    package let grpc = GRPCRouter()
+
+    private let configuration: ClientAPIConfiguration
+    private let policy: BrowserPolicy
+    private let requests = RequestMetrics()
+    private let health = HealthProbe()
+    private let readiness: ReadinessHandler
+    private let metrics: PrometheusHandler
+    private let debug: DebugEndpoint
+    private let startupQueue: StartupQueue
+    private let loop: any EventLoop
+    private var replica: (any V2Backend)?
+    /// Nil until the member is ready.
+    private var endpoints: ReplicaEndpoints?
+    private var successor: (any HTTPResponder)?
+
+    package init(configuration: ClientAPIConfiguration, loop: any EventLoop) {
+        self.configuration = configuration
+        self.loop = loop
+        policy = BrowserPolicy(
+            origins: configuration.corsOrigins, hosts: configuration.isHostChecked ? configuration.hostWhitelist : [])
+        readiness = ReadinessHandler(health: health)
+        metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration)
+        debug = DebugEndpoint(configuration: configuration)
+        startupQueue = StartupQueue(
+            loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds, maxCount: configuration.maxQueuedRequests)
+        metrics.bufferedBytes = { [weak self] in self?.listener?.budget.usedBytes ?? 0 }
+        metrics.messageBytes = { [weak self] in (self?.grpc.server?.receivedBytes ?? 0, self?.grpc.server?.sentBytes ?? 0) }
+    }
+
+    /// Attaches a replica that is not ready to serve yet, so that probes can report its state.
+    package func attach(_ replica: any V2Backend) {
+        self.replica = replica
+        health.replica = replica
+        metrics.replica = replica
+    }
+
+    /// Starts serving clients, including those that are waiting.
+    package func startServing(_ replica: any V2Backend) {
+        attach(replica)
+        health.isReady = true
+        let store = replica as? any V3Replica
+        let hasher = PasswordHasher(loop: loop)
+        let accessPolicy = configuration.accessPolicy
+        let services = store.map { V3Services(ServiceContext($0, limits: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop)) }
+        if let services {
+            if let listener { services.context.budget = listener.budget }
+            grpc.startServing(services)
+            metrics.services = services
+            AutoCompaction(services.context, configuration.v3.compactionRetention).start()
+        }
+        endpoints = services.map { ReplicaEndpoints(replica: replica, services: $0, requests: requests) }
+        startupQueue.drain(to: self)
+    }
+
+    /// Passes all queued and future requests to `responder`, because this process will not become a member.
+    package func handOver(to responder: any HTTPResponder) {
+        successor = responder
+        grpc.rejectAll()
+        startupQueue.drain(to: responder)
+    }
+
+    /// Checks a request in etcd's order: path syntax, host, CORS, OPTIONS, redirect, path, method.
+    package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
+        if let successor { return successor.respond(to: request, on: exchange) }
+        exchange.setCommonFields(policy.fields(for: request))
+        let path = request.withTarget { RequestPath.parse($0) }
+        if case .malformed = path {
+            // `OPTIONS *` asks about the server as a whole (RFC 9110 §9.3.7).
+            let isAboutServer = request.verb == .options && request.target == "*"
+            if !isAboutServer { return HTTPResponses.badRequest(exchange) }
+        }
+        if let host = policy.disallowedHost(in: request) { return HTTPResponses.unknownHost(exchange, host: host) }
+        if request.verb == .options { return exchange.respond(.ok, nil) }
+        switch path {
+        case .malformed:
+            HTTPResponses.badRequest(exchange)
+        case .redirect(let location):
+            HTTPResponses.redirect(exchange, verb: request.verb, to: location)
+        case .clean(let path, let query):
+            guard let route = Route(path, isV2Enabled: configuration.isV2Enabled, isJSONEnabled: configuration.isJSONEnabled) else {
+                return HTTPResponses.notFound(exchange)
+            }
+            guard route.accepts(request.verb) else {
+                return HTTPResponses.methodNotAllowed(exchange, allowed: route.allowed)
+            }
+            // A GET of the v3 API opens a WebSocket, to which browsers do not apply CORS (RFC 6455 §10.2).
+            if case .v3 = route, request.verb == .get, !policy.allowsOrigin(of: request) {
+                return HTTPResponses.message(exchange, .forbidden, "the origin is not allowed by --cors")
+            }
+            admit(route, request, path, query: query, on: exchange)
+        }
+    }
+
+    /// The only path to `serve`. A request that needs authorization waits until this member has loaded its users.
+    private func admit(_ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, on exchange: HTTPExchange) {
+        let rule = route.accessRule(for: request.verb)
+        let isOpenToAll = rule == .anyone || replica.map { configuration.accessPolicy.allows(rule, in: $0.authStore) } == true
+        if isOpenToAll, !rule.isLinearizable { return serve(route, request, path, query: query, by: nil, on: exchange) }
+        guard let endpoints else { return startupQueue.enqueue(request, on: exchange) { Self.reject($0, route, on: exchange) } }
+        endpoints.admit(request, rule, on: exchange) { [self] in serve(route, request, path, query: query, by: $0, on: exchange) }
+    }
+
+    private func serve(
+        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
+        on exchange: HTTPExchange
+    ) {
+        if replica?.isQuarantined == true, !Quarantine.allows(route) {
+            return HTTPResponses.message(exchange, .serviceUnavailable, V2Error(.corrupt).cause)
+        }
+        switch route {
+        case .version: VersionHandler.respond(configuration, clusterVersion: replica?.status.clusterVersion ?? "", on: exchange)
+        case .health: health.respond(to: request, query: query, on: exchange)
+        case .checks(let requested): readiness.respond(to: request, requested, query: query, on: exchange)
+        case .metrics: metrics.respond(on: exchange)
+        case .debugVariables:
+            let isOpen = replica.map { configuration.accessPolicy.allows(.root(.local), in: $0.authStore) } ?? false
+            debug.respondWithVariables(of: replica?.status ?? ReplicaStatus(), showsCommandLine: isOpen, on: exchange)
+        case .localLog: debug.setLogLevel(request, on: exchange)
+        default:
+            if let endpoints { return endpoints.serve(route, request, path, query: query, by: caller, on: exchange) }
+            startupQueue.enqueue(request, on: exchange) { Self.reject($0, route, on: exchange) }
+        }
+    }
+
+    private static func reject(_ rejection: StartupQueue.Rejection, _ route: Route, on exchange: HTTPExchange) {
+        let reason: Unavailable =
+            switch rejection {
+            case .queueFull: .overloaded
+            case .timedOut: .timedOut
+            case .inputClosed: .noLeader
+            }
+        let error = V2Error(reason)
+        switch route {
+        case .keys: break
+        case .v3:
+            let error = V3Error(reason)
+            return exchange.respond(error.code.status, .json, body: error.body)
+        default: return HTTPResponses.message(exchange, .serviceUnavailable, error.cause)
+        }
+        var body = ByteBuffer()
+        error.write(into: &body)
+        exchange.respond(error.status, .json, body: body)
+    }
+}

@@ -1,0 +1,91 @@
+import HTTPTransport
+import NIOCore
+import ReplicaRuntime
+
+/// The cluster information that the peer port serves over HTTP.
+package struct PeerPortInfo: Sendable {
+    package var clusterID: UInt64
+    /// Empty until the cluster has agreed on a version.
+    package var clusterVersion: String
+    package var members: [MemberRecord]
+    /// Unix time in nanoseconds.
+    package var now: Int64
+
+    package init(clusterID: UInt64, clusterVersion: String, members: [MemberRecord], now: Int64) {
+        self.clusterID = clusterID
+        self.clusterVersion = clusterVersion
+        self.members = members
+        self.now = now
+    }
+}
+
+/// Serves the peer port's unauthenticated HTTP endpoints. Proxies, joining members and some clients read the member list here.
+/// Confined to the listener's event loop, on which it calls `info`.
+package final class PeerHandler: HTTPResponder {
+    private let info: () -> PeerPortInfo
+    private let configuration: ClientAPIConfiguration
+    private let clusterID = ClusterIDField()
+
+    package init(configuration: ClientAPIConfiguration, info: @escaping () -> PeerPortInfo) {
+        self.info = info
+        self.configuration = configuration
+    }
+
+    package convenience init(replica: any V2Backend, configuration: ClientAPIConfiguration) {
+        self.init(configuration: configuration) {
+            let status = replica.status
+            return PeerPortInfo(
+                clusterID: status.clusterID, clusterVersion: status.clusterVersion, members: replica.members, now: status.now)
+        }
+    }
+
+    package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
+        switch request.withTarget({ RequestPath.parse($0) }) {
+        case .malformed: HTTPResponses.badRequest(exchange)
+        case .redirect(let location): HTTPResponses.redirect(exchange, verb: request.verb, to: location)
+        case .clean(let path, _): serve(path.span, request, on: exchange)
+        }
+    }
+
+    private func serve(_ path: Span<UInt8>, _ request: HTTPRequest, on exchange: HTTPExchange) {
+        let isMembers = path.equals("/members")
+        let isVersion = path.equals("/version")
+        guard isMembers || isVersion || path.equals("/raft/probing") else { return HTTPResponses.notFound(exchange) }
+        guard request.verb == .get else { return HTTPResponses.methodNotAllowed(exchange, allowed: "GET") }
+        if isMembers {
+            respondWithMembers(on: exchange)
+        } else if isVersion {
+            VersionHandler.respond(configuration, clusterVersion: info().clusterVersion, on: exchange)
+        } else {
+            var body = ByteBuffer(string: "{\"OK\":true,\"Now\":\"")
+            body.writeTime(info().now)
+            body.writeStaticString("\"}\n")
+            exchange.respond(.ok, .json, body: body)
+        }
+    }
+
+    /// The format differs from that of the client port: a bare array, decimal IDs, and empty fields omitted.
+    private func respondWithMembers(on exchange: HTTPExchange) {
+        var body = ByteBuffer(string: "[")
+        let info = info()
+        for (position, member) in info.members.sorted(by: { $0.id < $1.id }).enumerated() {
+            if position > 0 { body.writeStaticString(",") }
+            body.writeStaticString("{\"id\":")
+            body.writeDecimal(member.id)
+            body.writeStaticString(",\"peerURLs\":")
+            body.writeStrings(member.peerURLs)
+            if member.isLearner { body.writeStaticString(",\"isLearner\":true") }
+            if !member.name.isEmpty {
+                body.writeStaticString(",\"name\":")
+                body.writeJSONString(member.name)
+            }
+            if !member.clientURLs.isEmpty {
+                body.writeStaticString(",\"clientURLs\":")
+                body.writeStrings(member.clientURLs)
+            }
+            body.writeStaticString("}")
+        }
+        body.writeStaticString("]\n")
+        HTTPResponses.json(exchange, .ok, body, clusterID: clusterID.line(info.clusterID))
+    }
+}

@@ -1,0 +1,29 @@
+import ReplicaRuntime
+
+/// The requests that a member still serves after its state has diverged from the others': those that an operator needs for
+/// diagnosis.
+enum Quarantine {
+    private static let methods = [
+        "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm", "/etcdserverpb.Cluster/MemberList",
+    ]
+
+    /// - Parameter method: The gRPC path.
+    static func allows(_ method: String) -> Bool { methods.contains(method) }
+
+    static func allows(_ route: Route) -> Bool {
+        switch route {
+        case .version, .health, .checks, .metrics, .debugVariables, .localLog, .statsSelf, .statsLeader, .leader, .machines: true
+        // Rejected later, in the error format of their API.
+        case .keys, .v3, .members: true
+        default: false
+        }
+    }
+}
+
+extension ServiceContext {
+    /// The alarms in the log, and CORRUPT for each quarantined member. Only the former restrict writes.
+    var reportedAlarms: [MemberAlarm] {
+        let logged = cluster.alarms
+        return logged + replica.quarantinedMembers.map { MemberAlarm(member: $0, kind: .corrupt) }.filter { !logged.contains($0) }
+    }
+}

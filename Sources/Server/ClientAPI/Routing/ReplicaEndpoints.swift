@@ -1,0 +1,103 @@
+import Auth
+import HTTPTransport
+import NIOCore
+import ReplicaRuntime
+
+/// The endpoints that need a ready replica, and the authorization check in front of them.
+final class ReplicaEndpoints {
+    private let clusterID = ClusterIDField()
+    private let replica: any V2Backend
+    private let keys: KeysEndpoint
+    private let machines: MachinesEndpoint
+    private let members: MembersEndpoint
+    private let stats: StatsEndpoint
+    private let backup: BackupEndpoint
+    private let auth: AuthEndpoint
+    private let gateway: JSONGateway
+    private let gate: AccessGate
+    private let authorizer: V3Authorizer
+    private let watches = WatchGuard()
+    /// The v2 users' password hashes as last seen, to end the watches of a user whose password changes.
+    private var passwords: [AuthName: AuthName] = [:]
+
+    init(replica: any V2Backend, services: V3Services, requests: RequestMetrics) {
+        self.replica = replica
+        gate = services.context.gate
+        authorizer = services.context.authorizer
+        machines = MachinesEndpoint(replica: replica)
+        let authenticator = gate.authenticator
+        auth = AuthEndpoint(replica: replica, clusterID: clusterID, authenticator: authenticator)
+        keys = KeysEndpoint(
+            replica: replica, metrics: requests, machines: machines, clusterID: clusterID, authenticator: authenticator,
+            watches: watches, policy: authorizer.policy)
+        members = MembersEndpoint(replica: replica, clusterID: clusterID)
+        stats = StatsEndpoint(replica: replica)
+        backup = BackupEndpoint(replica: replica)
+        gateway = JSONGateway(services)
+        handleAuthChange()
+        replica.onAuthChange = { [weak self] in self?.handleAuthChange() }
+    }
+
+    /// Runs `body` if the sender of `request` passes `rule`, and responds with an error otherwise.
+    func admit(_ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (V3Caller) -> Void) {
+        let credentials = request.bytes(of: .authorization) ?? []
+        let caller = V3Caller(address: request.remoteAddress, commonName: request.commonName, token: credentials)
+        exchange.onClose { caller.cancel() }
+        gate.admit(caller, rule) { [keys] rejection in
+            guard exchange.isOpen else { return }
+            switch rejection {
+            case nil: body(caller)
+            case .denied? where rule == .keys(.v2): keys.rejectAsUnauthorized(on: exchange)
+            case .denied?: HTTPResponses.insufficientCredentials(exchange)
+            case .unavailable(let reason)?:
+                let status: HTTPStatus = reason == .overloaded ? .serviceUnavailable : .internalServerError
+                HTTPResponses.message(exchange, status, V2Error(reason).cause)
+            }
+        }
+    }
+
+    /// Serves a request that has passed the rule of its route.
+    ///
+    /// - Parameters:
+    ///   - path: The full request path, percent-decoded.
+    ///   - caller: Nil if the rule required no credentials.
+    func serve(
+        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
+        on exchange: HTTPExchange
+    ) {
+        let user = (caller?.v2Identity ?? caller?.identity)?.user
+        switch route {
+        case .keys(let key):
+            keys.respond(to: request, path: key, rawKey: path.dropFirst(KeysEndpoint.prefixBytes), query: query, on: exchange)
+        case .machines: machines.respondWithClientURLs(on: exchange)
+        case .leader: machines.respondWithLeader(on: exchange)
+        case .members(let name): members.respond(to: request, name: name, on: exchange)
+        case .statsSelf: stats.respondWithSelfStats(on: exchange)
+        case .statsLeader: stats.respondWithLeaderStats(on: exchange)
+        case .statsStore: stats.respondWithStoreStats(on: exchange)
+        case .authEnable: auth.handleEnableRequest(request, by: user, on: exchange)
+        case .authUsers: auth.listUsers(on: exchange)
+        case .authRoles: auth.listRoles(on: exchange)
+        case .authUser(let name): auth.respond(aboutUser: name, request, by: user, on: exchange)
+        case .authRole(let name): auth.respond(aboutRole: name, request, by: user, on: exchange)
+        case .authInvalid: HTTPResponses.message(exchange, .badRequest, "Invalid path")
+        case .v3(let path): gateway.respond(to: request, path: path, on: exchange)
+        case .backup:
+            let rule = route.accessRule(for: request.verb)
+            backup.respond(on: exchange) { [gate] in gate.stillAllows(caller, rule) }
+        // `ClientRouter` serves these itself, even before the member is ready.
+        case .version, .health, .checks, .metrics, .debugVariables, .localLog: HTTPResponses.notFound(exchange)
+        }
+    }
+
+    /// Rechecks open watches and streams after users or roles have changed.
+    private func handleAuthChange() {
+        let access = replica.authStore
+        let current = Dictionary(access.users.map { ($0.name, $0.password) }) { first, _ in first }
+        let changed = Set(passwords.filter { current[$0.key] != $0.value }.keys)
+        passwords = current
+        watches.revokeUnauthorized(access, policy: authorizer.policy, changedUsers: changed)
+        // The v2 switch also closes the v3 keys.
+        authorizer.handleAuthChange()
+    }
+}

@@ -1,0 +1,128 @@
+import HTTPTransport
+
+/// Parses the path of a request target as etcd does: it is percent-decoded once, and redirected unless it is clean.
+enum RequestPath {
+    enum Outcome {
+        /// The decoded path, which starts with a slash. `query` is the query's range in the target, nil without a question mark.
+        case clean([UInt8], query: Range<Int>?)
+        /// The escaped redirect location, with the original query.
+        case redirect(location: [UInt8])
+        case malformed
+    }
+
+    private static let slash = UInt8(ascii: "/")
+
+    static func parse(_ target: Span<UInt8>) -> Outcome {
+        guard let start = startOfPath(target) else { return .malformed }
+        let (path, query) = split(target, from: start)
+        guard let decoded = decode(target.extracting(path)) else { return .malformed }
+        if decoded.isClean, !decoded.bytes.isEmpty { return .clean(decoded.bytes, query: query) }
+        var location = escaped(cleaned(decoded.bytes))
+        if let query, !query.isEmpty {
+            location.append(UInt8(ascii: "?"))
+            location.append(contentsOf: target.extracting(query).array)
+        }
+        return .redirect(location: location)
+    }
+
+    /// Splits at the first question mark.
+    private static func split(_ target: Span<UInt8>, from start: Int) -> (path: Range<Int>, query: Range<Int>?) {
+        guard let mark = target.firstIndex(UInt8(ascii: "?"), from: start) else { return (start..<target.count, nil) }
+        return (start..<mark, (mark + 1)..<target.count)
+    }
+
+    /// Decodes percent escapes and reports whether the result is clean: it is empty or starts with a slash, and has no empty, `.`
+    /// or `..` segments except for a trailing slash.
+    ///
+    /// - Returns: Nil for an invalid escape.
+    static func decode(_ text: Span<UInt8>) -> (bytes: [UInt8], isClean: Bool)? {
+        let percent = UInt8(ascii: "%")
+        guard var escape = text.firstIndex(percent, from: 0) else {
+            let bytes = text.array
+            return (bytes, isClean(bytes.span))
+        }
+        var bytes = text.extracting(..<escape).array
+        while escape < text.count {
+            guard escape + 2 < text.count, let high = Token.hexValue(text[escape + 1]), let low = Token.hexValue(text[escape + 2])
+            else { return nil }
+            bytes.append(high << 4 | low)
+            let next = text.firstIndex(percent, from: escape + 3) ?? text.count
+            text.extracting((escape + 3)..<next).withUnsafeBufferPointer { bytes.append(contentsOf: $0) }
+            escape = next
+        }
+        return (bytes, isClean(bytes.span))
+    }
+
+    private static func isClean(_ path: Span<UInt8>) -> Bool {
+        if path.isEmpty { return true }
+        if path[0] != slash { return false }
+        var start = 1
+        while true {
+            let end = path.firstIndex(slash, from: start)
+            let length = (end ?? path.count) - start
+            let isDots = length <= 2 && (start..<(start + length)).allSatisfy { path[$0] == UInt8(ascii: ".") }
+            if isDots, length > 0 || end != nil { return false }
+            guard let end else { return true }
+            start = end + 1
+        }
+    }
+
+    /// Returns the start of the path in an origin-form or absolute-form target (RFC 9112 §3.2); nil for other forms.
+    private static func startOfPath(_ target: Span<UInt8>) -> Int? {
+        if target.count > 0, target[0] == slash { return 0 }
+        var index = 0
+        while index < target.count, target[index] != UInt8(ascii: ":"), target[index] != slash { index += 1 }
+        guard index > 0, index + 2 < target.count, target[index] == UInt8(ascii: ":"), target[index + 1] == slash,
+            target[index + 2] == slash
+        else { return nil }
+        index += 3
+        while index < target.count, target[index] != slash, target[index] != UInt8(ascii: "?") { index += 1 }
+        return index
+    }
+
+    /// Like Go's `path.Clean`, but keeps a trailing slash. `..` never goes above the root.
+    static func cleaned(_ path: [UInt8]) -> [UInt8] {
+        var segments: [ArraySlice<UInt8>] = []
+        for segment in path.split(separator: slash) {
+            if segment.elementsEqual(".".utf8) { continue }
+            if segment.elementsEqual("..".utf8) {
+                _ = segments.popLast()
+            } else {
+                segments.append(segment)
+            }
+        }
+        var clean: [UInt8] = []
+        for segment in segments {
+            clean.append(slash)
+            clean.append(contentsOf: segment)
+        }
+        if clean.isEmpty || path.last == slash { clean.append(slash) }
+        return clean
+    }
+
+    /// Escapes a path as Go does: letters, digits and `-_.~$&+,/:;=@` are left as they are.
+    static func escaped(_ path: [UInt8]) -> [UInt8] {
+        var text: [UInt8] = []
+        let digits = Array("0123456789ABCDEF".utf8)
+        for byte in path {
+            switch byte {
+            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."),
+                UInt8(ascii: "~"), UInt8(ascii: "$"), UInt8(ascii: "&"), UInt8(ascii: "+"), UInt8(ascii: ","),
+                UInt8(ascii: "/"), UInt8(ascii: ":"), UInt8(ascii: ";"), UInt8(ascii: "="), UInt8(ascii: "@"):
+                text.append(byte)
+            default:
+                text.append(contentsOf: [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 0xf)]])
+            }
+        }
+        return text
+    }
+}
+
+extension Span where Element == UInt8 {
+    /// A copy of the bytes.
+    var array: [UInt8] {
+        // The pointer does not escape the closure. Copying byte by byte would be slow for a large value.
+        withUnsafeBufferPointer { Array($0) }
+    }
+}

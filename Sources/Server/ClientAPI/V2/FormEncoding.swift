@@ -1,0 +1,92 @@
+import HTTPTransport
+
+/// Parses `application/x-www-form-urlencoded` data such as `a=1&b=2`, in bodies and queries.
+enum FormEncoding {
+    /// The cause of a v2 error 210.
+    struct SyntaxError: Error {
+        let cause: [UInt8]
+    }
+
+    /// Returns the next pair without decoding it. A name without `=` has an empty value, and empty segments are skipped.
+    ///
+    /// - Parameter offset: The position to continue from; initially zero.
+    /// - Returns: Nil at the end.
+    static func nextPair(
+        _ text: Span<UInt8>, from offset: inout Int
+    ) throws(SyntaxError) -> (name: Range<Int>, value: Range<Int>)? {
+        while offset < text.count, text[offset] == UInt8(ascii: "&") { offset += 1 }
+        if offset >= text.count { return nil }
+        let start = offset
+        offset = text.firstIndex(UInt8(ascii: "&"), from: start) ?? text.count
+        // Search only within the pair; otherwise parsing would be quadratic in the number of pairs.
+        let pair = text.extracting(start..<offset)
+        if pair.firstIndex(UInt8(ascii: ";"), from: 0) != nil { throw SyntaxError(cause: Array("invalid semicolon separator in query")) }
+        let equals = pair.firstIndex(UInt8(ascii: "="), from: 0).map { start + $0 }
+        guard let equals else { return (start..<offset, offset..<offset) }
+        return (start..<equals, (equals + 1)..<offset)
+    }
+
+    /// Decodes `+` to a space and `%XX` to a byte. Input without either is copied in bulk, since a value can be 10 MiB.
+    static func decode(_ text: Span<UInt8>) throws(SyntaxError) -> [UInt8] {
+        guard let first = firstEscape(text) else { return text.array }
+        var decoded = text.extracting(0..<first).array
+        decoded.reserveCapacity(text.count)
+        var index = first
+        while index < text.count {
+            let byte = text[index]
+            index += 1
+            switch byte {
+            case UInt8(ascii: "+"):
+                decoded.append(UInt8(ascii: " "))
+            case UInt8(ascii: "%"):
+                guard index + 1 < text.count, let high = Token.hexValue(text[index]),
+                    let low = Token.hexValue(text[index + 1])
+                else { throw badEscape(text.extracting((index - 1)..<min(index + 2, text.count))) }
+                decoded.append(high << 4 | low)
+                index += 2
+            default:
+                decoded.append(byte)
+            }
+        }
+        return decoded
+    }
+
+    /// Checks the escapes like `decode`, without returning the result.
+    static func validate(_ text: Span<UInt8>) throws(SyntaxError) {
+        if firstEscape(text) != nil { _ = try decode(text) }
+    }
+
+    static func firstEscape(_ text: Span<UInt8>) -> Int? {
+        let percent = text.firstIndex(UInt8(ascii: "%"), from: 0)
+        return text.extracting(..<(percent ?? text.count)).firstIndex(UInt8(ascii: "+"), from: 0) ?? percent
+    }
+
+    /// Builds `invalid URL escape "%zz"`, with Go's quoting.
+    private static func badEscape(_ escape: Span<UInt8>) -> SyntaxError {
+        var cause = [UInt8]("invalid URL escape \"")
+        let digits = [UInt8]("0123456789abcdef")
+        var index = 0
+        while index < escape.count {
+            let byte = escape[index]
+            let length = UTF8Sequence.length(escape, at: index)
+            if byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") {
+                cause.append(contentsOf: [UInt8(ascii: "\\"), byte])
+            } else if byte == UInt8(ascii: "\n") {
+                cause.append(contentsOf: "\\n".utf8)
+            } else if byte == UInt8(ascii: "\r") {
+                cause.append(contentsOf: "\\r".utf8)
+            } else if byte == UInt8(ascii: "\t") {
+                cause.append(contentsOf: "\\t".utf8)
+            } else if length == 0 || byte < 0x20 || byte == 0x7f {
+                cause.append(contentsOf: [
+                    UInt8(ascii: "\\"), UInt8(ascii: "x"), digits[Int(byte >> 4)], digits[Int(byte & 0xf)],
+                ])
+            } else {
+                cause.append(contentsOf: escape.extracting(index..<(index + length)).array)
+            }
+            index += max(length, 1)
+        }
+        cause.append(UInt8(ascii: "\""))
+        return SyntaxError(cause: cause)
+    }
+}

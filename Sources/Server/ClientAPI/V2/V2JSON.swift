@@ -1,0 +1,206 @@
+import HTTPTransport
+import V2Store
+import NIOCore
+import ReplicaRuntime
+
+/// Encodes v2 keys responses directly into a buffer, byte for byte as etcd does.
+extension ByteBuffer {
+    /// Writes the response to a write, which is also the event that watchers receive. Ends with a newline.
+    ///
+    /// - Parameter onlyAction: For `noValueOnSuccess`.
+    mutating func writeEvent(_ event: Event, onlyAction: Bool = false) {
+        writeWithOutputRawSpan(minimumWritableBytes: 64) { out in
+            out.append("{\"action\":\"")
+            out.append(event.action.name)
+            out.append(onlyAction ? "\"}\n" : "\",\"node\":")
+        }
+        if onlyAction { return }
+        writeNode(event.node, at: event.path, now: event.time, showsValue: !event.action.isRemoval)
+        if let previous = event.previous {
+            writeStaticString(",\"prevNode\":")
+            writeNode(previous, at: event.path, now: event.time, showsValue: true)
+        }
+        writeStaticString("}\n")
+    }
+
+    /// Writes the response to a get. Ends with a newline.
+    ///
+    /// - Parameter now: The time that the remaining `ttl` is computed from, as Unix time in nanoseconds.
+    mutating func writeGetResult(_ result: GetResult, at path: TreePath, now: Int64) {
+        switch result {
+        case .file(let node):
+            writeStaticString("{\"action\":\"get\",\"node\":")
+            writeNode(node, at: path, now: now, showsValue: true)
+            writeStaticString("}\n")
+        case .directory(let node, let listed):
+            var writer = ListingWriter(now: now)
+            writer.begin(node, at: path, into: &self)
+            for entry in listed { writer.add(entry, into: &self) }
+            writer.end(into: &self)
+        }
+    }
+
+    private mutating func writeNode(_ node: TreeNode, at path: TreePath, now: Int64, showsValue: Bool) {
+        openNode(node, at: path, now: now, showsValue: showsValue)
+        closeNode(node)
+    }
+
+    /// Writes the fields that precede `nodes`.
+    fileprivate mutating func openNode(_ node: TreeNode, at path: TreePath, now: Int64, showsValue: Bool) {
+        writeJSONString(path.bytes, after: "{\"key\":")
+        if node.isDirectory {
+            writeStaticString(",\"dir\":true")
+        } else if showsValue {
+            writeJSONString(node.value, after: ",\"value\":")
+        }
+        if let expiration = node.expiration {
+            writeStaticString(",\"expiration\":\"")
+            writeTime(expiration)
+            writeStaticString("\"")
+            let remaining = Self.secondsLeft(until: expiration, from: now)
+            if remaining != 0 {
+                writeStaticString(",\"ttl\":")
+                writeDecimal(remaining)
+            }
+        }
+    }
+
+    private mutating func closeNode(_ node: TreeNode) { closeNode(created: node.created, modified: node.modified) }
+
+    fileprivate mutating func closeNode(created: UInt64, modified: UInt64) {
+        writeWithOutputRawSpan(minimumWritableBytes: 80) { out in
+            if modified != 0 {
+                out.append(",\"modifiedIndex\":")
+                out.append(decimal: modified)
+            }
+            if created != 0 {
+                out.append(",\"createdIndex\":")
+                out.append(decimal: created)
+            }
+            out.append("}")
+        }
+    }
+
+    /// Rounds up, so that a TTL reads back unchanged right after it is set. Negative when overdue.
+    static func secondsLeft(until expiration: Int64, from now: Int64) -> Int64 {
+        let (remaining, overflow) = expiration.subtractingReportingOverflow(now)
+        if overflow { return expiration > now ? Int64.max / 1_000_000_000 : Int64.min / 1_000_000_000 }
+        return remaining / 1_000_000_000 + (remaining % 1_000_000_000 > 0 ? 1 : 0)
+    }
+
+    /// Writes RFC 3339 in UTC, with up to nine fractional digits and no trailing zeros.
+    mutating func writeTime(_ nanoseconds: Int64) {
+        var seconds = nanoseconds / 1_000_000_000
+        var fraction = nanoseconds % 1_000_000_000
+        if fraction < 0 {
+            seconds -= 1
+            fraction += 1_000_000_000
+        }
+        let time = CivilTime(unixSeconds: seconds)
+        writePadded(time.year, digits: 4)
+        writeStaticString("-")
+        writePadded(time.month, digits: 2)
+        writeStaticString("-")
+        writePadded(time.day, digits: 2)
+        writeStaticString("T")
+        writePadded(time.hour, digits: 2)
+        writeStaticString(":")
+        writePadded(time.minute, digits: 2)
+        writeStaticString(":")
+        writePadded(time.second, digits: 2)
+        if fraction > 0 {
+            var digits = 9
+            while fraction % 10 == 0 {
+                fraction /= 10
+                digits -= 1
+            }
+            writeStaticString(".")
+            writePadded(Int(fraction), digits: digits)
+        }
+        writeStaticString("Z")
+    }
+
+    /// Pads with leading zeros; a longer number is not truncated.
+    private mutating func writePadded(_ number: Int, digits: Int) {
+        var bound = 1
+        for _ in 1..<digits { bound *= 10 }
+        while bound > 1, number < bound {
+            writeStaticString("0")
+            bound /= 10
+        }
+        writeDecimal(UInt64(number.magnitude))
+    }
+}
+
+extension Event.Action {
+    /// The name that clients see. `cluster` events never reach clients.
+    var name: StaticString {
+        switch self {
+        case .set: "set"
+        case .create: "create"
+        case .update: "update"
+        case .compareAndSwap: "compareAndSwap"
+        case .delete: "delete"
+        case .compareAndDelete: "compareAndDelete"
+        case .expire: "expire"
+        case .cluster: "cluster"
+        }
+    }
+}
+
+/// Encodes a directory listing incrementally, one node at a time.
+///
+/// The open ancestor directories are kept on an explicit stack instead of by recursion, because clients control the depth of the
+/// tree.
+struct ListingWriter: ListingEncoding {
+    /// The time that the remaining `ttl` is computed from, as Unix time in nanoseconds.
+    let now: Int64
+    /// The indexes of the requested directory; nil for the root.
+    private var directory: (created: UInt64, modified: UInt64)?
+    /// Invariant: `open[d]` is the node at depth d + 1 whose closing brace has not been written yet.
+    private var open: [(created: UInt64, modified: UInt64)] = []
+    private var isEmpty = true
+
+    init(now: Int64) { self.now = now }
+
+    mutating func begin(_ directory: TreeNode?, at path: TreePath, into body: inout ByteBuffer) {
+        self.directory = directory.map { ($0.created, $0.modified) }
+        body.writeStaticString("{\"action\":\"get\",\"node\":")
+        if let directory {
+            body.openNode(directory, at: path, now: now, showsValue: false)
+        } else {
+            body.writeStaticString("{\"dir\":true")
+        }
+    }
+
+    mutating func add(_ entry: ListedNode, into body: inout ByteBuffer) {
+        if entry.depth > open.count {
+            body.writeStaticString(",\"nodes\":[")
+        } else {
+            close(downTo: entry.depth, &body)
+            body.writeStaticString(",")
+        }
+        isEmpty = false
+        body.openNode(entry.node, at: entry.path, now: now, showsValue: true)
+        open.append((entry.node.created, entry.node.modified))
+    }
+
+    mutating func end(into body: inout ByteBuffer) {
+        close(downTo: 1, &body)
+        if !isEmpty { body.writeStaticString("]") }
+        if let directory {
+            body.closeNode(created: directory.created, modified: directory.modified)
+        } else {
+            body.writeStaticString("}")
+        }
+        body.writeStaticString("}\n")
+    }
+
+    /// Closes the open nodes at `depth` and deeper, and the lists that contain the deeper ones.
+    private mutating func close(downTo depth: Int, _ body: inout ByteBuffer) {
+        while open.count >= depth, let node = open.popLast() {
+            body.closeNode(created: node.created, modified: node.modified)
+            if open.count >= depth { body.writeStaticString("]") }
+        }
+    }
+}

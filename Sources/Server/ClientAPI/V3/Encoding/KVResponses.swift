@@ -1,0 +1,145 @@
+import NIOCore
+import MVCC
+
+/// The header of every response (etcd's `ResponseHeader`).
+struct V3Header: Equatable {
+    var cluster: UInt64 = 0
+    var member: UInt64 = 0
+    /// The store's revision at the time of the response; 0 if the method does not involve the store.
+    var revision: Int64 = 0
+    var term: UInt64 = 0
+
+    /// The header of an operation inside a transaction.
+    static func inner(_ revision: Int64) -> V3Header { V3Header(revision: revision) }
+
+    fileprivate var bytes: Int {
+        ProtobufSize.field(cluster) + ProtobufSize.field(member) + ProtobufSize.field(revision) + ProtobufSize.field(term)
+    }
+
+    /// The encoded size as field 1 of a response.
+    var fieldBytes: Int { ProtobufSize.message(bytes) }
+}
+
+extension KeyValue {
+    var encodedBytes: Int {
+        ProtobufSize.field(key) + ProtobufSize.field(created) + ProtobufSize.field(modified) + ProtobufSize.field(version)
+            + ProtobufSize.field(value) + ProtobufSize.field(lease)
+    }
+}
+
+/// Hand-written encoders for `RangeResponse`, `PutResponse`, `DeleteRangeResponse` and `TxnResponse`. These are the most frequent
+/// responses, and building a SwiftProtobuf message for each key costs as much as reading the key.
+extension OperationResult {
+    /// - Parameter header: Carries the revision after the whole request.
+    func encoded(_ header: V3Header) -> ByteBuffer? {
+        let before = hasChanges ? header.revision - 1 : header.revision
+        var hasChanged = false
+        // The sizing pass tracks `hasChanged` separately, because nested headers' revisions depend on the preceding operations.
+        let size = bytes(header, before: before, &hasChanged)
+        guard size <= Int32.max else { return nil }
+        var buffer = ByteBufferAllocator().buffer(capacity: size)
+        hasChanged = false
+        write(into: &buffer, header, before: before, &hasChanged)
+        return buffer
+    }
+
+    private var hasChanges: Bool {
+        switch self {
+        case .range: false
+        case .put: true
+        case .deleted(let count, _): count > 0
+        case .txn(_, let results): results.contains { $0.hasChanges }
+        }
+    }
+
+    /// The header of a nested operation, with the revision at that point. That of a nested transaction is empty.
+    private func innerHeader(before: Int64, _ hasChanged: inout Bool) -> V3Header {
+        switch self {
+        case .put: hasChanged = true
+        case .deleted(let count, _): if count > 0 { hasChanged = true }
+        case .txn: return V3Header()
+        case .range: break
+        }
+        return .inner(hasChanged ? before + 1 : before)
+    }
+
+    /// The field number in `ResponseOp`.
+    private var field: UInt8 {
+        switch self {
+        case .range: 1
+        case .put: 2
+        case .deleted: 3
+        case .txn: 4
+        }
+    }
+
+    private func bytes(_ header: V3Header, before: Int64, _ hasChanged: inout Bool) -> Int {
+        var bytes = header.fieldBytes
+        switch self {
+        case .range(let result):
+            for found in result.keyValues { bytes += ProtobufSize.message(found.encodedBytes) }
+            return bytes + ProtobufSize.field(result.hasMore) + ProtobufSize.field(result.count)
+        case .put(let previous): return bytes + (previous.map { ProtobufSize.message($0.encodedBytes) } ?? 0)
+        case .deleted(let count, let previous):
+            for state in previous { bytes += ProtobufSize.message(state.encodedBytes) }
+            return bytes + ProtobufSize.field(count)
+        case .txn(let succeeded, let results):
+            bytes += ProtobufSize.field(succeeded)
+            for result in results {
+                let inner = result.innerHeader(before: before, &hasChanged)
+                bytes += ProtobufSize.message(ProtobufSize.message(result.bytes(inner, before: before, &hasChanged)))
+            }
+            return bytes
+        }
+    }
+
+    private func write(into buffer: inout ByteBuffer, _ header: V3Header, before: Int64, _ hasChanged: inout Bool) {
+        buffer.writeHeader(header)
+        switch self {
+        case .range(let result):
+            for found in result.keyValues { buffer.writeKeyValue(2, found) }
+            buffer.writeField(3, result.hasMore)
+            buffer.writeField(4, result.count)
+        case .put(let previous): if let previous { buffer.writeKeyValue(2, previous) }
+        case .deleted(let count, let previous):
+            buffer.writeField(2, count)
+            for state in previous { buffer.writeKeyValue(3, state) }
+        case .txn(let succeeded, let results):
+            buffer.writeField(2, succeeded)
+            for result in results {
+                let inner = result.innerHeader(before: before, &hasChanged)
+                var sized = hasChanged
+                let length = result.bytes(inner, before: before, &sized)
+                buffer.writeMessageHead(3, bytes: ProtobufSize.message(length))
+                buffer.writeMessageHead(result.field, bytes: length)
+                result.write(into: &buffer, inner, before: before, &hasChanged)
+            }
+        }
+    }
+}
+
+extension ByteBuffer {
+    /// Writes the header as field 1 of a response.
+    mutating func writeHeader(_ header: V3Header) {
+        writeWithOutputRawSpan(minimumWritableBytes: header.fieldBytes) { out in
+            out.append(messageHead: 1, bytes: header.bytes)
+            out.append(field: 1, header.cluster)
+            out.append(field: 2, header.member)
+            out.append(field: 3, header.revision)
+            out.append(field: 4, header.term)
+        }
+    }
+
+    mutating func writeKeyValue(_ field: UInt8, _ state: KeyValue) {
+        let bytes = state.encodedBytes
+        writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.message(bytes)) { out in
+            out.append(messageHead: field, bytes: bytes)
+            out.append(field: 1, state.key)
+            out.append(field: 2, state.created)
+            out.append(field: 3, state.modified)
+            out.append(field: 4, state.version)
+            out.append(field: 5, state.value)
+            out.append(field: 6, state.lease)
+        }
+    }
+}

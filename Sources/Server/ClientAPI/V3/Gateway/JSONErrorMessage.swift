@@ -1,0 +1,81 @@
+import SwiftProtobuf
+
+/// Builds the error message for an invalid JSON request, using Go's wording where it exists.
+enum JSONErrorMessage {
+    static func text(of error: any Error, _ text: [UInt8], isNameBytes: Bool) -> String {
+        var reader = JSONReader(text)
+        do throws(JSONValue.Malformed) { _ = try reader.parseDocument() } catch { return error.message }
+        if let offset = invalidBase64Offset(text, isNameBytes: isNameBytes) { return "illegal base64 data at input byte \(offset)" }
+        return switch error as? JSONDecodingError {
+        case .unrecognizedEnumValue: "json: unknown enum value"
+        case .malformedString: "json: expected a string; keys and values are base64"
+        case .malformedNumber, .numberRange: "json: expected a number within range"
+        case .malformedBool: "json: expected true or false"
+        default: "json: \(error)"
+        }
+    }
+
+    /// Finds invalid base64 in the bytes fields of a request.
+    ///
+    /// SwiftProtobuf also accepts unpadded and URL-safe base64, but Go does not. A client that forgot to encode `foo` would
+    /// otherwise write a different key and find nothing under the intended one.
+    ///
+    /// - Parameters:
+    ///   - text: A JSON text.
+    ///   - isNameBytes: Whether `name` is a bytes field in this request.
+    /// - Returns: The offset of the error within the first invalid value; nil if all are valid.
+    static func invalidBase64Offset(_ text: [UInt8], isNameBytes: Bool) -> Int? {
+        var name: Range<Int>?
+        var index = 0
+        while index < text.count {
+            let byte = text[index]
+            index += 1
+            if byte == UInt8(ascii: "{") || byte == UInt8(ascii: "["), let fieldName = name, !isNestedMessage(text[fieldName]) { index = end(of: text, from: index) }
+            if byte == UInt8(ascii: ",") || byte == UInt8(ascii: "{") || byte == UInt8(ascii: "[") { name = nil }
+            guard byte == UInt8(ascii: "\"") else { continue }
+            let start = index
+            while index < text.count, text[index] != UInt8(ascii: "\"") { index += text[index] == UInt8(ascii: "\\") ? 2 : 1 }
+            let token = start..<min(index, text.count)
+            index += 1
+            guard let fieldName = name else {
+                name = token
+                continue
+            }
+            name = nil
+            guard isBytes(text[fieldName], isNameBytes) else { continue }
+            if let offset = text[token].firstIndex(where: { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }) { return offset - token.lowerBound }
+            if token.count % 4 != 0 { return token.count / 4 * 4 }
+        }
+        return nil
+    }
+
+    /// Returns the index after the bracket that closes the object or array open at `start`.
+    private static func end(of text: [UInt8], from start: Int) -> Int {
+        var (index, depth, isInString) = (start, 1, false)
+        while index < text.count, depth > 0 {
+            switch text[index] {
+            case UInt8(ascii: "\""): isInString.toggle()
+            case UInt8(ascii: "\\") where isInString: index += 1
+            case UInt8(ascii: "{"), UInt8(ascii: "["): depth += isInString ? 0 : 1
+            case UInt8(ascii: "}"), UInt8(ascii: "]"): depth -= isInString ? 0 : 1
+            default: break
+            }
+            index += 1
+        }
+        return min(index, text.count)
+    }
+
+    /// Whether the field is a nested message that can contain bytes fields. The contents of unknown fields are skipped.
+    private static func isNestedMessage(_ field: ArraySlice<UInt8>) -> Bool { nestedMessageFields.contains { field.elementsEqual($0.utf8) } }
+
+    private static let nestedMessageFields = [
+        "compare", "success", "failure", "request_range", "requestRange", "request_put", "requestPut", "request_delete_range", "requestDeleteRange",
+        "request_txn", "requestTxn", "create_request", "createRequest", "leader", "perm",
+    ]
+
+    private static func isBytes(_ field: ArraySlice<UInt8>, _ isNameBytes: Bool) -> Bool {
+        bytesFields.contains { field.elementsEqual($0.utf8) } || isNameBytes && field.elementsEqual("name".utf8)
+    }
+
+    private static let bytesFields = ["key", "value", "range_end", "rangeEnd"]
+}

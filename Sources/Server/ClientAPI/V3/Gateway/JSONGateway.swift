@@ -1,0 +1,186 @@
+import Crypto
+import FoundationEssentials
+import HTTPTransport
+import NIOCore
+
+/// Serves the v3 API as JSON over HTTP/1.1, like etcd's gRPC gateway: `POST /v3/kv/range`. Streamed responses are
+/// newline-delimited. Over a WebSocket, the client can send further requests on an open stream.
+final class JSONGateway {
+    private let services: V3Services
+
+    private static let notFoundBody = ByteBuffer(string: "Not Found\n")
+
+    init(_ services: V3Services) { self.services = services }
+
+    /// - Parameter path: The rest of the path after `/v3/`.
+    func respond(to request: HTTPRequest, path: ArraySlice<UInt8>, on exchange: HTTPExchange) {
+        guard let method = services.paths[String(decoding: path, as: UTF8.self)] else {
+            return exchange.respond(.notFound, .text, body: Self.notFoundBody, fields: HTTPResponses.addNoSniff)
+        }
+        guard request.verb == .post else {
+            if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
+                return upgradeToWebSocket(method, open, socket, request, on: exchange)
+            }
+            return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
+        }
+        let caller = Self.caller(request)
+        exchange.onClose { caller.cancel() }
+        if case .tooLarge = request.bodyState {
+            let maxBytes = services.context.limits.maxMessageBytes
+            return Self.reject(exchange, .messageTooLarge(HTTPServerLimits().maxBodyBytes, max: maxBytes))
+        }
+        switch method.handler {
+        case .unary(let serve): call(method, serve, request.body, caller, on: exchange)
+        case .stream(let open): stream(method, open, request.body, caller, on: exchange)
+        }
+    }
+
+    private static func reject(_ exchange: HTTPExchange, _ error: V3Error) {
+        exchange.respond(error.code.status, .json, body: error.body)
+    }
+
+    /// Methods that wait for other clients without a time limit.
+    private static let waitingMethods: Set<String> = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]
+
+    private func call(
+        _ method: V3Method, _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void, _ body: ByteBuffer,
+        _ caller: V3Caller, on exchange: HTTPExchange
+    ) {
+        // A client that has disconnected looks like one that has only half-closed. The latter gets its response if that takes
+        // bounded time. Otherwise the call is cancelled, so that a disconnected client cannot acquire a lock later.
+        exchange.onInputClosed { [services] in
+            let isWaiting = Self.waitingMethods.contains(method.name)
+            guard exchange.isOpen, isWaiting || services.context.replica.status.leader == 0 else { return }
+            caller.cancel()
+            Self.reject(exchange, isWaiting ? .cancelled : .noLeader)
+        }
+        let decoder = JSONRequestDecoder(
+            context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: false)
+        decoder.decode(body) { decoded in
+            switch decoded {
+            case .failure(let error): Self.reject(exchange, error)
+            case .success(let messages):
+                // An empty body is a message without fields.
+                serve(messages.first ?? ByteBuffer(), caller) { result in
+                    caller.clearCancelHandlers()
+                    switch result {
+                    case .success(let response): Self.respond(response, method.json, on: exchange)
+                    case .failure(let error): Self.reject(exchange, error)
+                    }
+                }
+            }
+        }
+    }
+
+    private func stream(
+        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ body: ByteBuffer, _ caller: V3Caller,
+        on exchange: HTTPExchange
+    ) {
+        // The connection does this itself once the response has started, but an election may never have anything to report.
+        exchange.onInputClosed { exchange.abort() }
+        let decoder = JSONRequestDecoder(
+            context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: true)
+        decoder.decode(body) { [self] decoded in
+            switch decoded {
+            case .failure(let error): Self.reject(exchange, error)
+            case .success(let messages): begin(JSONStream(exchange, caller, method.json), open, decoder).addAll(messages)
+            }
+        }
+    }
+
+    private func begin(
+        _ stream: JSONStream, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ decoder: JSONRequestDecoder
+    ) -> JSONStreamInput {
+        let input = JSONStreamInput(decoder, stream)
+        decoder.exchange.onClose { [caller = decoder.caller] in
+            caller.cancel()
+            stream.close()
+        }
+        let requestStream = services.open(open, decoder.caller, stream)
+        if !stream.hasEnded { stream.requestStream = requestStream }
+        return input
+    }
+
+    /// Converting a megabyte takes as long as many requests, so a large response is converted on another thread.
+    private static func respond(_ response: ByteBuffer, _ json: JSONTranscoder, on exchange: HTTPExchange) {
+        let count = response.readableBytes
+        if count <= maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
+        // The request may have taken effect, which a timeout error allows for.
+        guard exchange.account.maySend(count) else { return reject(exchange, .timedOut) }
+        // The response exists now, so a half-close no longer needs to cancel the call.
+        exchange.onInputClosed {}
+        let charge = exchange.account.budget.cappedCharge(response.allocatedBytes)
+        exchange.chargeBuffered(charge)
+        // The decoded message, and two copies of its base64.
+        exchange.runOffLoop(reserving: 4 * count, for: .responseEncoding) {
+            json.encodeResponse(response)
+        } then: { text in
+            exchange.chargeBuffered(-charge)
+            if let text { exchange.respond(.ok, .json, body: text) } else { reject(exchange, .timedOut) }
+        }
+    }
+
+    private static let maxOnLoopBytes = 32 << 10
+
+    private static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
+        V3Caller(
+            address: request.remoteAddress, commonName: isCertificateTrusted(request) ? request.commonName : [],
+            token: token ?? request.bytes(of: .token) ?? request.bytes(of: .authorization) ?? [],
+            requiresLeader: request.bytes(of: .hasLeader).map { $0 == Array("true".utf8) } ?? false)
+    }
+
+    /// Whether the client certificate identifies the request's author. A proxy presents its own certificate for all its clients,
+    /// and a web page can make a browser present the user's.
+    private static func isCertificateTrusted(_ request: HTTPRequest) -> Bool {
+        !request.commonName.isEmpty && request.bytes(of: .origin) == nil && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
+    }
+
+    private func upgradeToWebSocket(
+        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ socket: WebSocketUpgrade, _ request: HTTPRequest,
+        on exchange: HTTPExchange
+    ) {
+        let caller = Self.caller(request, token: socket.token)
+        let context = services.context
+        let decoder = JSONRequestDecoder(context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
+        // The large messages of an anonymous client would not be parsed, so they are not buffered either.
+        let isAnonymous = decoder.authenticate() != nil && !context.authorizer.needsCatchUp(for: caller)
+        let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : JSONRequestDecoder.maxBytes(context.limits)
+        let session = WebSocketSession(exchange, maxMessageBytes: maxBytes)
+        let stream = JSONStream(exchange, caller, method.json, socket: session)
+        let input = begin(stream, open, decoder)
+        session.onMessage = { [weak input] in input?.add(text: $0) }
+        session.onClose = { [weak stream] in stream?.abort(nil) }
+        exchange.switchProtocols(fields: socket.writeFields, handlers: session.makeHandlers())
+    }
+}
+
+/// A client's WebSocket upgrade request (RFC 6455 §4.2).
+struct WebSocketUpgrade {
+    private let key: String
+    /// Browsers cannot set custom headers, so a token is sent as the subprotocol after `Bearer`.
+    private let protocols: [String]
+
+    /// Returns nil if the request is not a WebSocket upgrade.
+    init?(_ request: HTTPRequest) {
+        var (isUpgrade, key, protocols): (Bool, String?, [String]) = (false, nil, [])
+        for (name, value) in request.allFields {
+            switch name.lowercased() {
+            case "upgrade": isUpgrade = value.lowercased() == "websocket"
+            case "sec-websocket-key": key = value
+            case "sec-websocket-protocol":
+                protocols = value.split(separator: ",", maxSplits: 2).map { PeerURL.trimmed(String($0)) }
+            default: break
+            }
+        }
+        guard isUpgrade, let key else { return nil }
+        (self.key, self.protocols) = (key, protocols)
+    }
+
+    var token: [UInt8]? { protocols.count == 2 && protocols[0] == "Bearer" ? Array("Bearer \(protocols[1])".utf8) : nil }
+
+    func writeFields(_ fields: inout ByteBuffer) {
+        let accept = Insecure.SHA1.hash(data: Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
+        fields.writeString("Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: \(Data(accept).base64EncodedString())\r\n")
+        if protocols.first == "Bearer" { fields.writeStaticString("Sec-WebSocket-Protocol: Bearer\r\n") }
+    }
+}

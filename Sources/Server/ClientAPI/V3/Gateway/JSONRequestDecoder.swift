@@ -1,0 +1,102 @@
+import HTTPTransport
+import NIOCore
+import NIOPosix
+
+/// Turns the JSON of a request body or a WebSocket message into protobuf messages without stalling the event loop.
+///
+/// A short, simple text is parsed at once, and the service authorizes the request as it does for gRPC. Any other text is parsed
+/// only if it is within the size limits and the caller is authenticated, and then on another thread. Confined to the event loop.
+struct JSONRequestDecoder {
+    typealias Decoded = Result<[ByteBuffer], V3Error>
+
+    let context: ServiceContext
+    let json: JSONTranscoder
+    let caller: V3Caller
+    let exchange: HTTPExchange
+    /// If false, only the first object is used, as in etcd's gateway.
+    let isStream: Bool
+
+    /// The limits for parsing on the event loop, and so for anonymous clients while authentication is on.
+    static let maxInlineBytes = 16 << 10
+    private static let maxInlineTokens = 1024
+    /// The cost of parsing depends on the number of tokens, not bytes. The largest transaction, 16,384 operations, fits.
+    private static let maxTokens = 200_000
+
+    /// Base64 makes a message longer by a third, and field names and escapes add to that.
+    static func maxBytes(_ limits: V3Limits) -> Int { limits.maxMessageBytes * 2 }
+
+    /// Calls `then` once, possibly before returning, unless the exchange has ended by then.
+    func decode(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
+        let (count, maxMessageBytes) = (text.readableBytes, context.limits.maxMessageBytes)
+        guard count <= Self.maxBytes(context.limits) else { return then(.failure(.messageTooLarge(count, max: maxMessageBytes))) }
+        if count <= Self.maxInlineBytes, !JSONObjects.hasMoreTokens(text, than: Self.maxInlineTokens) {
+            return then(Self.parse(text, json, isStream: isStream, maxMessageBytes: maxMessageBytes))
+        }
+        guard let error = authenticate() else { return parseOffLoop(text, then: then) }
+        guard context.authorizer.needsCatchUp(for: caller) || error.mayBeStale && context.mayRejectOnStaleState else { return then(.failure(error)) }
+        // Another member may have issued the token, or turned authentication off, a moment ago.
+        context.authorizer.catchUp(for: caller) {
+            guard exchange.isOpen else { return }
+            if let error = authenticate() { then(.failure(error)) } else { parseOffLoop(text, then: then) }
+        }
+    }
+
+    /// Nil when the caller is a known user, or authentication is off.
+    func authenticate() -> V3Error? {
+        do throws(V3Error) {
+            try context.authorize(caller, .authenticatedUser)
+            return nil
+        } catch {
+            return error
+        }
+    }
+
+    private func parseOffLoop(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
+        let (json, isStream, maxMessageBytes) = (json, isStream, context.limits.maxMessageBytes)
+        // Copies of the text, and the objects of its tokens.
+        let bytes = 4 * text.readableBytes + min(64 * text.readableBytes, 16 << 20)
+        exchange.runOffLoop(reserving: bytes, for: .requestDecoding) {
+            Self.parse(text, json, isStream: isStream, maxMessageBytes: maxMessageBytes)
+        } then: { decoded in
+            then(decoded ?? .failure(.tooManyRequests))
+        }
+    }
+
+    private static func parse(_ text: ByteBuffer, _ json: JSONTranscoder, isStream: Bool, maxMessageBytes: Int) -> Decoded {
+        if JSONObjects.hasMoreTokens(text, than: maxTokens) { return .failure(.requestTooLarge) }
+        var messages: [ByteBuffer] = []
+        for object in JSONObjects.split(text).prefix(isStream ? .max : 1) {
+            do throws(V3Error) {
+                let message = try json.decodeRequest(object)
+                if message.readableBytes > maxMessageBytes { throw .messageTooLarge(message.readableBytes, max: maxMessageBytes) }
+                messages.append(message)
+            } catch {
+                return .failure(error)
+            }
+        }
+        return .success(messages)
+    }
+}
+
+extension HTTPExchange {
+    /// Runs `work` on the thread pool as soon as the memory budget has `bytes` for it.
+    ///
+    /// - Parameter then: Called on the event loop, unless the exchange has ended; with nil if `work` could not be run in time.
+    func runOffLoop<Value: Sendable>(
+        reserving bytes: Int, for purpose: MemoryReservation.Purpose, _ work: @escaping @Sendable () -> Value,
+        then: @escaping (Value?) -> Void
+    ) {
+        let run = { (reservation: MemoryReservation?) in
+            guard let reservation else { return then(nil) }
+            // A box, because the reservation must be released on the event loop and the thread may hold the last reference.
+            let parts: (MemoryReservation, HTTPExchange, (Value?) -> Void)? = (reservation, self, then)
+            let held = NIOLoopBoundBox(parts, eventLoop: eventLoop)
+            NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop, work).whenComplete { result in
+                guard let exchange = held.value?.1, let finish = held.value?.2 else { return }
+                held.value = nil
+                if exchange.isOpen { finish(try? result.get()) }
+            }
+        }
+        if let reservation = account.budget.reserve(bytes, for: purpose, isWanted: { isOpen }, resume: run) { run(reservation) }
+    }
+}

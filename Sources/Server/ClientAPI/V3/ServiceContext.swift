@@ -1,0 +1,106 @@
+import HTTPTransport
+import NIOCore
+import ReplicaRuntime
+import MVCC
+
+/// The permission that a call needs, for `authorize`.
+enum RequiredPermission {
+    /// The permissions for all keys of the operation, in both branches of a transaction.
+    case operation(Operation)
+    /// No authentication is needed.
+    case anyone
+    /// Any existing user; for requests that involve no key.
+    case authenticatedUser
+}
+
+/// The replica interfaces that the v3 services need.
+typealias V3Replica = V2Backend & KVBackend & MaintenanceBackend & AuthBackend
+
+/// The state that all v3 services share. Confined to the replica's event loop.
+final class ServiceContext {
+    let replica: any V2Backend
+    let kv: any KVBackend
+    let cluster: any MaintenanceBackend
+    let authorizer: V3Authorizer
+    let gate: AccessGate
+    let leaseAuthorizer: LeaseAuthorizer
+    let limits: V3Limits
+    /// The listener's memory budget, once there is a listener.
+    var budget: MemoryBudget
+    let loop: any EventLoop
+
+    /// - Parameter hasher: Shared by both APIs, so that only one password is hashed at a time.
+    init(
+        _ backend: any V3Replica, limits: V3Limits, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher, loop: any EventLoop
+    ) {
+        replica = backend
+        kv = backend
+        cluster = backend
+        authorizer = V3Authorizer(backend, backend, hasher: hasher, jwt: limits.jwtProvider, policy: policy)
+        gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
+        leaseAuthorizer = LeaseAuthorizer(backend)
+        self.limits = limits
+        budget = MemoryBudget(loop: loop)
+        self.loop = loop
+    }
+
+    /// - Parameter revision: Nil for methods that do not involve the MVCC store.
+    func header(_ revision: Int64?) -> V3Header {
+        let origin = replica.origin
+        return V3Header(cluster: origin.clusterID, member: origin.memberID, revision: revision ?? 0, term: origin.term)
+    }
+
+    /// A header with the current revision.
+    var header: V3Header { header(kv.revisions.current) }
+
+    func authorize(_ caller: V3Caller, _ permission: RequiredPermission) throws(V3Error) {
+        if caller.requiresLeader, replica.status.leader == 0 { throw .noLeader }
+        try authorizer.authorize(caller, permission)
+    }
+
+    /// Executes a read, and denies it if the caller has lost permission by the time it completes.
+    func read(_ operation: Operation, isSerializable: Bool, _ caller: V3Caller, _ completion: @escaping (MVCCResult<OperationResult>) -> Void) {
+        let token = kv.read(operation, isSerializable: isSerializable) { [authorizer] result in
+            if case .done = result, !authorizer.mayStillRead(caller, operation) { return completion(.denied) }
+            completion(result)
+        }
+        withdraw(token, onCancelOf: caller)
+    }
+
+    /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch up with.
+    var mayRejectOnStaleState: Bool {
+        let isAuthenticationOn = authorizer.backend.isV3AuthEnabled || replica.isV2AuthEnabled
+        return (isAuthenticationOn || !cluster.alarms.isEmpty) && replica.status.leader != 0
+    }
+
+    /// Checks the alarms and the quota before a write.
+    ///
+    /// - Parameter adds: The number of bytes that the write adds to the store; nil if it does not grow the store.
+    func checkAlarms(adds bytes: Int?) throws(V3Error) {
+        for alarm in cluster.alarms {
+            if alarm.kind == .corrupt { throw .corrupt }
+            if bytes != nil { throw .noSpace }
+        }
+        if let bytes, !cluster.mayGrow(by: bytes) { throw .noSpace }
+    }
+}
+
+/// The operator's settings for the v3 API.
+package struct V3Limits: Sendable {
+    /// The maximum size of a write request (`--max-request-bytes`).
+    package var maxRequestBytes = 3 << 19
+    /// The maximum number of operations in each list of a transaction (`--max-txn-ops`).
+    package var maxTxnOps = 128
+    package var compactionRetention = CompactionRetention.all
+    /// Whether `/metrics` includes call latency histograms (`--metrics`).
+    package var recordsLatency = false
+    /// The etcd version reported to clients (`Status`, `/version`).
+    package var serverVersion = "3.5.24"
+    /// Signs tokens (`--auth-token`); nil for simple tokens, which are random and replicated through the log.
+    package var jwtProvider: JWTProvider?
+
+    package init() {}
+
+    /// The maximum size of any received message.
+    package var maxMessageBytes: Int { maxRequestBytes + 512 << 10 }
+}

@@ -1,0 +1,195 @@
+import ReplicaRuntime
+import MVCC
+
+/// The building blocks of locks and elections. Like etcd's `concurrency` package, they use ordinary KV operations, so other
+/// clients see the same keys. Confined to the replica's event loop.
+final class Concurrency {
+    let context: ServiceContext
+
+    init(_ context: ServiceContext) { self.context = context }
+
+    /// A request for the oldest or newest key under `prefix`, by create revision.
+    static func range(below prefix: [UInt8], order: RangeRequest.Order, createdUpTo revision: Int64 = 0) -> RangeRequest {
+        var request = RangeRequest(KeyRange(prefix, .end(ofPrefix: prefix)))
+        request.order = order
+        request.target = .created
+        request.limit = 1
+        request.maxCreated = revision
+        return request
+    }
+
+    func read(_ request: RangeRequest, _ caller: V3Caller, _ body: @escaping (Result<(KeyValue?, revision: Int64), V3Error>) -> Void) {
+        context.read(.range(request), isSerializable: false, caller) { result in
+            switch result {
+            case .done(.range(let found), let revision): body(.success((found.keyValues.first, revision)))
+            case .done: body(.failure(.malformed))
+            case .refused(let error, _): body(.failure(V3Error(error).withoutCode))
+            case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
+            case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
+            }
+        }
+    }
+
+    func change(
+        _ txn: Txn, _ caller: V3Caller, _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
+    ) {
+        var bytes: Int?
+        for case .put(let put) in txn.success { bytes = (bytes ?? 0) + put.key.count + put.value.count }
+        do throws(V3Error) {
+            if let bytes, bytes > context.limits.maxRequestBytes { throw .requestTooLarge }
+            try context.checkAlarms(adds: bytes)
+        } catch {
+            return body(.failure(error.withoutCode))
+        }
+        // Apply would deny it too, but only after the value has gone through every member's log.
+        let isAllowed = { [context] in bytes == nil || context.authorizer.mayStillRead(caller, .txn(txn)) }
+        if isAllowed() { return propose(txn, caller, body) }
+        context.authorizer.catchUp(for: caller) { [self] in
+            if isAllowed() { propose(txn, caller, body) } else { body(.failure(V3Error.permissionDenied.withoutCode)) }
+        }
+    }
+
+    private func propose(
+        _ txn: Txn, _ caller: V3Caller,
+        _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
+    ) {
+        // Never withdrawn: if the caller cancels, its cleanup undoes the transaction's effect.
+        context.kv.propose(.operation(.txn(txn)), client: caller.client) { result in
+            switch result {
+            case .done(.operation(.txn(let succeeded, let results)), let revision): body(.success((succeeded, results, revision)))
+            case .done: body(.failure(.malformed))
+            case .refused(let error, _): body(.failure(V3Error(error).withoutCode))
+            case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
+            case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
+            }
+        }
+    }
+
+    /// Creates the caller's key, unless the same lease has already created it.
+    ///
+    /// `body` receives the existing key, or nil if the key was created at `revision`.
+    func createIfAbsent(
+        _ key: [UInt8], value: [UInt8], lease: Int64, _ caller: V3Caller,
+        _ body: @escaping (Result<(found: KeyValue?, revision: Int64), V3Error>) -> Void
+    ) {
+        var put = PutRequest(key: key, value: value)
+        put.lease = lease
+        let txn = Txn(
+            compares: [Compare(KeyRange(key), .equal, .created(0))], success: [.put(put)], failure: [.range(RangeRequest(KeyRange(key)))])
+        change(txn, caller) { result in
+            body(
+                result.map { succeeded, results, revision in
+                    guard !succeeded, case .range(let found)? = results.first else { return (nil, revision) }
+                    return (found.keyValues.first, revision)
+                })
+        }
+    }
+
+    /// Calls `body` once no key under `prefix` is left that was created at or before `revision`.
+    func waitForEarlier(
+        below prefix: [UInt8], createdUpTo revision: Int64, _ caller: V3Caller, _ body: @escaping (V3Error?) -> Void
+    ) {
+        if revision <= 0 { return body(nil) }
+        read(Self.range(below: prefix, order: .descending, createdUpTo: revision), caller) { [self] result in
+            switch result {
+            case .failure(let error): body(error)
+            case .success((nil, _)): body(nil)
+            case .success((let last?, let readRevision)):
+                KeyWatch.start(context, KeyRange(last.key), since: readRevision + 1, caller) { [self] update in
+                    switch update {
+                    case .event(let event, _) where !event.isDeletion: return true
+                    case .event, .missed: waitForEarlier(below: prefix, createdUpTo: revision, caller, body)
+                    case .ended(let error): body(error.withoutCode)
+                    }
+                    return false
+                }
+            }
+        }
+    }
+
+    func delete(_ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void) {
+        let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
+        change(Txn(compares: compares, success: [.delete(DeleteRequest(KeyRange(key)))]), caller) { result in
+            body(result.map { $0.revision })
+        }
+    }
+
+    /// The key for a lease under a lock or election name.
+    static func key(_ name: [UInt8], lease: Int64) -> [UInt8] { prefix(name) + Array(String(UInt64(bitPattern: lease), radix: 16).utf8) }
+
+    static func prefix(_ name: [UInt8]) -> [UInt8] { name + [UInt8(ascii: "/")] }
+}
+
+extension KeyRange.End {
+    /// The end of the range of all keys that start with `prefix`.
+    static func end(ofPrefix prefix: [UInt8]) -> KeyRange.End {
+        var end = prefix
+        while let last = end.popLast() {
+            if last < 0xff { return .before(end + [last + 1]) }
+        }
+        return .open
+    }
+}
+
+/// Watches one range on behalf of a call until its handler stops it.
+final class KeyWatch: MVCCWatchSink {
+    enum Update {
+        /// Carries the revision that the header of a watch response would have.
+        case event(MVCCEvent, revision: Int64)
+        /// Events may have been compacted before the watch started, so the handler must read again.
+        case missed
+        case ended(V3Error)
+    }
+
+    private let context: ServiceContext
+    private let range: KeyRange
+    private let caller: V3Caller
+    private var handler: ((Update) -> Bool)?
+    private var stream: WatchStreamToken?
+
+    /// - Parameter handler: Returns true to keep watching.
+    static func start(_ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: V3Caller, _ handler: @escaping (Update) -> Bool) {
+        let watch = KeyWatch(context, range, caller, handler)
+        let stream = context.kv.openWatches(watch)
+        watch.stream = stream
+        caller.onCancel { watch.stop() }
+        var request = MVCCWatch(id: 0, range: range)
+        request.since = since
+        context.kv.add(request, to: stream)
+    }
+
+    private init(_ context: ServiceContext, _ range: KeyRange, _ caller: V3Caller, _ handler: @escaping (Update) -> Bool) {
+        self.context = context
+        self.range = range
+        self.caller = caller
+        self.handler = handler
+    }
+
+    private func stop() {
+        handler = nil
+        if let stream { context.kv.close(stream) }
+        stream = nil
+    }
+
+    private func deliver(_ update: Update) {
+        // A handler that stops the watch may start other work immediately.
+        guard let handler else { return }
+        if !handler(update) { stop() }
+    }
+
+    var acceptsEvents: Bool { true }
+    func created(watch: Int64, revision: Int64) {}
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+        guard context.authorizer.mayStillRead(caller.identity, range) else { return deliver(.ended(.permissionDenied)) }
+        for event in events { deliver(.event(event.event, revision: revision)) }
+    }
+    func progress(watch: Int64?, revision: Int64) {}
+    func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
+        deliver(compacted == nil ? .ended(.stopped) : .missed)
+    }
+    func flush() {}
+    func ended(_ reason: Unavailable) {
+        stream = nil
+        deliver(.ended(V3Error(reason)))
+    }
+}

@@ -1,0 +1,132 @@
+import NIOCore
+import ReplicaRuntime
+import MVCC
+
+/// `etcdserverpb.KV`: ranges, puts, deletions, transactions and compaction.
+final class KVService {
+    private let context: ServiceContext
+
+    init(_ context: ServiceContext) { self.context = context }
+
+    func range(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let (request, isSerializable) = try KVRequests.range(message)
+            try context.authorizer.checkPermissions(of: caller, to: .range(request))
+            if let long = ChunkedRange(request, context, caller, completion) { return long.read(isSerializable: isSerializable) }
+            read(.range(request), isSerializable: isSerializable, caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    func put(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let request = try KVRequests.put(message)
+            try context.authorizer.checkPermissions(of: caller, to: .put(request))
+            try checkSize(message)
+            try context.checkAlarms(adds: message.readableBytes)
+            change(.put(request), caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    func deleteRange(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let request = try KVRequests.delete(message)
+            try context.authorizer.checkPermissions(of: caller, to: .delete(request))
+            try checkSize(message)
+            try context.checkAlarms(adds: nil)
+            change(.delete(request), caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let request = try TxnRequest(message, maxTxnOps: context.limits.maxTxnOps)
+            try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
+            guard request.writes else { return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion) }
+            try checkSize(message)
+            try context.checkAlarms(adds: request.puts ? message.readableBytes : nil)
+            change(.txn(request.txn), caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    func compact(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            var revision: Int64 = 0
+            var isPhysical = false
+            var reader = ProtobufReader(message)
+            while let (field, value) = try reader.next() {
+                if field == 1 { revision = value.signed }
+                if field == 2 { isPhysical = value.isTrue }
+            }
+            // A revision below 1 is reported as compacted.
+            if revision <= 0 { throw .compacted }
+            try context.checkAlarms(adds: nil)
+            let token = context.kv.propose(.compact(revision: revision), client: caller.client) { [context] result in
+                let response = context.makeResponse(result) { _, header in ByteBuffer(header: header) }
+                guard isPhysical, case .success = response else { return completion(response) }
+                context.cluster.reclaimSpace { _ in completion(response) }
+            }
+            context.withdraw(token, onCancelOf: caller)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    private func checkSize(_ message: ByteBuffer) throws(V3Error) {
+        if message.readableBytes > context.limits.maxRequestBytes { throw .requestTooLarge }
+    }
+
+    private func read(_ operation: Operation, isSerializable: Bool, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        context.read(operation, isSerializable: isSerializable, caller) { [context] result in
+            completion(context.makeResponse(result) { found, header in found.encoded(header) })
+        }
+    }
+
+    private func change(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        let token = context.kv.propose(.operation(operation), client: caller.client) { [context] result in
+            if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
+            completion(
+                context.makeResponse(result) { outcome, header in
+                    if case .operation(let result) = outcome { result.encoded(header) } else { ByteBuffer(header: header) }
+                })
+        }
+        context.withdraw(token, onCancelOf: caller)
+    }
+}
+
+extension ServiceContext {
+    /// Converts the result of a store request into a response with its header.
+    ///
+    /// - Parameter encode: Returns nil if the response exceeds the maximum message size.
+    func makeResponse<Value>(
+        _ result: MVCCResult<Value>, _ encode: (Value, V3Header) -> ByteBuffer?
+    ) -> Result<ByteBuffer, V3Error> {
+        switch result {
+        case .done(let value, let revision): encode(value, header(revision)).map { .success($0) } ?? .failure(.responseTooLarge)
+        case .refused(let error, _): .failure(V3Error(error))
+        case .denied: .failure(.permissionDenied)
+        case .unavailable(let reason): .failure(V3Error(reason))
+        }
+    }
+
+    /// Withdraws the request if the caller cancels, so that no further work starts for it.
+    func withdraw(_ token: RequestToken, onCancelOf caller: V3Caller) {
+        if token == .completed { return }
+        caller.onCancel { [kv] in kv.withdraw(token) }
+    }
+}
+
+extension ByteBuffer {
+    /// Creates a response that contains only the header.
+    init(header: V3Header) {
+        self = ByteBufferAllocator().buffer(capacity: header.fieldBytes)
+        writeHeader(header)
+    }
+}

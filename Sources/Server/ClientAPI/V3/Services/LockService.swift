@@ -1,0 +1,88 @@
+import EtcdProto
+import NIOCore
+import ReplicaRuntime
+import MVCC
+
+/// `v3lockpb.Lock`. As in etcd, the caller whose key under the lock name was created first holds the lock.
+final class LockService {
+    private let context: ServiceContext
+    private let concurrency: Concurrency
+
+    /// The TTL of the lease that the server grants when a request names none. Nothing keeps it alive.
+    static let leaseSeconds: Int64 = 60
+
+    init(_ context: ServiceContext) {
+        self.context = context
+        concurrency = Concurrency(context)
+    }
+
+    func lock(_ request: V3lockpb_LockRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        let name = Array(request.name)
+        context.resolveLease(request.lease, caller) { [self] result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success(let lease): acquire(name, lease, caller, completion)
+            }
+        }
+    }
+
+    private func acquire(_ name: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        let key = Concurrency.key(name, lease: lease)
+        let prefix = Concurrency.prefix(name)
+        caller.undoOnCancel = { [self] in release(key, caller) }
+        concurrency.createIfAbsent(key, value: [], lease: lease, caller) { [self] result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success((let found, let revision)):
+                let created = found?.created ?? revision
+                // The caller may have cancelled while its key was being committed.
+                if caller.isCancelled { return release(key, caller) }
+                concurrency.waitForEarlier(below: prefix, createdUpTo: created - 1, caller) { [self] error in
+                    if let error {
+                        release(key, caller)
+                        return completion(.failure(error))
+                    }
+                    confirmOwnership(key, caller, completion)
+                }
+            }
+        }
+    }
+
+    /// Checks that the key still exists: the lease may have expired while others held the lock.
+    private func confirmOwnership(_ key: [UInt8], _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        concurrency.read(RangeRequest(KeyRange(key)), caller) { [context] result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success((nil, _)): completion(.failure(V3Error(.unknown, "mutex: session is expired")))
+            case .success((_?, let revision)):
+                var buffer = ByteBuffer(header: context.header(revision))
+                buffer.writeField(2, key)
+                completion(.success(buffer))
+            }
+        }
+    }
+
+    private func release(_ key: [UInt8], _ caller: V3Caller) { concurrency.delete(key, caller) { _ in } }
+
+    func unlock(_ request: V3lockpb_UnlockRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        if request.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }
+        concurrency.delete(Array(request.key), caller) { [context] result in
+            completion(result.map { ByteBuffer(header: context.header($0)) })
+        }
+    }
+}
+
+extension ServiceContext {
+    /// Passes the given lease to `body`, or grants a new one if `id` is 0.
+    func resolveLease(_ id: Int64, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void) {
+        if id != 0 { return body(.success(id)) }
+        grant(0, seconds: LockService.leaseSeconds, caller) { result in
+            switch result {
+            case .done(let lease, _): body(.success(lease))
+            case .refused(let error, _): body(.failure(V3Error(error).withoutCode))
+            case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
+            case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
+            }
+        }
+    }
+}

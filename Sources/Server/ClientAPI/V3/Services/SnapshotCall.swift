@@ -1,0 +1,139 @@
+import Crypto
+import NIOCore
+import NIOPosix
+import ReplicaRuntime
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#endif
+
+/// `Maintenance.Snapshot`: streams a hot backup in chunks, followed by the SHA-256 of all data, as etcd does. Each chunk is read
+/// on the thread pool after the client has accepted the previous one.
+final class SnapshotCall: RequestStream {
+    private let context: ServiceContext
+    private let caller: V3Caller
+    private let responseStream: any ResponseStream
+    private var token: RequestToken?
+    private var copy: BackupCopy?
+    private var descriptor: Int32 = -1
+    private var sentBytes: UInt64 = 0
+    private var digest = SHA256()
+    private var isStarted = false
+    private var isReading = false
+    private var pace = TransferPace()
+    private var task: RepeatedTask?
+
+    static let accessRule = AccessRule.root(.local)
+    private static let chunkBytes = 64 << 10
+
+    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+        self.context = context
+        self.caller = caller
+        self.responseStream = responseStream
+    }
+
+    func receive(_ message: ByteBuffer) {
+        if isStarted { return }
+        isStarted = true
+        // Register first: the backup may complete immediately, and a handler set after the call has ended is never cleared.
+        caller.onCancel { [self] in
+            if let token { context.replica.withdraw(token) }
+            if !isReading { end() }
+        }
+        if caller.isCancelled { return }
+        token = context.replica.backup { [self] result in
+            switch result {
+            case .failure(let reason): responseStream.finish(V3Error(reason))
+            case .success(let copy): begin(copy)
+            }
+        }
+    }
+
+    func responsesBecameWritable() { sendNext() }
+
+    private func begin(_ copy: BackupCopy) {
+        if caller.isCancelled { return copy.done() }
+        // The copy may contain entries applied since the call was admitted.
+        guard context.gate.stillAllows(caller, Self.accessRule) else {
+            copy.done()
+            return responseStream.finish(V3Error.permissionDenied.untranslated)
+        }
+        self.copy = copy
+        descriptor = open(copy.path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { return fail("cannot open the snapshot: errno \(errno)") }
+        let call = NIOLoopBound(self, eventLoop: context.loop)
+        task = context.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in call.value.evictIfSlow() }
+        sendNext()
+    }
+
+    private func sendNext() {
+        guard let copy, !isReading, responseStream.isWritable else { return }
+        guard sentBytes < copy.size else { return sendDigest() }
+        isReading = true
+        let call = NIOLoopBound(self, eventLoop: context.loop)
+        let (descriptor, offset, digest) = (descriptor, sentBytes, digest)
+        let length = Int(min(UInt64(Self.chunkBytes), copy.size - sentBytes))
+        NIOThreadPool.singleton.runIfActive(eventLoop: context.loop) {
+            var chunk = ByteBufferAllocator().buffer(capacity: length)
+            chunk.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { bytes in
+                max(0, pread(descriptor, bytes.baseAddress, length, off_t(offset)))
+            }
+            var digest = digest
+            chunk.withUnsafeReadableBytes { digest.update(bufferPointer: $0) }
+            return (chunk, digest)
+        }.whenComplete { result in
+            // If the pool has shut down, treat it as a failed read.
+            call.value.handleChunk(try? result.get())
+        }
+    }
+
+    /// Ends the call if the client is too slow while others wait for a backup.
+    private func evictIfSlow() {
+        guard pace.isTooSlow(sentBytes), let copy, copy.hasWaiter() else { return }
+        if !isReading { end() }
+        responseStream.finish(.tooManyRequests)
+        // A chunk that is being read is discarded, and its completion cleans up.
+        caller.cancel()
+    }
+
+    private func handleChunk(_ read: (piece: ByteBuffer, digest: SHA256)?) {
+        isReading = false
+        if caller.isCancelled { return end() }
+        guard let copy, let read, read.piece.readableBytes > 0 else { return fail("cannot read the snapshot") }
+        digest = read.digest
+        sentBytes += UInt64(read.piece.readableBytes)
+        send(read.piece, remaining: copy.size - min(copy.size, sentBytes))
+        responseStream.flush()
+        sendNext()
+    }
+
+    private func sendDigest() {
+        send(ByteBuffer(bytes: digest.finalize()), remaining: 0)
+        end()
+        responseStream.finish(nil)
+    }
+
+    private func send(_ blob: ByteBuffer, remaining: UInt64) {
+        var message = ByteBufferAllocator().buffer(capacity: blob.readableBytes + 24)
+        message.writeField(2, remaining)
+        message.writeMessageHead(3, bytes: blob.readableBytes)
+        message.writeImmutableBuffer(blob)
+        responseStream.send(message)
+    }
+
+    private func fail(_ reason: String) {
+        end()
+        responseStream.finish(V3Error(.internal, reason))
+    }
+
+    private func end() {
+        task?.cancel()
+        task = nil
+        if descriptor >= 0 { close(descriptor) }
+        descriptor = -1
+        copy?.done()
+        copy = nil
+    }
+}

@@ -1,0 +1,340 @@
+import NIOCore
+import ReplicaRuntime
+import MVCC
+
+/// `etcdserverpb.Watch`: one stream with any number of watches. The replica delivers everything in order, and this type encodes
+/// it.
+final class WatchCall: RequestStream {
+    private struct Watch {
+        /// The watch ID that the client sees.
+        let id: Int64
+        let isFragmented: Bool
+        let wantsPrevious: Bool
+        let range: KeyRange
+        /// The user that created the watch.
+        let identity: V3Caller.Identity?
+        /// The reason that the server cancels the watch; empty otherwise.
+        var reason = ""
+
+        /// Its approximate memory, here and in the replica's index of watches.
+        var allocatedBytes: Int {
+            if case .before(let end) = range.end { 768 + range.start.count + end.count } else { 768 + range.start.count }
+        }
+    }
+
+    private let context: ServiceContext
+    private let caller: V3Caller
+    private let responseStream: any ResponseStream
+    private var stream: WatchStreamToken?
+    /// Keyed by the number that the replica knows, which is never reused. A watch ID, in contrast, is free as soon as its watch
+    /// is cancelled.
+    private var watches: [Int64: Watch] = [:]
+    private var numbers: [Int64: Int64] = [:]
+    private var nextID: Int64 = 0
+    private var lastNumber: Int64 = 0
+    /// The last watch whose creation was reported, and the rejections queued after later ones. Clients rely on create responses
+    /// being in request order.
+    private var lastReportedNumber: Int64 = 0
+    private var rejections: [(behind: Int64, answer: ByteBuffer)] = []
+    private var mustResume = false
+    private var hasEnded = false
+    /// A denied request that is retried once this member has applied everything acknowledged, and the messages received after it.
+    private var retry: (number: UInt64, refused: ByteBuffer, behind: [ByteBuffer], bytes: Int)?
+    private var retryNumber: UInt64 = 0
+    /// The cluster ID, member ID and term for every response, fetched once per flush.
+    private var header: V3Header?
+
+    private static let maxWatches = 100_000
+    private static let maxRetryBytes = 256 << 10
+
+    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+        self.context = context
+        self.caller = caller
+        self.responseStream = responseStream
+        caller.onCancel { [weak self] in self?.close() }
+    }
+
+    func receive(_ message: ByteBuffer) {
+        guard let retry else { return handleRequest(message, isRetry: false) }
+        // Copy the message: a slice would retain the whole read buffer.
+        self.retry?.behind.append(ByteBuffer(bytes: message.readableBytesView))
+        self.retry?.bytes += message.readableBytes + 256
+        responseStream.chargeState(message.readableBytes + 256)
+        // Too much is queued: stop waiting, and decide on the current state.
+        if retry.bytes > Self.maxRetryBytes { runRetry() }
+    }
+
+    private func handleRequest(_ message: ByteBuffer, isRetry: Bool) {
+        if hasEnded { return }
+        do throws(V3Error) {
+            if stream == nil {
+                stream = context.kv.openWatches(self)
+                context.authorizer.add(self)
+            }
+            // As with any `oneof`, the last field wins.
+            var chosen: (field: UInt64, message: ByteBuffer)?
+            var reader = ProtobufReader(message)
+            while let (field, value) = try reader.next() { chosen = (field, value.message) }
+            switch chosen {
+            case (1, let request)?:
+                if try !create(request, isRetry: isRetry) { retryAfterCatchUp(at: message) }
+            case (2, let request)?: try cancel(request)
+            case (3, _)?: if let stream { context.kv.requestProgress(of: stream) }
+            default: break
+            }
+        } catch {
+            finish(error)
+        }
+    }
+
+    func responsesBecameWritable() {
+        guard mustResume, let stream else { return }
+        mustResume = false
+        context.kv.resume(stream)
+    }
+
+    private func retryAfterCatchUp(at message: ByteBuffer) {
+        retryNumber += 1
+        let number = retryNumber
+        retry = (number, ByteBuffer(bytes: message.readableBytesView), [], 0)
+        responseStream.chargeState(message.readableBytes)
+        context.authorizer.catchUp(for: caller) { [self] in if retry?.number == number { runRetry() } }
+    }
+
+    private func runRetry() {
+        guard let (_, denied, queued, bytes) = retry else { return }
+        responseStream.chargeState(-denied.readableBytes - bytes)
+        retry = nil
+        for message in [denied] + queued { handleRequest(message, isRetry: true) }
+    }
+
+    /// - Returns: False if the caller lacks permission according to this member's state, which may be stale.
+    private func create(_ message: ByteBuffer, isRetry: Bool) throws(V3Error) -> Bool {
+        var (key, end): ([UInt8], [UInt8]) = ([], [])
+        var watch = MVCCWatch(id: 0, range: KeyRange([]))
+        var (id, isFragmented): (Int64, Bool) = (0, false)
+        var reader = ProtobufReader(message)
+        while let (field, value) = try reader.next() {
+            switch field {
+            case 1: key = value.array
+            case 2: end = value.array
+            // In etcd, a negative revision means before all history, not the current revision.
+            case 3: watch.since = value.signed < 0 ? 1 : value.signed
+            case 4: watch.wantsProgress = value.isTrue
+            case 5:
+                let filters = try value.packed()
+                if filters.contains(0) { watch.withoutPuts = true }
+                if filters.contains(1) { watch.withoutDeletions = true }
+            case 6: watch.wantsPrevious = value.isTrue
+            case 7: id = value.signed
+            case 8: isFragmented = value.isTrue
+            default: break
+            }
+        }
+        // The smallest possible key.
+        if key.isEmpty { key = [0] }
+        watch.range = KeyRange(key: key, rangeEnd: end)
+        do throws(V3Error) {
+            try context.authorize(caller, .operation(.range(RangeRequest(watch.range))))
+        } catch {
+            if !isRetry, error.mayBeStale, context.mayRejectOnStaleState { return false }
+            return reject(error.goDescription)
+        }
+        if case .before(let end) = watch.range.end, !key.lexicographicallyPrecedes(end) { return reject("mvcc: watcher range is empty") }
+        if id == 0 {
+            while numbers[nextID] != nil { nextID += 1 }
+            id = nextID
+            nextID += 1
+        } else if numbers[id] != nil {
+            return reject("mvcc: duplicate watch ID provided on the WatchStream")
+        }
+        guard numbers.count < Self.maxWatches, let stream else { throw .tooManyRequests }
+        lastNumber += 1
+        watch.id = lastNumber
+        numbers[id] = lastNumber
+        watches[lastNumber] = Watch(id: id, isFragmented: isFragmented, wantsPrevious: watch.wantsPrevious, range: watch.range, identity: caller.identity)
+        responseStream.chargeState(watches[lastNumber]?.allocatedBytes ?? 0)
+        context.kv.add(watch, to: stream)
+        return true
+    }
+
+    private func reject(_ reason: String) -> Bool {
+        var response = ByteBuffer(header: context.header)
+        response.writeField(2, -1 as Int64)
+        response.writeField(3, true)
+        response.writeField(4, true)
+        response.writeField(6, Array(reason.utf8))
+        rejections.append((lastNumber, response))
+        sendRejections()
+        responseStream.flush()
+        return true
+    }
+
+    private func sendRejections() {
+        while let first = rejections.first, first.behind <= lastReportedNumber {
+            rejections.removeFirst()
+            responseStream.send(first.answer)
+        }
+    }
+
+    private func cancel(_ message: ByteBuffer) throws(V3Error) {
+        var id: Int64 = 0
+        var reader = ProtobufReader(message)
+        while let (field, value) = try reader.next() { if field == 1 { id = value.signed } }
+        guard let number = numbers.removeValue(forKey: id), let stream else { return }
+        context.kv.cancel(watch: number, of: stream)
+    }
+
+    private func finish(_ error: V3Error?) {
+        close()
+        responseStream.finish(error)
+    }
+
+    private func close() {
+        if hasEnded { return }
+        hasEnded = true
+        if let stream { context.kv.close(stream) }
+        context.authorizer.remove(self)
+        stream = nil
+        (watches, numbers) = ([:], [:])
+    }
+}
+
+extension WatchCall: GuardedCall {
+    /// Cancels the watches that their creators would no longer be allowed to create.
+    func permissionsChanged() {
+        guard let stream else { return }
+        for (number, watch) in watches where watch.reason.isEmpty && !context.authorizer.mayStillRead(watch.identity, watch.range) {
+            watches[number]?.reason = V3Error.permissionDenied.goDescription
+            context.kv.cancel(watch: number, of: stream)
+        }
+    }
+}
+
+extension WatchCall: MVCCWatchSink {
+    var acceptsEvents: Bool {
+        if responseStream.isWritable { return true }
+        mustResume = true
+        return false
+    }
+
+    func created(watch: Int64, revision: Int64) {
+        guard let id = watches[watch]?.id else { return }
+        var response = makeResponse(id, revision: revision)
+        response.writeField(3, true)
+        responseStream.send(response)
+        lastReportedNumber = max(lastReportedNumber, watch)
+        if !rejections.isEmpty { sendRejections() }
+    }
+
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+        guard let watch = watches[watch], watch.reason.isEmpty else { return }
+        let encoded = events.map { watch.wantsPrevious ? $0.withPrevious : $0.plain }
+        let bytes = encoded.reduce(0) { $0 + $1.readableBytes }
+        guard watch.isFragmented, bytes >= context.limits.maxMessageBytes, events.count > 1 else {
+            var response = makeResponse(watch.id, revision: revision, capacity: bytes)
+            for event in encoded { response.writeImmutableBuffer(event) }
+            return responseStream.send(response)
+        }
+        var rest = encoded[...]
+        while !rest.isEmpty {
+            var (count, length) = (0, 64)
+            for event in rest {
+                length += event.readableBytes
+                if count > 0, length >= context.limits.maxMessageBytes { break }
+                count += 1
+            }
+            var response = makeResponse(watch.id, revision: revision, capacity: length)
+            response.writeField(7, count < rest.count)
+            for event in rest.prefix(count) { response.writeImmutableBuffer(event) }
+            responseStream.send(response)
+            rest = rest.dropFirst(count)
+        }
+    }
+
+    func progress(watch: Int64?, revision: Int64) {
+        if let watch, watches[watch] == nil { return }
+        responseStream.send(makeResponse(watch.flatMap { watches[$0]?.id } ?? -1, revision: revision))
+    }
+
+    func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
+        guard let removed = watches.removeValue(forKey: watch) else { return }
+        responseStream.chargeState(-removed.allocatedBytes)
+        // The ID may already belong to a new watch.
+        if numbers[removed.id] == watch { numbers[removed.id] = nil }
+        // etcd reports no header revision for a watch that was cancelled by compaction.
+        var response = makeResponse(removed.id, revision: compacted == nil ? revision : 0)
+        response.writeField(4, true)
+        if let compacted { response.writeField(5, compacted) }
+        if !removed.reason.isEmpty { response.writeField(6, Array(removed.reason.utf8)) }
+        responseStream.send(response)
+        lastReportedNumber = max(lastReportedNumber, watch)
+        if !rejections.isEmpty { sendRejections() }
+    }
+
+    func flush() {
+        header = nil
+        responseStream.flush()
+    }
+
+    func ended(_ reason: Unavailable) {
+        if hasEnded { return }
+        // The replica has already dropped the stream.
+        stream = nil
+        finish(V3Error(reason))
+    }
+
+    private func makeResponse(_ id: Int64, revision: Int64, capacity: Int = 0) -> ByteBuffer {
+        var header = self.header ?? context.header(nil)
+        self.header = header
+        header.revision = revision
+        var response = ByteBufferAllocator().buffer(capacity: capacity + header.fieldBytes + 24)
+        response.writeHeader(header)
+        response.writeField(2, id)
+        return response
+    }
+}
+
+/// An event encoded as field 11 of `WatchResponse`. The first watch that needs it encodes and caches it.
+extension SharedMVCCEvent {
+    fileprivate var plain: ByteBuffer {
+        if let cached = encoded.plain { return cached }
+        let buffer = encode(withPrevious: false)
+        encoded.plain = buffer
+        return buffer
+    }
+
+    fileprivate var withPrevious: ByteBuffer {
+        guard event.previous != nil else { return plain }
+        if let cached = encoded.withPrevious { return cached }
+        let buffer = encode(withPrevious: true)
+        encoded.withPrevious = buffer
+        return buffer
+    }
+
+    private func encode(withPrevious: Bool) -> ByteBuffer {
+        // A delete event has only the key and its revision.
+        let state = event.isDeletion ? KeyValue(key: event.state.key, modified: event.state.modified) : event.state
+        let previous = withPrevious ? event.previous : nil
+        let bytes =
+            ProtobufSize.field(event.isDeletion) + ProtobufSize.message(state.encodedBytes)
+            + (previous.map { ProtobufSize.message($0.encodedBytes) } ?? 0)
+        var buffer = ByteBufferAllocator().buffer(capacity: ProtobufSize.message(bytes))
+        buffer.writeMessageHead(11, bytes: bytes)
+        buffer.writeField(1, event.isDeletion)
+        buffer.writeKeyValue(2, state)
+        if let previous { buffer.writeKeyValue(3, previous) }
+        return buffer
+    }
+}
+
+extension ProtobufReader.Payload {
+    /// The values of a repeated varint field, packed or not.
+    func packed() throws(V3Error) -> [UInt64] {
+        switch self {
+        case .number(let value): return [value]
+        case .fixed: return []
+        case .bytes(let slice): return try ProtobufReader.numbers(slice)
+        }
+    }
+}

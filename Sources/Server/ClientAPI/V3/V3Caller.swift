@@ -1,0 +1,98 @@
+import Auth
+import NIOCore
+import ReplicaRuntime
+
+/// The client of one v3 call: its credentials, and whether it has cancelled the call.
+final class V3Caller {
+    let address: [UInt8]
+    /// The common name of the verified client certificate; empty if there is none.
+    let commonName: [UInt8]
+    /// The gRPC `token` metadata or HTTP `Authorization` header as sent; empty if there is none.
+    let token: [UInt8]
+    /// Whether the call must fail if this member has no leader (`hasleader`).
+    let requiresLeader: Bool
+
+    struct Identity {
+        let user: AuthName
+        /// The password hash at authentication. The identity is invalid once the user's hash differs.
+        let password: AuthName?
+        /// The auth revision in a signed token; nil for other credentials.
+        var revision: UInt64?
+    }
+
+    /// The v3 user as of the last authorization; nil without credentials or while authentication is off.
+    var identity: Identity?
+    /// The authenticated v2 user; set only for calls that a v2 user may make.
+    var v2Identity: Identity?
+
+    private(set) var isCancelled = false
+    private var cancelHandler: (() -> Void)?
+    /// Withdraws each `catchUp` that is in progress, by its number.
+    private var waits: [Int: () -> Void] = [:]
+    private var lastWait = 0
+    /// Undoes the call's effects if it is cancelled. Runs after the `onCancel` handler.
+    var undoOnCancel: (() -> Void)?
+
+    init(address: [UInt8], commonName: [UInt8] = [], token: [UInt8] = [], requiresLeader: Bool = false) {
+        self.address = address
+        self.commonName = commonName
+        self.token = token
+        self.requiresLeader = requiresLeader
+    }
+
+    /// The `client` field of a log entry. Never empty, because that denotes the cluster itself.
+    var client: [UInt8] {
+        Requester(user: (identity ?? v2Identity)?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address).client
+    }
+
+    /// The metrics that the call is counted in, until it ends.
+    private var measurement: (figures: CallMetrics, start: NIODeadline?)?
+
+    func recordStart(_ metrics: CallMetrics) { measurement = (metrics, metrics.begin()) }
+
+    /// Only the first call has an effect.
+    func recordEnd(_ code: GRPCCode) {
+        guard let (metrics, start) = measurement else { return }
+        measurement = nil
+        metrics.end(code, since: start)
+    }
+
+    /// Calls `body` once if the caller cancels before its response, or has already done so. Each step of a call replaces the
+    /// previous handler.
+    func onCancel(_ body: @escaping () -> Void) {
+        if isCancelled { body() } else { cancelHandler = body }
+    }
+
+    /// Calls `body` when this member has applied everything that was acknowledged, or has failed to; never if the caller cancels
+    /// first.
+    ///
+    /// The wait is withdrawn on cancellation. Without a quorum it lasts for seconds, and `body` retains the request, which the
+    /// memory budget no longer counts once its stream is reset.
+    func catchUp(_ kv: any KVBackend, withdrawingFrom replica: any V2Backend, _ body: @escaping (Unavailable?) -> Void) {
+        if isCancelled { return }
+        lastWait += 1
+        let number = lastWait
+        var isFinished = false
+        let token = kv.waitForReadIndex { [self] reason in
+            isFinished = true
+            waits[number] = nil
+            body(reason)
+        }
+        if !isFinished { waits[number] = { replica.withdraw(token) } }
+    }
+
+    /// Drops the cancellation handlers once the call has its response.
+    func clearCancelHandlers() { (cancelHandler, undoOnCancel) = (nil, nil) }
+
+    func cancel() {
+        if isCancelled { return }
+        isCancelled = true
+        recordEnd(.cancelled)
+        let (handler, undo, withdrawals) = (cancelHandler, undoOnCancel, waits)
+        clearCancelHandlers()
+        waits = [:]
+        for withdraw in withdrawals.values { withdraw() }
+        handler?()
+        undo?()
+    }
+}

@@ -1,0 +1,87 @@
+/// The replica's interface for the v3 Cluster and Maintenance services.
+///
+/// Confined to the replica's event loop, like `V2Backend`: each completion handler runs on it exactly once, possibly before the
+/// call returns. Listing, removing and updating members, and hot backups, are part of `V2Backend`.
+package protocol MaintenanceBackend: AnyObject {
+    /// The size of the state database, and the part of it that is in use.
+    var storeBytes: (total: UInt64, inUse: UInt64) { get }
+
+    /// The size limit of the state database: the quota or, without one, what fits on its disk.
+    var maxStoreBytes: UInt64 { get }
+    /// Returns false if the store would exceed the quota. If it is also nearly full, the NOSPACE alarm is raised.
+    func mayGrow(by bytes: Int) -> Bool
+
+    /// Whether this member is a learner, which replicates the log but does not vote.
+    var isLearner: Bool { get }
+
+    /// The active alarms, which are the same on all members.
+    var alarms: [MemberAlarm] { get }
+    /// Completes when the change is applied on this member, or immediately if the alarm already has that state.
+    func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void)
+
+    /// Adds a non-voting member.
+    func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void)
+    func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void)
+
+    /// Completes when `member` has become the leader.
+    func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void)
+
+    /// Completes when compacted revisions are removed from this member's file and as much free space as currently possible is
+    /// returned to the file system.
+    func reclaimSpace(completion: @escaping (Unavailable?) -> Void)
+
+    /// Computes a checksum of the MVCC store at `revision` (0: the latest). It is equal on all members with the same compaction
+    /// revision.
+    func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void)
+}
+
+package struct MemberAlarm: Hashable, Sendable {
+    package enum Kind: Sendable {
+        /// The store has reached its quota. Writes that would grow it are rejected.
+        case noSpace
+        /// The member's data is corrupt.
+        case corrupt
+    }
+
+    package var member: UInt64
+    package var kind: Kind
+
+    package init(member: UInt64, kind: Kind) {
+        self.member = member
+        self.kind = kind
+    }
+}
+
+package enum PromotionResult: Sendable {
+    case done
+    case unknown
+    case notALearner
+    /// The learner lags too far behind the leader's log.
+    case notInSync
+    /// Rejected, temporarily or permanently, with a message for the user.
+    case refused(String)
+    case unavailable(Unavailable)
+}
+
+package enum LeadershipResult: Sendable {
+    case done
+    /// Only the leader can transfer the leadership.
+    case notLeader
+    /// The target is not a voting member.
+    case badTarget
+    case unavailable(Unavailable)
+}
+
+package struct MVCCHash: Equatable, Sendable {
+    package var hash: UInt32
+    /// The compaction revision. The hash covers the state at this revision and later changes.
+    package var compacted: Int64
+    /// The latest revision that the hash covers.
+    package var revision: Int64
+
+    package init(hash: UInt32, compacted: Int64, revision: Int64) {
+        self.hash = hash
+        self.compacted = compacted
+        self.revision = revision
+    }
+}

@@ -1,0 +1,87 @@
+/// The status of the replica at one moment.
+package struct ReplicaStatus: Sendable {
+    package var memberID: UInt64 = 0
+    package var clusterID: UInt64 = 0
+    package var name = ""
+    /// Zero while no leader is known.
+    package var leader: UInt64 = 0
+    /// The time at which `leader` became known, in nanoseconds since 1970 UTC.
+    package var leaderSince: Int64 = 0
+    /// The start time of this process, in nanoseconds since 1970 UTC.
+    package var startTime: Int64 = 0
+    package var term: UInt64 = 0
+    package var commitIndex: UInt64 = 0
+    package var appliedIndex: UInt64 = 0
+    /// The v2 index (`X-Etcd-Index`).
+    package var keysIndex: UInt64 = 0
+    package var isLeader = false
+    /// The storage problem that makes this member reject writes, if any; usually a full disk.
+    package var writeStall: Unavailable?
+    /// For example `3.4.0`; empty until the cluster has agreed on a version.
+    package var clusterVersion = ""
+    /// The replica's wall clock, from which TTLs are computed, in nanoseconds since 1970 UTC. Immune to steps of the system
+    /// clock.
+    package var now: Int64 = 0
+    package var electionTimeoutMilliseconds: UInt64 = 1000
+
+    package init() {}
+}
+
+/// The part of the status that every response carries. Building a full `ReplicaStatus` costs as much as the rest of a short
+/// response.
+package struct ResponseOrigin: Sendable {
+    package var clusterID: UInt64
+    package var memberID: UInt64
+    package var term: UInt64
+    package var commitIndex: UInt64
+
+    package init(clusterID: UInt64, memberID: UInt64, term: UInt64, commitIndex: UInt64) {
+        self.clusterID = clusterID
+        self.memberID = memberID
+        self.term = term
+        self.commitIndex = commitIndex
+    }
+}
+
+extension ReplicaStatus {
+    package var origin: ResponseOrigin { ResponseOrigin(clusterID: clusterID, memberID: memberID, term: term, commitIndex: commitIndex) }
+}
+
+/// A cluster member as the client APIs show it.
+package struct MemberRecord: Equatable, Sendable {
+    package var id: UInt64
+    /// Empty for a member that has not started yet.
+    package var name: String
+    package var peerURLs: [String]
+    package var clientURLs: [String]
+    package var isLearner: Bool
+
+    package init(id: UInt64, name: String, peerURLs: [String], clientURLs: [String], isLearner: Bool = false) {
+        self.id = id
+        self.name = name
+        self.peerURLs = peerURLs
+        self.clientURLs = clientURLs
+        self.isLearner = isLearner
+    }
+}
+
+/// A membership change that a client requests.
+package enum MemberChange: Sendable {
+    /// `isStarting` means that the new member itself makes the request, and starts as soon as it is added.
+    case add(peerURLs: [String], isStarting: Bool)
+    case remove(UInt64)
+    case update(UInt64, peerURLs: [String])
+}
+
+package enum MemberChangeResult: Sendable {
+    /// Carries the new member if one was added.
+    case done(MemberRecord?)
+    case idExists
+    case urlExists
+    case unknown
+    /// The member has been removed.
+    case removed
+    /// Rejected, temporarily or permanently, with a message for the user.
+    case refused(String)
+    case unavailable(Unavailable)
+}

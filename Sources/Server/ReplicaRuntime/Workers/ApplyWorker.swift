@@ -1,0 +1,461 @@
+import Auth
+import V2Store
+import Raft
+import MVCC
+import Storage
+import Synchronization
+import Codec
+
+/// The apply thread, which owns the applied state. It applies committed entries, serves the reads that miss the event loop's
+/// cache, searches the history for watches and passes full write buffers to the flush thread.
+///
+/// All work arrives through one queue and all results leave through another, so the loop sees results, events and reads in a
+/// consistent order.
+///
+/// Under light load, a handoff between threads costs more than the work itself. The log thread may therefore apply a small batch
+/// inline if nothing is queued here; see `applyInline`.
+///
+/// `@unchecked Sendable`: mutable state is accessed only while `stateLock` is held; `inbox` has its own lock.
+final class ApplyWorker: @unchecked Sendable {
+    enum Item: Sendable {
+        /// The next entries to apply. The messages are posted to the loop ahead of their results.
+        case entries([LogEntry], [LoopMessage])
+        case read(V2ScanWorker.Listing)
+        case watch(V2ScanWorker.WatchScan)
+        /// Continues a watch after `V2ScanWorker` has scanned the history in the file.
+        case resumeWatch(V2ScanWorker.WatchScan)
+        /// Computes the end of the next slice of keys that have expired by this time.
+        case expiry(Int64)
+        case unwatch(TreePath)
+        case readMVCC(UInt64, Operation)
+        /// One chunk of a read that `V3ScanWorker` runs.
+        case chunk(V3ScanWorker.ChunkQuery)
+        /// Reads the history for the unsynced watchers of a stream.
+        case changes(V3WatchHub.HistoryQuery)
+        /// No watcher needs previous values any more.
+        case stopLoadingPrevious
+        case leaseKeys(Int64)
+        /// Asks for the digests that members compare.
+        case digests
+        /// Flushes all applied changes and reports completion.
+        case flush
+        /// Flushes all applied changes, reclaims free space and calls the closure.
+        case vacuum(@Sendable () -> Void)
+        /// Replaces the state database with the staged snapshot. The log has already been reset to the snapshot.
+        case install(SnapshotManifest, done: @Sendable () -> Void)
+        case stop
+    }
+
+    private let inbox = Inbox<Item>()
+    /// The payload bytes that are queued in `inbox` or being applied.
+    private let queuedBytes = Atomic<Int>(0)
+    /// The approximate size of the changes that are applied but not flushed.
+    private let unwritten = Atomic<Int>(0)
+    var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
+    /// Whether there has been significant write traffic recently. Callable from any thread.
+    var isUnderLoad: Bool { bytesUnwritten > 256 << 10 }
+    /// Held while the applied state is accessed.
+    private let stateLock = Mutex<Void>(())
+    var stateMachine: StateMachine
+    var reader: StateReader
+    private let statePath: String
+    private let historyEvents: Int
+    let flushWorker: FlushWorker
+    private let v2ScanWorker: V2ScanWorker
+    let v3ScanWorker: V3ScanWorker
+    private let mailbox: LoopMailbox
+    private let fail: @Sendable (StorageError) -> Never
+    /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
+    private var bufferingSince: Int64?
+    private var lastAppliedAt: Int64 = 0
+    /// Work that waits until the state database is flushed up to an index, in order.
+    private var flushWaiters: [(upTo: Index, what: FlushWaiter)] = []
+
+    /// The time for which the loop has requested the next expiry slice.
+    private var requestedExpiry: Int64?
+
+    private enum FlushWaiter {
+        case flush
+        case vacuum(@Sendable () -> Void)
+        case listing(V2ScanWorker.Listing)
+    }
+
+    private struct ListingKey: Hashable {
+        let path: TreePath
+        let isRecursive: Bool
+    }
+
+    /// Listings that exceeded the budget, and until when not to try them on this thread: a failed attempt uses up the whole
+    /// budget.
+    private var tooLarge: [ListingKey: Int64] = [:]
+    private static let maxTooLargeEntries = 256
+    private static let tooLargeNanoseconds: Int64 = 10_000_000_000
+
+    /// Takes a few milliseconds. Larger listings go to `V2ScanWorker`.
+    private static let listingBudget = ListingBudget(nodes: 4096, bytes: 1 << 20)
+    /// The most history events scanned here for a watch. Longer scans go to `V2ScanWorker`.
+    private static let maxLookupEvents = 2048
+    /// The approximate number of nodes that one entry expires.
+    private static let expirySlice = 500
+
+    private var flushPolicy: FlushPolicy {
+        FlushPolicy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes, bytesAllowed: flushWorker.bufferBytesAllowed)
+    }
+
+    init(
+        stateMachine: StateMachine, reader: StateReader, statePath: String, historyEvents: Int, flushWorker: FlushWorker,
+        v2ScanWorker: V2ScanWorker, mailbox: LoopMailbox, fail: @escaping @Sendable (StorageError) -> Never
+    ) {
+        self.stateMachine = stateMachine
+        self.reader = reader
+        self.statePath = statePath
+        self.historyEvents = historyEvents
+        self.flushWorker = flushWorker
+        self.v2ScanWorker = v2ScanWorker
+        self.mailbox = mailbox
+        self.fail = fail
+        v3ScanWorker = V3ScanWorker(mailbox: mailbox)
+        flushWorker.onCommit { [inbox] in inbox.wake() }
+    }
+
+    func submit(_ item: Item) {
+        if case .entries(let entries, _) = item { queuedBytes.add(entries.bytes, ordering: .relaxed) }
+        inbox.submit(item)
+    }
+
+    /// Whether so much is queued that no more entries should be dispatched. They are in the log and need not occupy memory too.
+    var isBacklogged: Bool { queuedBytes.load(ordering: .relaxed) > ApplyWorker.maxQueuedBytes }
+
+    /// A removed subtree larger than this is not subtracted from the state hash while clients wait.
+    static let maxInlineHashNodes = 1000
+    private static let maxQueuedBytes = 32 << 20
+
+    func run() {
+        do {
+            var isStopping = false
+            while !isStopping {
+                let items = inbox.takeAll(timeoutMilliseconds: stateLock.withLock { _ in waitMilliseconds })
+                try stateLock.withLock { _ throws(StorageError) in isStopping = try process(items) }
+            }
+            try flushAll()
+        } catch {
+            fail(error)
+        }
+    }
+
+    /// While changes are buffered, the thread must wake up to flush them in time.
+    private var waitMilliseconds: Int? { bufferingSince == nil ? nil : FlushPolicy.ageMilliseconds }
+
+    /// Called by the log thread. Applies `entries` on that thread if they are few and nothing is queued, and queues them
+    /// otherwise.
+    ///
+    /// - Parameter isLogIdle: Whether the log thread has nothing else to write.
+    func applyInline(_ entries: [LogEntry], _ messages: [LoopMessage], isLogIdle: Bool) throws(StorageError) {
+        guard entries.count <= (isLogIdle ? ApplyWorker.maxInlineEntriesWhenIdle : ApplyWorker.maxInlineEntries), inbox.isIdle else { return submit(.entries(entries, messages)) }
+        let isDone: Void? = try stateLock.withLockIfAvailable { _ throws(StorageError) in
+            let wasBuffering = bufferingSince != nil
+            queuedBytes.add(entries.bytes, ordering: .relaxed)
+            _ = try process([.entries(entries, messages)])
+            if !wasBuffering { inbox.wake() }
+        }
+        if isDone == nil { submit(.entries(entries, messages)) }
+    }
+
+    private static let maxInlineEntries = 2
+    private static let maxInlineEntriesWhenIdle = 24
+
+    /// Processes `items`. Returns true if one of them was `stop`.
+    private func process(_ items: [Item]) throws(StorageError) -> Bool {
+        var isStopping = false
+        if let removedHash = flushWorker.takeCommit() {
+            completeFlush(removedHash)
+            reader.releaseCacheMemory()
+        }
+        var messages: [LoopMessage] = []
+        for item in items {
+            if case .stop = item { isStopping = true } else { try handle(item, &messages) }
+        }
+        // End the read transaction between batches, so that the WAL can be reset.
+        try reader.endRead()
+        flushIfDue(isUrgent: flushWaiters.last.map { $0.upTo > stateMachine.flushed.index } ?? false)
+        try reportExpirySlice(&messages)
+        try resumeFlushWaiters(&messages)
+        mailbox.post(messages)
+        unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
+        waitForFlush()
+        return isStopping
+    }
+
+    private func handle(_ item: Item, _ messages: inout [LoopMessage]) throws(StorageError) {
+        switch item {
+        case .entries(let entries, let precedingMessages):
+            messages += precedingMessages
+            for chunk in ApplyWorker.chunks(entries) {
+                try apply(chunk, &messages)
+                queuedBytes.subtract(entries.bytes(chunk.indices), ordering: .relaxed)
+                try flushIfFull(&messages)
+            }
+        case .read(let listing): try read(listing, &messages)
+        case .watch(let scan):
+            stateMachine.watched.add(scan.path)
+            try lookUpHistory(scan, &messages)
+        case .resumeWatch(let scan): try lookUpHistory(scan, &messages)
+        case .unwatch(let path): stateMachine.watched.remove(path)
+        case .readMVCC(let number, let operation): try read(number, operation, &messages)
+        case .chunk(let query): try serveChunk(query)
+        case .changes(let query): try readHistory(query, &messages)
+        case .stopLoadingPrevious: stateMachine.wantsPrevious = false
+        case .leaseKeys(let lease):
+            try reader.beginRead()
+            messages.append(.leaseKeys(lease: lease, try stateMachine.keys(ofLease: lease)))
+        case .digests: messages.append(.digests(stateMachine.digests()))
+        case .expiry(let time): requestedExpiry = time
+        case .flush: flushWaiters.append((stateMachine.applied.index, .flush))
+        case .vacuum(let done): flushWaiters.append((stateMachine.applied.index, .vacuum(done)))
+        case .install(let manifest, let done): try install(manifest, &messages, done)
+        case .stop: break
+        }
+    }
+
+    /// Posts a large result immediately, blocking while the loop has a backlog of them. Clients can request large listings faster
+    /// than the loop can send them.
+    func postWithBackpressure(_ messages: inout [LoopMessage], bytes: Int) {
+        mailbox.postWithBackpressure(messages, bytes: bytes)
+        messages = []
+    }
+
+    static let largeResultBytes = 1 << 16
+
+    private func read(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) throws(StorageError) {
+        // Without disk space for a temporary file, build the listing here however long it takes: reads must work on a full disk.
+        guard !listing.isWithoutFile, !flushWorker.isDiskFull else { return try read(listing, within: .unlimited, &messages) }
+        let key = ListingKey(path: listing.path, isRecursive: listing.isRecursive)
+        if let until = tooLarge[key] {
+            if WallClock.monotonic < until { return delegateListing(listing, &messages) }
+            tooLarge[key] = nil
+        }
+        try read(listing, within: ApplyWorker.listingBudget, &messages)
+    }
+
+    private func read(
+        _ listing: V2ScanWorker.Listing, within budget: ListingBudget, _ messages: inout [LoopMessage]
+    ) throws(StorageError) {
+        try reader.beginRead()
+        var budget = budget
+        switch try stateMachine.tree.get(listing.path, recursive: listing.isRecursive, within: &budget) {
+        case .success(let result):
+            messages.append(.read(number: listing.number, ReadResult(.found(result), index: stateMachine.tree.index)))
+            let bytes = result.bytes
+            if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
+        case .failure(let error):
+            messages.append(.read(number: listing.number, ReadResult(.refused(error), index: stateMachine.tree.index)))
+        case nil:
+            if tooLarge.count >= ApplyWorker.maxTooLargeEntries { tooLarge = [:] }
+            tooLarge[ListingKey(path: listing.path, isRecursive: listing.isRecursive)] = WallClock.monotonic + ApplyWorker.tooLargeNanoseconds
+            delegateListing(listing, &messages)
+        }
+    }
+
+    private func delegateListing(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) {
+        guard flushWaiters.count < V2ScanWorker.maxQueued else { return reject(listing, .overloaded, &messages) }
+        flushWaiters.append((stateMachine.applied.index, .listing(listing)))
+    }
+
+    private func lookUpHistory(_ scan: V2ScanWorker.WatchScan, _ messages: inout [LoopMessage]) throws(StorageError) {
+        try reader.beginRead()
+        let found =
+            scan.since == 0
+            ? .nothing
+            : try stateMachine.searchHistory(of: scan.path, recursive: scan.isRecursive, since: scan.since, maxEvents: ApplyWorker.maxLookupEvents)
+        if let found {
+            messages.append(.watch(scan.token, scan.path, found, index: stateMachine.tree.index))
+        } else if !v2ScanWorker.submit(scan) {
+            messages.append(.watchRefused(scan.token, scan.path))
+        }
+    }
+
+    private func reportExpirySlice(_ messages: inout [LoopMessage]) throws(StorageError) {
+        guard let time = requestedExpiry, !stateMachine.isFlushing || !flushPolicy.delaysExpiry else { return }
+        requestedExpiry = nil
+        try reader.beginRead()
+        messages.append(.expirySlice(try stateMachine.tree.table.endOfExpiryBatch(ApplyWorker.expirySlice, upTo: time)))
+        try reader.endRead()
+    }
+
+    /// Resumes the work whose flush has completed.
+    private func resumeFlushWaiters(_ messages: inout [LoopMessage]) throws(StorageError) {
+        var rest: [(upTo: Index, what: FlushWaiter)] = []
+        for (index, waiter) in flushWaiters {
+            switch waiter {
+            case .flush where index <= stateMachine.flushed.index: messages.append(.flushed)
+            case .vacuum(let done) where index <= stateMachine.flushed.index || flushWorker.isDiskFull: flushWorker.submit(.vacuum(done))
+            case .listing(let listing) where index <= stateMachine.flushed.index:
+                if !v2ScanWorker.submit(listing) { reject(listing, .overloaded, &messages) }
+            case .listing(let listing) where flushWorker.isDiskFull:
+                try read(listing, within: .unlimited, &messages)
+                try reader.endRead()
+            case .flush, .vacuum, .listing: rest.append((index, waiter))
+            }
+        }
+        flushWaiters = rest
+    }
+
+    private func reject(_ listing: V2ScanWorker.Listing, _ reason: Unavailable, _ messages: inout [LoopMessage]) {
+        messages.append(.read(number: listing.number, ReadResult(.unavailable(reason), index: 0)))
+    }
+
+    /// Reopens the state from the snapshot. Buffered changes are discarded with the old state, because the snapshot includes
+    /// them.
+    private func install(_ manifest: SnapshotManifest, _ messages: inout [LoopMessage], _ done: () -> Void) throws(StorageError) {
+        try reader.endRead()
+        reader.close()
+        flushWorker.swapAndWait()
+        reader = try StateReader(path: statePath, as: .reader)
+        let old = stateMachine
+        stateMachine = try StateMachine(
+            reader: reader, historyEvents: historyEvents, historyBytes: stateMachine.history.maxBytes, maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
+        (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localRequestPrefix) = (old.watched, old.wantsPrevious, old.localRequestPrefix)
+        flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
+        bufferingSince = nil
+        guard stateMachine.applied == manifest.position else {
+            throw .corrupted(
+                file: statePath, location: "table state",
+                reason: "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.position.index)")
+        }
+        done()
+        messages.append(
+            .installed(
+                InstalledSnapshot(
+                    position: stateMachine.applied, newestTime: stateMachine.state.time, keysIndex: stateMachine.tree.index,
+                    earliestExpiration: stateMachine.earliestExpiration, members: stateMachine.members,
+                    clusterVersion: stateMachine.clusterVersion, authStore: stateMachine.access, revisions: stateMachine.revisions,
+                    leases: stateMachine.leases, leaseCheckpoint: stateMachine.leaseCheckpoint)))
+    }
+
+    /// Splits entries into chunks of bounded size, because their changes and the values that they replace stay in memory until
+    /// they are flushed.
+    private static func chunks(_ entries: [LogEntry]) -> [ArraySlice<LogEntry>] {
+        if entries.bytes <= chunkBytes { return [entries[...]] }
+        var chunks: [ArraySlice<LogEntry>] = []
+        var (start, bytes) = (0, 0)
+        for (offset, entry) in entries.enumerated() {
+            if offset > start, bytes + entry.payload.size > chunkBytes {
+                chunks.append(entries[start..<offset])
+                (start, bytes) = (offset, 0)
+            }
+            bytes += entry.payload.size
+        }
+        chunks.append(entries[start...])
+        return chunks
+    }
+
+    private static let chunkBytes = 2 << 20
+
+    /// Called between chunks. If the write buffer is full, starts a flush, posts the results so far and waits if flushing lags.
+    private func flushIfFull(_ messages: inout [LoopMessage]) throws(StorageError) {
+        guard flushPolicy.isFull else { return }
+        try reader.endRead()
+        if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) }
+        flushIfDue(isUrgent: false)
+        mailbox.post(messages)
+        messages.removeAll()
+        waitForFlush()
+    }
+
+    private func apply(_ entries: ArraySlice<LogEntry>, _ messages: inout [LoopMessage]) throws(StorageError) {
+        guard !entries.isEmpty else { return }
+        try reader.beginRead()
+        var results: [AppliedRequest] = []
+        results.reserveCapacity(min(entries.count, ApplyWorker.maxBatchResults))
+        var members: [Member]?
+        var authStore: V2AuthStore?
+        var newestTime: Int64 = 0
+        var responseBytes = 0
+        var start = WallClock.monotonic
+        func emitBatch() {
+            let now = WallClock.monotonic
+            let nanoseconds = UInt64(max(0, now - start))
+            start = now
+            messages.append(
+                .applied(
+                    AppliedBatch(
+                        upTo: stateMachine.applied, newestTime: newestTime, keysIndex: stateMachine.tree.index, nanoseconds: nanoseconds, results: results,
+                        earliestExpiration: stateMachine.earliestExpiration, revisions: stateMachine.revisions, members: members, authStore: authStore)))
+            results.removeAll(keepingCapacity: true)
+            (members, authStore) = (nil, nil)
+        }
+        for entry in entries where entry.index > stateMachine.applied.index {
+            if results.count == ApplyWorker.maxBatchResults { emitBatch() }
+            newestTime = max(newestTime, entry.payload.time)
+            let outcome = try stateMachine.apply(entry)
+            if case .membership = outcome { members = stateMachine.members }
+            switch outcome {
+            case .access, .rangeAccess(.success(.done)): authStore = stateMachine.access
+            default: break
+            }
+            let isKeys = entry.payload.kind == EntryKind.keys.rawValue
+            let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
+            results.append(AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome))
+            responseBytes += outcome.responseBytes
+            // Backpressure: small entries can have large responses, which must not pile up ahead of the event loop.
+            if responseBytes > ApplyWorker.maxBatchResponseBytes {
+                emitBatch()
+                postWithBackpressure(&messages, bytes: responseBytes)
+                responseBytes = 0
+            }
+        }
+        lastAppliedAt = WallClock.monotonic
+        if bufferingSince == nil { bufferingSince = lastAppliedAt }
+        emitBatch()
+    }
+
+    /// The loop handles each batch without yielding.
+    private static let maxBatchResults = 1000
+    private static let maxBatchResponseBytes = 1 << 20
+
+    private func flushIfDue(isUrgent: Bool) {
+        guard let since = bufferingSince, !stateMachine.isFlushing else { return }
+        let now = WallClock.monotonic
+        let (age, idle) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
+        guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
+        bufferingSince = nil
+        flushWorker.submit(.write(buffer))
+    }
+
+    private func waitForFlush() {
+        // On a full disk the loop rejects new writes, so the buffer hardly grows, and reads must continue.
+        while stateMachine.isFlushing, !flushWorker.isDiskFull, flushPolicy.blocksApply {
+            if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) } else { sleepAMillisecond() }
+        }
+    }
+
+    /// Flushes at shutdown if the disk has space, so that the next start need not apply anything again.
+    private func flushAll() throws(StorageError) {
+        while stateMachine.isFlushing || stateMachine.hasChanges {
+            if flushWorker.isDiskFull { return }
+            if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) }
+            flushNow()
+            if stateMachine.isFlushing { sleepAMillisecond() }
+        }
+    }
+
+    private func completeFlush(_ removedHash: StateHash) {
+        if let unneeded = stateMachine.completeFlush(removedHash: removedHash) { flushWorker.submit(.free(unneeded)) }
+        if let unneeded = stateMachine.dropCachesAfterBurst() { flushWorker.submit(.becameIdle(unneeded)) }
+    }
+
+    private func flushNow() {
+        guard !stateMachine.isFlushing, let buffer = stateMachine.freeze() else { return }
+        flushWorker.submit(.write(buffer))
+    }
+}
+
+extension GetResult {
+    /// The approximate size in memory.
+    fileprivate var bytes: Int {
+        switch self {
+        case .file(let node): node.value.count
+        case .directory(_, let listed): listed.reduce(0) { $0 + $1.node.value.count + $1.path.bytes.count + 128 }
+        }
+    }
+}

@@ -1,0 +1,413 @@
+import Glibc
+import V2Store
+import Raft
+import Storage
+import Synchronization
+
+/// The flush thread, which owns the writing connection of `tree.db`. It commits one write buffer at a time, and checkpoints,
+/// compacts and vacuums the file.
+///
+/// `@unchecked Sendable`: `store`, `files`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
+/// `isCompacting`, `isHistoryPinned`, `isIdle` and `vacuumWaiters` are confined to its thread; the rest is Sendable itself.
+final class FlushWorker: @unchecked Sendable {
+    enum Item: Sendable {
+        case write(WriteBuffer)
+        /// A value to deallocate. Freeing thousands of nodes is done on this thread, because no client waits for it.
+        case free(any Sendable)
+        /// Like `free`, and also signals that nothing has changed since the last flush.
+        case becameIdle(any Sendable)
+        /// Checkpoints regardless of the WAL's size, repeatedly if necessary, until the state is durable up to the index.
+        case makeDurable(upTo: Index)
+        /// Replaces the file with the staged snapshot, then calls the closure on this thread.
+        case swap(@Sendable () -> Void)
+        /// Reclaims free space step by step, then calls the closure. Under load it is called after a short time, with only part
+        /// of the space reclaimed.
+        case vacuum(@Sendable () -> Void)
+        case stop
+    }
+
+    private let inbox = Inbox<Item>()
+    let revisionPins = RevisionPins()
+    private var store: StateWriter
+    private let directory: String
+    private let historyEvents: Int
+    let readerGuard: LongReaderGuard
+    private var files: FilePresence
+    private let maxBufferBytes = Atomic<Int>(.max)
+    private let needed = Atomic<Int>(0)
+    private let fileLock: StateFileLock
+    private let mailbox: LoopMailbox
+    private let fail: @Sendable (StorageError) -> Never
+    /// The result of `StateWriter.write` for each committed buffer that the apply thread has not collected yet.
+    private let committed = Mutex<[StateHash]>([])
+    private let full = Mutex<Bool>(false)
+    private let commitHook = Hook<Void>()
+    /// Set at shutdown and before a snapshot swap, respectively. Either one ends the wait for space on a full disk.
+    private let isShuttingDown = Atomic<Bool>(false)
+    private let isSwapPending = Atomic<Bool>(false)
+    private let total = Atomic<Int>(0)
+    private let free = Atomic<Int>(0)
+    /// The index up to which the state must become durable. Remembered because without new writes the request would not be
+    /// repeated.
+    private var durabilityTarget: Index?
+    /// Whether a forced checkpoint is outstanding: it has not been tried yet, or a reader or a full disk blocked it.
+    private var retriesCheckpoint: Bool
+
+    /// Whether anything was written since the last complete vacuum.
+    private var needsVacuum = true
+    /// Whether a vacuum is in progress and has more steps.
+    private var isVacuuming = false
+
+    /// Whether an MVCC compaction, possibly from before a restart, may have left rows to delete.
+    private var isCompacting = true
+    /// Whether a chunked read still pins some of those rows.
+    private var isHistoryPinned = false
+
+    /// The callers that wait for a vacuum, with their deadlines in monotonic nanoseconds.
+    private var vacuumWaiters: [(until: Int64, done: @Sendable () -> Void)] = []
+    private static let vacuumWaitNanoseconds: Int64 = 2_000_000_000
+
+    /// Whether the active write buffer is known to be empty.
+    private var isIdle = false
+    /// Whether the page cache may hold pages that were useful only while writes were arriving.
+    private var hasCachedPages = true
+
+    private static let retryMilliseconds = 250
+    /// The time without work after which memory is released. Under load, flushes can be this far apart.
+    private static let pauseMilliseconds = FlushPolicy.maxAgeMilliseconds
+    private static let idlePauseMilliseconds = 250
+    /// The additional idle time after which the file is vacuumed.
+    private static let vacuumDelayMilliseconds = 4000
+    /// The interval between the steps of a vacuum or a compaction.
+    private static let stepIntervalMilliseconds = 20
+
+    /// - Parameter directory: the data directory's path.
+    init(
+        store: StateWriter, directory: String, historyEvents: Int, fileLock: StateFileLock, mailbox: LoopMailbox,
+        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
+    ) {
+        self.store = store
+        self.directory = directory
+        self.historyEvents = historyEvents
+        readerGuard = LongReaderGuard(file: DataDirectory(path: directory).stateDatabase, logEvent: logEvent)
+        files = FilePresence(database: DataDirectory(path: directory).stateDatabase)
+        // Checkpoint what the previous run left in the WAL. No caller waits for this.
+        retriesCheckpoint = store.durable.index < store.state.applied.index
+        self.fileLock = fileLock
+        self.mailbox = mailbox
+        self.fail = fail
+    }
+
+    func submit(_ item: Item) { inbox.submit(item) }
+
+    /// Frees `value` on this thread unless it has a backlog. A thread that waits for disk space would otherwise accumulate
+    /// values.
+    func free(_ value: any Sendable) { if inbox.count < Self.maxQueuedFrees { inbox.submit(.free(value)) } }
+
+    private static let maxQueuedFrees = 8
+
+    /// `wake` is called after each commit.
+    func onCommit(_ wake: @escaping @Sendable () -> Void) { commitHook.set { _ in wake() } }
+
+    /// Returns the result of `StateWriter.write` once for each committed buffer.
+    func takeCommit() -> StateHash? { committed.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
+
+    /// The buffer size that the free disk space allows. Callable from any thread.
+    var bufferBytesAllowed: Int { maxBufferBytes.load(ordering: .relaxed) }
+
+    /// The disk space needed by a checkpoint that a reader or a full disk is delaying; otherwise 0. Callable from any thread.
+    var bytesNeeded: Int { needed.load(ordering: .relaxed) }
+
+    func beginShutdown() { isShuttingDown.store(true, ordering: .relaxed) }
+
+    /// Requests the snapshot swap and waits until the new file is open. The caller must have closed its readers.
+    func swapAndWait() {
+        let swapped = Inbox<Void>()
+        isSwapPending.store(true, ordering: .relaxed)
+        inbox.submit(.swap { swapped.wake() })
+        _ = swapped.takeAll()
+    }
+
+    /// The size of the database's pages at the last commit, including those still in the WAL, and the size of its free pages.
+    var bytes: (total: Int, free: Int) { (total.load(ordering: .relaxed), free.load(ordering: .relaxed)) }
+
+    /// Whether flushing is stalled, in which case callers must not wait for the flush in progress.
+    var isDiskFull: Bool { full.withLock { $0 } }
+
+    func run() {
+        // The state database is allowed to lag behind the log.
+        WorkerThread.lowerPriority()
+        do {
+            var isStopping = false
+            while !isStopping {
+                let (items, hasFiles) = try nextItems()
+                guard hasFiles else {
+                    isStopping = try handleWithoutFiles(items)
+                    continue
+                }
+                if items.isEmpty { try runIdleWork() } else { (needsVacuum, isVacuuming, hasCachedPages) = (true, false, true) }
+                for item in items {
+                    switch item {
+                    case .write(let buffer):
+                        isIdle = false
+                        try write(buffer)
+                        try compact()
+                        try vacuumStep(isIdle: false)
+                        try checkpoint(force: durabilityTarget != nil)
+                    case .free: break
+                    case .becameIdle: isIdle = true
+                    case .makeDurable(let index):
+                        durabilityTarget = max(durabilityTarget ?? index, index)
+                        try checkpoint(force: true)
+                    case .swap(let swapped):
+                        try swap()
+                        swapped()
+                    case .vacuum(let done): vacuumWaiters.append((WallClock.monotonic + Self.vacuumWaitNanoseconds, done))
+                    case .stop: isStopping = true
+                    }
+                }
+                completeVacuumWaiters(isStopping: isStopping)
+                if retriesCheckpoint, !isStopping { try checkpoint(force: true) }
+            }
+            try closeStore()
+        } catch {
+            fail(error)
+        }
+    }
+
+    /// Waits for items for at most `waitMilliseconds`, and inspects the files and the free space meanwhile.
+    private func nextItems() throws(StorageError) -> (items: [Item], hasFiles: Bool) {
+        var remaining = waitMilliseconds ?? .max
+        while true {
+            let slice = min(remaining, WriteRetry.inspectionMilliseconds)
+            let items = inbox.takeAll(timeoutMilliseconds: slice)
+            remaining -= slice
+            let hasFiles = try retrying { () throws(StorageError) in try inspectSpace() }
+            if !hasFiles || !items.isEmpty || remaining == 0 { return (items, hasFiles) }
+        }
+    }
+
+    private func inspectSpace() throws(StorageError) {
+        try measureSpace(isBlocked: false)
+        // Another program may take the space of a truncated WAL, and the much larger free part of the file could never be returned.
+        if store.needsVacuum { return }
+        // Under load, flushes must not wait for a reader; `checkpoint` notices when it ends, and `vacuum` does when idle.
+        if store.blockedWALBytes == 0, store.isWALFileTooLong, store.budget.walBytes < Self.ampleWALBudgetBytes { try reclaimSpace() }
+    }
+
+    /// With a budget of this size, a long WAL is left to `journal_size_limit` and to `vacuum`.
+    private static let ampleWALBudgetBytes = 32 << 20
+
+    private func measureSpace(isBlocked: Bool) throws(StorageError) {
+        try store.setBudget(SpaceBudget(diskOf: directory))
+        maxBufferBytes.store(store.budget.walBytes, ordering: .relaxed)
+        let bytes = try isBlocked || store.blockedWALBytes > 0 ? store.checkpointGrowthBytes() + SpaceBudget.headroomBytes : 0
+        needed.store(bytes, ordering: .relaxed)
+        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
+    }
+
+    /// Handles items while the files are missing and the thread may no longer wait for them. Write buffers are dropped, because
+    /// the log has their entries. Returns true when the thread must end.
+    private func handleWithoutFiles(_ items: [Item]) throws(StorageError) -> Bool {
+        var isStopping = false
+        for item in items {
+            switch item {
+            case .swap(let swapped):
+                try swap()
+                swapped()
+            case .vacuum(let done): done()
+            case .stop: isStopping = true
+            case .write, .free, .becameIdle, .makeDurable: break
+            }
+        }
+        return isStopping
+    }
+
+    private func closeStore() throws(StorageError) {
+        guard !files.isIntact else { return try store.close() }
+        // Truncating the WAL could destroy what a replaced database file still needs from it.
+        try store.rescueWAL()
+        store.closeWithoutWriting()
+    }
+
+    /// Runs one step of maintenance after no item has arrived for a while.
+    private func runIdleWork() throws(StorageError) {
+        if isCompacting || isHistoryPinned {
+            try compact()
+            // Deleted rows leave free pages.
+            needsVacuum = true
+        }
+        if isCompacting { return }
+        if hasCachedPages, !isVacuuming, vacuumWaiters.isEmpty {
+            store.releaseCacheMemory()
+            Allocator.returnFreePages()
+            hasCachedPages = false
+        } else {
+            try vacuum()
+        }
+    }
+
+    private func completeVacuumWaiters(isStopping: Bool) {
+        let isVacuumed = !needsVacuum && !isCompacting && !isHistoryPinned
+        for waiter in vacuumWaiters where isVacuumed || isStopping || WallClock.monotonic >= waiter.until { waiter.done() }
+        vacuumWaiters.removeAll { isVacuumed || isStopping || WallClock.monotonic >= $0.until }
+    }
+
+    private var waitMilliseconds: Int? {
+        if !vacuumWaiters.isEmpty { return 1 }
+        if retriesCheckpoint { return FlushWorker.retryMilliseconds }
+        if isVacuuming || isCompacting { return FlushWorker.stepIntervalMilliseconds }
+        if isHistoryPinned { return FlushWorker.retryMilliseconds }
+        if hasCachedPages { return isIdle ? FlushWorker.idlePauseMilliseconds : FlushWorker.pauseMilliseconds }
+        return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil
+    }
+
+    /// Deletes one slice of compacted rows between flushes, so that a flush never waits for long.
+    private func compact() throws(StorageError) {
+        do throws(StorageError) {
+            let compacted = store.state.revisions.compacted
+            let removable = revisionPins.claimRemovable(of: compacted, at: WallClock.monotonic)
+            isHistoryPinned = removable < compacted
+            isCompacting = try store.compactStep(upTo: removable)
+            if isCompacting { try checkpoint(force: false) }
+        } catch .diskFull {
+            // The next flush triggers another attempt.
+            isCompacting = false
+        } catch { throw error }
+    }
+
+    /// Runs one step of returning free pages and the WAL's space to the file system.
+    private func vacuum() throws(StorageError) {
+        guard needsVacuum, !retriesCheckpoint, !isHistoryPinned else { return }
+        hasCachedPages = true
+        isVacuuming = try vacuumStep(isIdle: true)
+        if isVacuuming { return try checkpoint(force: false) }
+        do {
+            // If a reader blocks the truncation, it is retried later.
+            guard try store.truncateWAL() else { return }
+            mailbox.post([.stateDurable(store.durable.index, isIdle: true)])
+        } catch .diskFull {
+            // The WAL still has everything; the next flush triggers another attempt.
+        } catch { throw error }
+        needsVacuum = false
+    }
+
+    @discardableResult
+    private func vacuumStep(isIdle: Bool) throws(StorageError) -> Bool {
+        // Without space to move pages, a vacuum cannot reclaim any, so a stalled write only ends it.
+        defer {
+            total.store(store.bytes, ordering: .relaxed)
+            free.store(store.bytesFree, ordering: .relaxed)
+        }
+        do { return try store.vacuumStep(isIdle: isIdle) } catch {
+            guard error.writeStall != nil else { throw error }
+            return false
+        }
+    }
+
+    private func swap() throws(StorageError) {
+        let directory = DataDirectory(path: directory)
+        try closeStore()
+        try open(directory.stateDatabase) { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
+    }
+
+    private func open(_ path: String, _ swap: () throws(StorageError) -> Void) throws(StorageError) {
+        while true {
+            do {
+                try fileLock.withLock(swap)
+                store = try StateWriter(path, historyEvents: historyEvents)
+                break
+            } catch {
+                // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat them
+                // too.
+                guard error.writeStall != nil, !isShuttingDown.load(ordering: .relaxed) else { throw error }
+                sleepBriefly()
+            }
+        }
+        files = FilePresence(database: path)
+        isCompacting = true
+        committed.withLock { $0.removeAll() }
+        isSwapPending.store(false, ordering: .relaxed)
+        if full.withLock({ isFull in
+            defer { isFull = false }
+            return isFull
+        }) {
+            mailbox.post([.writeStalled(.state, nil)])
+        }
+    }
+
+    private func write(_ buffer: WriteBuffer) throws(StorageError) {
+        var removedHash = StateHash()
+        let isWritten = try retrying { () throws(StorageError) in
+            let start = WallClock.monotonic
+            removedHash = try store.write(buffer)
+            mailbox.post([.commitDuration(nanoseconds: UInt64(WallClock.monotonic - start), isLog: false)])
+        }
+        // If the write was abandoned, the log still has the entries and the next start applies them again.
+        guard isWritten else { return }
+        committed.withLock { [removedHash] in $0.append(removedHash) }
+        commitHook.call(())
+    }
+
+    /// Retries `body` until the files are present and the write is not stalled. Returns false if the thread must end, or swap in
+    /// a snapshot, first.
+    private func retrying(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
+        var retry = WriteRetry()
+        while true {
+            do {
+                try files.require()
+                try body()
+                if retry.reported != nil {
+                    full.withLock { $0 = false }
+                    mailbox.post([.writeStalled(.state, nil)])
+                }
+                return true
+            } catch {
+                guard let reason = error.writeStall else { throw error }
+                if reason == .removed { try store.rescueWAL() }
+                if retry.recordFailure(reason) {
+                    full.withLock { $0 = true }
+                    mailbox.post([.writeStalled(.state, reason)])
+                    if reason == .locked { readerGuard.reportLockHolder() }
+                }
+                if isShuttingDown.load(ordering: .relaxed) || isSwapPending.load(ordering: .relaxed) {
+                    // The apply thread must not wait for a buffer that will never be written.
+                    full.withLock { $0 = true }
+                    return false
+                }
+                if reason == .diskFull, retry.shouldReclaim {
+                    try reclaimSpace()
+                    try measureSpace(isBlocked: true)
+                }
+                sleepBriefly()
+            }
+        }
+    }
+
+    /// Truncates the WAL, which also allows the log to be compacted.
+    private func reclaimSpace() throws(StorageError) {
+        if try store.reclaimSpace() { mailbox.post([.stateDurable(store.durable.index)]) }
+    }
+
+    private func checkpoint(force: Bool) throws(StorageError) {
+        do {
+            if try store.checkpointIfDue(force: force) {
+                retriesCheckpoint = false
+                if let index = durabilityTarget, store.durable.index >= index { durabilityTarget = nil }
+                mailbox.post([.stateDurable(store.durable.index)])
+            } else if force {
+                retriesCheckpoint = true
+            }
+        } catch .diskFull {
+            // The WAL still has everything.
+            if force { retriesCheckpoint = true }
+        } catch {
+            throw error
+        }
+    }
+}
+
+/// The delay between two attempts of a stalled write.
+func sleepBriefly() { usleep(250_000) }
+
+func sleepAMillisecond() { usleep(1000) }

@@ -1,0 +1,347 @@
+import Raft
+import ReplicaCore
+import Storage
+import Synchronization
+import Codec
+
+/// The log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one fsync (group commit).
+///
+/// On a single voter the written entries are thereby committed, and it passes them to the apply thread. Between commits it only
+/// compacts and checkpoints the log.
+///
+/// `@unchecked Sendable`: confined to its thread, except for `inbox`, `readerGuard`, the atomics and the closures, which are
+/// Sendable themselves.
+final class LogWriter: @unchecked Sendable {
+    enum Item: Sendable {
+        /// If the request has `durableIsCommitted` set, all entries after `dispatched` go to the apply thread once it is written.
+        case persist(PersistRequest, dispatched: Index)
+        /// Reads committed, durable entries that are no longer in memory from the file and passes them to the apply thread.
+        case dispatchFromFile(after: Index, upTo: Index)
+        /// Replaces the log and the state with a snapshot, after all earlier requests are written.
+        case install(IncomingSnapshot)
+        /// The state database has been swapped.
+        case installed
+        case stop
+    }
+
+    private let inbox = Inbox<Item>()
+    private let store: LogStore
+    let readerGuard: LongReaderGuard
+    /// The files that a commit goes to; checked before each one.
+    private let dataFiles: FilePresence
+    /// Checked at each inspection.
+    private let lockFiles: FilePresence
+    /// Monotonic nanoseconds.
+    private var nextInspection: Int64 = 0
+    private var lastWrite = WallClock.monotonic
+    private let directory: String
+    private let applyWorker: ApplyWorker
+    private let mailbox: LoopMailbox
+    private let fail: @Sendable (StorageError) -> Never
+    /// The index up to which the log is to be compacted; 0: none. Not an item of the inbox, because a write that waits for disk
+    /// space must be able to compact the log.
+    private let compactionTarget = Atomic<UInt64>(0)
+    /// The last compaction step failed; the next attempt waits for an inspection.
+    private var isCompactionBlocked = false
+    private var isCompacting: Bool { !isCompactionBlocked && compactionTarget.load(ordering: .relaxed) > 0 }
+    /// The bytes of entries written since the free space was measured.
+    private var bytesUnmeasured = 0
+    /// The index of the last entry that is known to be committed.
+    private let committed = Atomic<UInt64>(0)
+    /// Set at shutdown, so that the thread stops waiting.
+    private let isStopping = Atomic<Bool>(false)
+
+    init(
+        store: LogStore, directory: String, applyWorker: ApplyWorker, mailbox: LoopMailbox, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
+        fail: @escaping @Sendable (StorageError) -> Never
+    ) {
+        self.store = store
+        let paths = DataDirectory(path: directory)
+        readerGuard = LongReaderGuard(file: paths.log, logEvent: logEvent)
+        self.directory = directory
+        dataFiles = FilePresence([paths.log, paths.log + "-wal"])
+        lockFiles = FilePresence([paths.lockFile, paths.log + "-shm"])
+        self.applyWorker = applyWorker
+        self.mailbox = mailbox
+        self.fail = fail
+    }
+
+    func submit(_ item: Item) { inbox.submit(item) }
+
+    /// Requests log compaction up to `index`, which must be durable in the state database. Callable from any thread.
+    func requestCompaction(upTo index: Index) {
+        compactionTarget.max(index.value, ordering: .relaxed)
+        inbox.wake()
+    }
+
+    /// Records the commit index for the hard state. It is stored with the next write, so the thread is not woken.
+    func recordCommitIndex(committed index: Index) { committed.store(index.value, ordering: .relaxed) }
+
+    /// Ends the thread after it has written all queued requests, or immediately on a full disk.
+    func stop() {
+        isStopping.store(true, ordering: .relaxed)
+        inbox.submit(.stop)
+    }
+
+    /// The thread's body; returns after `stop`.
+    func run() {
+        do {
+            var shouldContinue = true
+            while shouldContinue {
+                // During a compaction the thread hardly sleeps. It runs one step between commits, so that no commit is delayed
+                // for long.
+                let items = inbox.takeAll(timeoutMilliseconds: isCompacting ? 1 : WriteRetry.inspectionMilliseconds)
+                shouldContinue = try process(items)
+                if shouldContinue { shouldContinue = try maintain() }
+            }
+            try closeStore()
+        } catch {
+            fail(error)
+        }
+    }
+
+    /// Returns false if the thread must end.
+    private func process(_ items: [Item]) throws(StorageError) -> Bool {
+        var shouldContinue = true
+        var requests: [(PersistRequest, handedOn: Index)] = []
+        for item in items {
+            switch item {
+            case .persist(let request, let dispatched): requests.append((request, dispatched))
+            case .dispatchFromFile(let index, let upTo): try dispatchFromFile(after: index, upTo: upTo)
+            case .install(let incoming):
+                guard try write(requests), try install(incoming) else { return false }
+                requests = []
+            case .installed:
+                guard try retryingWhileStalled({ () throws(StorageError) in try store.finishInstall() }) else { return false }
+            case .stop: shouldContinue = false
+            }
+        }
+        return try write(requests) && shouldContinue
+    }
+
+    /// After this long without a write, free pages beyond `idleFreePageBytes` are returned to the file system.
+    private static let idleNanoseconds: Int64 = 5_000_000_000
+    private static let idleFreePageBytes = 8 << 20
+    /// Under load the free space is measured after this many bytes, because it can change faster than inspections come.
+    private static let bytesBetweenMeasurements = 512 << 10
+
+    /// Runs compaction, checkpoints and the periodic inspection between commits. Returns false if the thread must end.
+    private func maintain() throws(StorageError) -> Bool {
+        let now = WallClock.monotonic
+        let mustInspect = now >= nextInspection
+        if mustInspect { isCompactionBlocked = false }
+        if mustInspect || isCompacting {
+            guard try retryingWhileStalled({ () throws(StorageError) in try lockFiles.require() }) else { return false }
+        }
+        if mustInspect || bytesUnmeasured >= LogWriter.bytesBetweenMeasurements { measureSpace() }
+        if isCompacting { try compactStep() }
+        // On a full disk the WAL keeps everything, and a later commit brings the next attempt.
+        do { try store.checkpointIfDue() } catch .diskFull {} catch { throw error }
+        if mustInspect {
+            // Earlier than the timeout of the inbox, so that an idle thread inspects each time it wakes.
+            nextInspection = now + Int64(WriteRetry.inspectionMilliseconds) * 900_000
+            try reclaimExcess(isIdle: now - lastWrite >= LogWriter.idleNanoseconds)
+        }
+        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
+        return true
+    }
+
+    private func measureSpace() {
+        bytesUnmeasured = 0
+        let budget = SpaceBudget(diskOf: directory)
+        guard budget != store.budget else { return }
+        store.budget = budget
+        mailbox.post([.spaceBudget(budget)])
+    }
+
+    private func reclaimExcess(isIdle: Bool) throws(StorageError) {
+        let limit = min(store.budget.freePageBytes, isIdle ? LogWriter.idleFreePageBytes : .max)
+        // Under load, commits must not wait for a reader; `checkpointIfDue` notices when it ends. When idle, only this method
+        // does.
+        if store.blockedWALBytes > 0, !isIdle { return }
+        let hasExcess = try store.hasSpaceToReclaim(maxFreePageBytes: limit)
+        let isDue = hasExcess || isCompactionBlocked || store.blockedWALBytes > 0
+        if isDue { try store.reclaimSpace(maxFreePageBytes: limit) }
+    }
+
+    private func closeStore() throws(StorageError) {
+        guard dataFiles.isIntact, lockFiles.isIntact else {
+            // A commit or a restart of the WAL could destroy what a replaced database file still needs from it.
+            try store.rescueWAL()
+            return store.closeWithoutWriting()
+        }
+        // The next start does not need the commit index. It is stored for tools that inspect the file.
+        try writeCommit()
+        try store.close()
+    }
+
+    /// Returns false if the write is stalled and the thread must end.
+    private func install(_ incoming: IncomingSnapshot) throws(StorageError) -> Bool {
+        let directory = DataDirectory(path: directory)
+        guard
+            try retryingWhileStalled({ () throws(StorageError) in
+                // An earlier attempt may already have staged the file.
+                if FileOperations.exists(incoming.path) { try SnapshotInstall.stage(incoming.path, in: directory) }
+                try store.beginInstall(incoming.manifest)
+            })
+        else { return false }
+        compactionTarget.store(0, ordering: .relaxed)
+        applyWorker.submit(.install(incoming.manifest) { [inbox] in inbox.submit(.installed) })
+        return true
+    }
+
+    private func writeCommit() throws(StorageError) {
+        updateStoreCommitIndex()
+        var state = store.hardState
+        state.commit = max(state.commit, store.committed)
+        do { try store.write(state, []) } catch { guard error.writeStall != nil else { throw error } }
+    }
+
+    private func updateStoreCommitIndex() { store.advanceCommitIndex(Index(committed.load(ordering: .relaxed))) }
+
+    /// Returns false if the write is stalled and the thread must end.
+    private func write(_ pending: [(PersistRequest, handedOn: Index)]) throws(StorageError) -> Bool {
+        // Bound the size of a transaction: the WAL keeps the size of the largest one, and all of its responses are sent at once.
+        var group: [(PersistRequest, handedOn: Index)] = []
+        var bytes = 0
+        for item in pending {
+            let size = item.0.entries.bytes
+            if !group.isEmpty, bytes + size > min(LogWriter.transactionBytes, store.budget.walBytes) {
+                guard try writeGroup(group) else { return false }
+                (group, bytes) = ([], 0)
+            }
+            group.append(item)
+            bytes += size
+        }
+        return try writeGroup(group)
+    }
+
+    private static let transactionBytes = 8 << 20
+
+    private func writeGroup(_ pending: [(PersistRequest, handedOn: Index)]) throws(StorageError) -> Bool {
+        guard let ticket = pending.last?.0.ticket else { return true }
+        updateStoreCommitIndex()
+        let requests = pending.map(\.0)
+        let entries = LogWriter.entries(of: requests)
+        let changes = requests.map { LogChange(hardState: $0.hardState, truncateFrom: $0.truncateFrom, entries: $0.entries) }
+        var messages: [LoopMessage] = []
+        // An empty request only waits for the earlier ones.
+        if changes.contains(where: { $0.hardState != nil || $0.truncateFrom != nil || !$0.entries.isEmpty }) {
+            let start = WallClock.monotonic
+            guard try retryingWhileStalled({ () throws(StorageError) in
+                store.bytesReservedForState = applyWorker.flushWorker.bytesNeeded
+                try store.write(changes)
+            }) else { return false }
+            lastWrite = WallClock.monotonic
+            bytesUnmeasured += entries.bytes
+            messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
+        }
+        messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
+        guard let first = pending.first(where: { $0.0.durableIsCommitted }),
+            let last = requests.last(where: { $0.durableIsCommitted })?.entries.last?.index
+        else {
+            mailbox.post(messages)
+            return true
+        }
+        store.advanceCommitIndex(last)
+        // If a voter has been added meanwhile, the entries after `last` need its acknowledgement.
+        let isAll = entries.first?.index == first.handedOn.next && entries.last?.index == last
+        let committed = isAll ? entries : entries.filter { $0.index > first.handedOn && $0.index <= last }
+        if let start = committed.first?.index { try dispatchFromFile(after: first.handedOn, upTo: start.previous) }
+        waitForApplyWorker()
+        // Pass the messages for the loop along with the entries, for one wake-up instead of two.
+        try applyWorker.applyInline(committed, messages, isLogIdle: inbox.count == 0)
+        return true
+    }
+
+    /// Returns the entries that remain after later requests have truncated parts of earlier ones.
+    private static func entries(of requests: [PersistRequest]) -> [LogEntry] {
+        if requests.count == 1 { return requests[0].entries }
+        guard requests.contains(where: { $0.truncateFrom != nil }) else { return requests.flatMap(\.entries) }
+        var entries: [LogEntry] = []
+        for request in requests {
+            if let first = request.truncateFrom { entries.removeAll { $0.index >= first } }
+            entries += request.entries
+        }
+        return entries
+    }
+
+    private func dispatchFromFile(after index: Index, upTo: Index) throws(StorageError) {
+        var index = index
+        while index < upTo {
+            let missing = try store.entries(
+                after: index, limit: Int(min(1000, upTo.value - index.value)), bytes: LogWriter.maxDispatchBytes)
+            guard let last = missing.last else {
+                throw .corrupted(file: "log.db", location: "table log, index \(index.next)", reason: "the entry is missing")
+            }
+            // The entries are safe in the file, so wait instead of piling them up in memory.
+            waitForApplyWorker()
+            applyWorker.submit(.entries(missing, []))
+            index = last.index
+        }
+    }
+
+    private static let maxDispatchBytes = 8 << 20
+
+    /// This cannot deadlock, because the apply thread never waits for the log thread.
+    private func waitForApplyWorker() { while applyWorker.isBacklogged, !isStopping.load(ordering: .relaxed) { sleepAMillisecond() } }
+
+    /// Retries `body` while the disk is full or the write is stalled for another transient reason.
+    ///
+    /// The data has already been proposed and must be written next; the loop rejects new writes meanwhile. Returns false if the
+    /// thread must end instead. No client has been acknowledged, so nothing is lost.
+    private func retryingWhileStalled(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
+        var retry = WriteRetry()
+        while true {
+            do {
+                try dataFiles.require()
+                try body()
+                if retry.reported != nil { mailbox.post([.writeStalled(.log, nil)]) }
+                return true
+            } catch {
+                guard let reason = error.writeStall else { throw error }
+                if isStopping.load(ordering: .relaxed) { return false }
+                if reason == .removed { try store.rescueWAL() }
+                if retry.recordFailure(reason) {
+                    mailbox.post([.writeStalled(.log, reason)])
+                    if reason == .locked { readerGuard.reportLockHolder() }
+                }
+                if reason == .diskFull, retry.shouldReclaim { try reclaimAll() }
+                sleepBriefly()
+            }
+        }
+    }
+
+    /// Frees all the space that the log can do without.
+    private func reclaimAll() throws(StorageError) {
+        measureSpace()
+        // The first pass restarts the WAL, which gives the compaction space for its commits; the second returns the pages that it
+        // freed.
+        try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
+        if compactionTarget.load(ordering: .relaxed) > 0 {
+            while try compactStep() {}
+            try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
+        }
+        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
+    }
+
+    /// Runs one step of the requested compaction. Returns true if more can be deleted now; on a full disk the request stays
+    /// pending.
+    @discardableResult
+    private func compactStep() throws(StorageError) -> Bool {
+        let target = compactionTarget.load(ordering: .relaxed)
+        guard target > 0 else { return false }
+        // A request from before a snapshot was installed deletes nothing, and must not report the snapshot's position.
+        let before = store.compactionPoint
+        defer { if store.compactionPoint != before { mailbox.post([.logCompacted(store.compactionPoint.position)]) } }
+        do {
+            guard try store.compactStep(upTo: Index(target)) else { return true }
+        } catch {
+            guard error.writeStall != nil else { throw error }
+            isCompactionBlocked = true
+            return false
+        }
+        // A higher target may have arrived in the meantime.
+        return !compactionTarget.compareExchange(expected: target, desired: 0, ordering: .relaxed).exchanged
+    }
+}

@@ -1,0 +1,55 @@
+import Raft
+import Storage
+
+/// The four long-lived worker threads of a replica: log, apply, flush and v2 scan.
+final class ReplicaThreads: Sendable {
+    let log: LogWriter
+    let applyWorker: ApplyWorker
+    let flushWorker: FlushWorker
+    private let scanWorker: V2ScanWorker
+    private let scanThread: WorkerThread
+    private let logThread: WorkerThread
+    private let applyThread: WorkerThread
+    private let flushThread: WorkerThread
+
+    init(
+        _ opened: OpenedStores, in directory: DataDirectory, historyEvents: Int, fileLock: StateFileLock, mailbox: LoopMailbox,
+        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
+    ) {
+        let flushWorker = FlushWorker(
+            store: opened.stateWriter, directory: directory.path, historyEvents: historyEvents, fileLock: fileLock, mailbox: mailbox, logEvent: logEvent,
+            fail: fail)
+        let scanWorker = V2ScanWorker(
+            statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox, logEvent: logEvent, fail: fail)
+        opened.stateMachine.localRequestPrefix = ProposalTracker.requestIDPrefix(of: opened.log.identity.member)
+        let applyWorker = ApplyWorker(
+            stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
+            historyEvents: historyEvents, flushWorker: flushWorker, v2ScanWorker: scanWorker, mailbox: mailbox, fail: fail)
+        scanWorker.register = { [weak applyWorker] in applyWorker?.submit(.resumeWatch($0)) }
+        scanWorker.readWithoutFile = { [weak applyWorker] in applyWorker?.submit(.read($0)) }
+        let log = LogWriter(
+            store: opened.log, directory: directory.path, applyWorker: applyWorker, mailbox: mailbox, logEvent: logEvent, fail: fail)
+        scanThread = WorkerThread(name: "reader") { scanWorker.run() }
+        flushThread = WorkerThread(name: "tree") { flushWorker.run() }
+        applyThread = WorkerThread(name: "apply") { applyWorker.run() }
+        logThread = WorkerThread(name: "log") { log.run() }
+        self.log = log
+        self.applyWorker = applyWorker
+        self.flushWorker = flushWorker
+        self.scanWorker = scanWorker
+    }
+
+    /// Stops the threads in pipeline order, so that everything written is applied and everything applied is flushed.
+    func stop() {
+        flushWorker.beginShutdown()
+        scanWorker.stop()
+        applyWorker.v3ScanWorker.stop()
+        log.stop()
+        logThread.join()
+        applyWorker.submit(.stop)
+        applyThread.join()
+        flushWorker.submit(.stop)
+        flushThread.join()
+        scanThread.join()
+    }
+}

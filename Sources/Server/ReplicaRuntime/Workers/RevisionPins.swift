@@ -1,0 +1,58 @@
+import Synchronization
+
+/// Pins the revisions that are being read in chunks. Compacted rows stay in the file until the reads that started earlier have
+/// finished or timed out.
+final class RevisionPins: Sendable {
+    private struct Pin {
+        var since: Int64
+        var last: Int64
+    }
+
+    private struct State {
+        /// By revision; times are monotonic nanoseconds.
+        var pins: [Int64: Pin] = [:]
+        /// Rows that only revisions below this one need may have been deleted.
+        var removedBefore: Int64 = 0
+        /// Expired pins are purged when there are more pins than this.
+        var purgeThreshold = 64
+    }
+
+    private let state = Mutex(State())
+
+    /// The time that a client may take between two chunks.
+    private static let idleTimeoutNanoseconds: Int64 = 3_000_000_000
+    private static let maxLifetimeNanoseconds: Int64 = 30_000_000_000
+
+    /// Pins `revision` after a chunk other than the last one has been read.
+    func pin(_ revision: Int64, isFirst: Bool, at now: Int64) {
+        state.withLock { state in
+            if state.pins.count > state.purgeThreshold {
+                state.pins = state.pins.filter { Self.isActive($0.value, at: now) }
+                state.purgeThreshold = max(64, 2 * state.pins.count)
+            }
+            let since = isFirst ? now : state.pins[revision]?.since ?? now
+            state.pins[revision] = Pin(since: since, last: now)
+        }
+    }
+
+    /// Returns the revision up to which the rows of a compaction at `revision` may be deleted now. Earlier revisions are
+    /// unavailable from then on.
+    func claimRemovable(of revision: Int64, at now: Int64) -> Int64 {
+        state.withLock { state in
+            state.pins = state.pins.filter { Self.isActive($0.value, at: now) }
+            let removable = min(revision, state.pins.keys.min() ?? revision)
+            state.removedBefore = max(state.removedBefore, removable)
+            return removable
+        }
+    }
+
+    /// Records the compaction revision of an installed snapshot.
+    func recordRemoval(before revision: Int64) { state.withLock { $0.removedBefore = max($0.removedBefore, revision) } }
+
+    /// Call this after a read. If it returns true, all rows that the read needed were present.
+    func isAvailable(_ revision: Int64) -> Bool { state.withLock { revision >= $0.removedBefore } }
+
+    private static func isActive(_ pin: Pin, at now: Int64) -> Bool {
+        now - pin.last < idleTimeoutNanoseconds && now - pin.since < maxLifetimeNanoseconds
+    }
+}

@@ -1,0 +1,272 @@
+import Glibc
+import V2Store
+import NIOCore
+import Storage
+import Synchronization
+
+/// The v2 scan thread. It runs, one at a time, the reads that would block the apply thread: large directory listings and long
+/// history scans.
+///
+/// The apply thread flushes the state database first. A listing is then read in one transaction and written to an unlinked file,
+/// which the client API sends. No client can therefore keep the transaction open, and only one row is in memory at a time.
+///
+/// `@unchecked Sendable`: `register` and `readWithoutFile` are set before the thread starts and then only read; everything else
+/// is constant or synchronized.
+final class V2ScanWorker: @unchecked Sendable {
+    struct Listing: Sendable {
+        var number: UInt64
+        var path: TreePath
+        var isRecursive: Bool
+        /// Nil if the caller does not accept a large listing.
+        var encoder: (any ListingEncoding)?
+        /// Set when the disk has no space for the temporary file, so that the listing is built in memory.
+        var isWithoutFile = false
+        /// Cancelled when the client disconnects.
+        var cancellation: CancellationToken
+        /// Monotonic nanoseconds. A listing that has not started by then times out.
+        var deadline: Int64
+    }
+
+    struct WatchScan: Sendable {
+        var token: WatchToken
+        var path: TreePath
+        var isRecursive: Bool
+        var since: UInt64
+        /// Cancelled when the watcher is.
+        var cancellation: CancellationToken
+    }
+
+    private enum Item: Sendable {
+        case list(Listing)
+        case scanHistory(WatchScan)
+        case stop
+    }
+
+    /// Returns a watch to the apply thread after no matching event was found before `since`.
+    var register: @Sendable (WatchScan) -> Void = { _ in }
+    /// Returns a listing to the apply thread because the disk has no space for it.
+    var readWithoutFile: @Sendable (Listing) -> Void = { _ in }
+
+    private let inbox = Inbox<Item>()
+    private let statePath: String
+    private let transfer: String
+    private let fileLock: StateFileLock
+    private let mailbox: LoopMailbox
+    private let logEvent: @Sendable (ReplicaLogEvent) -> Void
+    private let fail: @Sendable (StorageError) -> Never
+    private let queued = Atomic<Int>(0)
+    private let files = Atomic<Int>(0)
+    /// Whether a listing is waiting because `maxFiles` is reached.
+    private let isWaitingForFileSlot = Atomic<Bool>(false)
+    private let isStopping = Atomic<Bool>(false)
+
+    /// The limit for queued and running scans. Further ones are rejected.
+    static let maxQueued = 64
+    /// The limit for files that clients are downloading. Each may be as large as the whole tree.
+    static let maxFiles = 8
+    private static let chunkBytes = 64 << 10
+    /// A new transaction starts after this many events, because the state database's WAL cannot be reset during one.
+    private static let maxEventsPerTransaction = 50_000
+
+    init(
+        statePath: String, transfer: String, fileLock: StateFileLock, mailbox: LoopMailbox, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
+        fail: @escaping @Sendable (StorageError) -> Never
+    ) {
+        self.statePath = statePath
+        self.transfer = transfer
+        self.fileLock = fileLock
+        self.mailbox = mailbox
+        self.logEvent = logEvent
+        self.fail = fail
+    }
+
+    /// Returns false if the queue is full.
+    func submit(_ listing: Listing) -> Bool { submit(.list(listing)) }
+    func submit(_ scan: WatchScan) -> Bool { submit(.scanHistory(scan)) }
+
+    private func submit(_ item: Item) -> Bool {
+        guard queued.add(1, ordering: .relaxed).newValue <= Self.maxQueued else {
+            queued.subtract(1, ordering: .relaxed)
+            return false
+        }
+        inbox.submit(item)
+        return true
+    }
+
+    func stop() {
+        isStopping.store(true, ordering: .relaxed)
+        inbox.submit(.stop)
+    }
+
+    func run() {
+        WorkerThread.lowerPriority()
+        var hasStopped = false
+        while !hasStopped {
+            for item in inbox.takeAll() {
+                switch item {
+                case .list(var listing):
+                    let result = serve(listing)
+                    if case .unavailable(.diskFull) = result.outcome {
+                        listing.isWithoutFile = true
+                        readWithoutFile(listing)
+                    } else {
+                        mailbox.post([.read(number: listing.number, result)])
+                    }
+                case .scanHistory(let scan): serve(scan)
+                case .stop:
+                    hasStopped = true
+                    continue
+                }
+                queued.subtract(1, ordering: .relaxed)
+            }
+        }
+    }
+
+    private func serve(_ listing: Listing) -> ReadResult {
+        do throws(StorageError) {
+            return try list(listing)
+        } catch {
+            if case .diskFull = error { return ReadResult(.unavailable(.diskFull), index: 0) }
+            report(error)
+            return ReadResult(.unavailable(.overloaded), index: 0)
+        }
+    }
+
+    private func serve(_ scan: WatchScan) {
+        do throws(StorageError) {
+            try scanHistory(scan)
+        } catch {
+            report(error)
+            mailbox.post([.watchRefused(scan.token, scan.path)])
+        }
+    }
+
+    /// Corruption is fatal wherever it is found. Any other error, such as running out of file descriptors, fails only this
+    /// request.
+    private func report(_ error: StorageError) {
+        if case .corrupted = error { fail(error) }
+        logEvent(.scanFailed(error.description))
+    }
+
+    /// Opens a new reader for each scan, because a snapshot may have replaced the file. An open reader keeps working after a
+    /// swap.
+    private func open() throws(StorageError) -> StateReader {
+        try fileLock.withLock { () throws(StorageError) in
+            let reader = try StateReader(path: statePath, as: .reader)
+            try reader.beginRead()
+            return reader
+        }
+    }
+
+    // MARK: Listings
+
+    private func list(_ listing: Listing) throws(StorageError) -> ReadResult {
+        func isCancelled() -> Bool { listing.cancellation.isCancelled || isStopping.load(ordering: .relaxed) }
+        func unavailable(_ reason: Unavailable) -> ReadResult { ReadResult(.unavailable(reason), index: 0) }
+        while files.load(ordering: .relaxed) >= Self.maxFiles, !isCancelled(), WallClock.monotonic < listing.deadline {
+            isWaitingForFileSlot.store(true, ordering: .relaxed)
+            usleep(10_000)
+        }
+        isWaitingForFileSlot.store(false, ordering: .relaxed)
+        if isCancelled() { return unavailable(.stopped) }
+        guard WallClock.monotonic < listing.deadline else { return unavailable(.timedOut) }
+        let reader = try open()
+        defer { reader.close() }
+        let state = try reader.state()
+        let tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: state.hash), index: state.keysIndex)
+        let directory: TreeNode?
+        switch try tree.find(listing.path) {
+        case .failure(let error): return ReadResult(.refused(error), index: state.keysIndex)
+        case .success(let node?) where !node.isDirectory: return ReadResult(.found(.file(node)), index: state.keysIndex)
+        case .success(let node): directory = node
+        }
+        guard var encoder = listing.encoder else { return ReadResult(.refused(.notAFile(listing.path)), index: state.keysIndex) }
+        guard let output = BodyFile(in: transfer) else {
+            return unavailable([ENOSPC, EDQUOT].contains(errno) ? .diskFull : .overloaded)
+        }
+        var body = ByteBufferAllocator().buffer(capacity: 2 * Self.chunkBytes)
+        encoder.begin(directory, at: listing.path, into: &body)
+        let walk = try reader.makeListingCursor(listing.path, recursive: listing.isRecursive)
+        while let line = try walk.next() {
+            encoder.add(line, into: &body)
+            guard body.readableBytes >= Self.chunkBytes else { continue }
+            if isCancelled() { return unavailable(.stopped) }
+            guard output.append(&body) else { return unavailable(.diskFull) }
+        }
+        encoder.end(into: &body)
+        guard output.append(&body) else { return unavailable(.diskFull) }
+        files.add(1, ordering: .relaxed)
+        let file = ListingFile(
+            descriptor: output.releaseDescriptor(), size: output.size, hasWaiter: { [self] in isWaitingForFileSlot.load(ordering: .relaxed) },
+            onRelease: { [self] in files.subtract(1, ordering: .relaxed) })
+        return ReadResult(.listed(file), index: state.keysIndex)
+    }
+
+    // MARK: History
+
+    private func scanHistory(_ scan: WatchScan) throws(StorageError) {
+        var scan = scan
+        let reader = try open()
+        defer { reader.close() }
+        while true {
+            if scan.cancellation.isCancelled || isStopping.load(ordering: .relaxed) { break }
+            try reader.beginRead()
+            let state = try reader.state()
+            let oldest = try reader.oldestEvent() ?? state.keysIndex + 1
+            // The history was trimmed meanwhile, past events that were not scanned yet.
+            guard scan.since >= oldest else { return postResult(scan, .cleared(oldest: oldest), state.keysIndex) }
+            var visited = 0
+            var found: Event?
+            try reader.events(from: scan.since) { event in
+                visited += 1
+                scan.since = event.index + 1
+                if event.matchesHistory(path: scan.path, recursive: scan.isRecursive) { found = event }
+                return found == nil && visited < Self.maxEventsPerTransaction
+            }
+            try reader.endRead()
+            if let found { return postResult(scan, .event(found), state.keysIndex) }
+            if visited < Self.maxEventsPerTransaction { break }
+        }
+        register(scan)
+    }
+
+    private func postResult(_ scan: WatchScan, _ lookup: StateMachine.HistoryLookup, _ index: UInt64) {
+        mailbox.post([.watch(scan.token, scan.path, lookup, index: index)])
+    }
+}
+
+/// A response body that is being written to an unlinked file.
+private final class BodyFile {
+    private var descriptor: Int32
+    private(set) var size: UInt64 = 0
+
+    init?(in directory: String) {
+        // A file left by a crash is removed at the next start.
+        var name = Array("\(directory)/listing-XXXXXX".utf8CString)
+        descriptor = mkstemp(&name)
+        if descriptor < 0 { return nil }
+        unlink(name)
+        _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+    }
+
+    deinit { if descriptor >= 0 { close(descriptor) } }
+
+    /// Writes and clears `body`. Returns false if the write fails.
+    func append(_ body: inout ByteBuffer) -> Bool {
+        while body.readableBytes > 0 {
+            let count = body.withUnsafeReadableBytes { write(descriptor, $0.baseAddress, $0.count) }
+            if count < 0, errno == EINTR { continue }
+            guard count > 0 else { return false }
+            body.moveReaderIndex(forwardBy: count)
+            size += UInt64(count)
+        }
+        body.clear()
+        return true
+    }
+
+    /// Transfers ownership of the descriptor to the caller.
+    func releaseDescriptor() -> Int32 {
+        defer { descriptor = -1 }
+        return descriptor
+    }
+}

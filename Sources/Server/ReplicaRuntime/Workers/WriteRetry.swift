@@ -1,0 +1,25 @@
+import Storage
+
+/// The retry schedule of one write that failed for a transient reason. Attempts are 250 ms apart (`sleepBriefly`).
+struct WriteRetry {
+    /// The stall that was reported to the event loop, which rejects new writes from then on.
+    private(set) var reported: WriteStall?
+    private var failures = 0
+
+    /// The interval at which the log thread and the flush thread check their files and the free space.
+    static let inspectionMilliseconds = 500
+    /// A full disk is reported only after this many attempts, in which both threads reclaim their own space.
+    private static let quietAttempts = 4
+    /// Later attempts to reclaim are less frequent, because a checkpoint may copy many pages and free nothing.
+    private static let attemptsBetweenReclaims = 8
+
+    /// Counts a failure. Returns true if it must be reported to the event loop now.
+    mutating func recordFailure(_ reason: WriteStall) -> Bool {
+        failures += 1
+        guard reason != reported, reason != .diskFull || failures > Self.quietAttempts else { return false }
+        reported = reason
+        return true
+    }
+
+    var shouldReclaim: Bool { failures <= Self.quietAttempts || failures % Self.attemptsBetweenReclaims == 0 }
+}

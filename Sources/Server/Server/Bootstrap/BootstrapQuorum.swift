@@ -1,0 +1,81 @@
+import NIOCore
+
+/// Checks with a quorum of the initial members that this member may bootstrap, before it creates a Raft log.
+///
+/// A former member that lost its data directory looks like a new one, but must not vote again under its old ID. The other members
+/// recognise it by its published client URLs. So an initial member waits until enough others have responded to form a majority
+/// with it. Without them there could be no leader anyway.
+struct BootstrapQuorum: Sendable {
+    let bootstrap: BootstrapCluster
+    let client: PeerClient
+    let log: @Sendable (String) -> Void
+
+    /// The number of other members that must have responded.
+    var requiredResponses: Int { bootstrap.members.count / 2 }
+
+    private var others: [BootstrapCluster.Member] { bootstrap.members.filter { $0.id != bootstrap.localID } }
+
+    /// Blocks until the cluster may be bootstrapped.
+    ///
+    /// - Throws: `StartupError` when a response forbids bootstrapping; `CancellationError`.
+    func waitForQuorum() throws {
+        var round = 0
+        while try !hasQuorum(client.wait { await queryOtherMembers() }, isFirst: round == 0) {
+            round += 1
+            // Poll fast at first, because members usually start together and clients are waiting; then back off.
+            try client.pause(milliseconds: round < 100 ? 20 : 250)
+        }
+    }
+
+    /// Validates the responses and returns whether they form a quorum.
+    func hasQuorum(_ responses: [(url: String, cluster: RunningCluster)], isFirst: Bool) throws(StartupError) -> Bool {
+        var matching = 0
+        for (url, cluster) in responses {
+            guard cluster.clusterID == bootstrap.clusterID else {
+                let mismatch =
+                    "the member at \(url) belongs to cluster \(MemberIdentity.text(cluster.clusterID)), not "
+                    + MemberIdentity.text(bootstrap.clusterID)
+                guard cluster.isBootstrapped else {
+                    if isFirst { log(mismatch + ": --initial-cluster or --initial-cluster-token differ") }
+                    continue
+                }
+                throw .fatal(
+                    mismatch + "; to bootstrap a cluster with it, use the same --initial-cluster and --initial-cluster-token; "
+                        + "to join its cluster, add this member there and use --initial-cluster-state existing")
+            }
+            try requireUnpublished(in: cluster, at: url)
+            matching += 1
+        }
+        if isFirst, matching < requiredResponses { log("waiting for a majority of the \(bootstrap.members.count) members of the new cluster") }
+        return matching >= requiredResponses
+    }
+
+    private func requireUnpublished(in cluster: RunningCluster, at url: String) throws(StartupError) {
+        let id = MemberIdentity.text(bootstrap.localID)
+        guard let localMember = cluster.members.first(where: { $0.id == bootstrap.localID }) else {
+            // All initial members are in the member list from the start.
+            guard cluster.isBootstrapped else { return }
+            throw .fatal(
+                "member \(id) was removed from the cluster according to the member at \(url); to rejoin under a new ID, add this member "
+                    + "there and use --initial-cluster-state existing")
+        }
+        if localMember.isPublished { throw .fatal("member \(id) has already been bootstrapped") }
+    }
+
+    /// The responses of the members that reply within one second.
+    private func queryOtherMembers() async -> [(url: String, cluster: RunningCluster)] {
+        await withTaskGroup(of: (url: String, cluster: RunningCluster)?.self) { group in
+            for member in others { group.addTask { await query(of: member) } }
+            var responses: [(url: String, cluster: RunningCluster)] = []
+            for await response in group { if let response { responses.append(response) } }
+            return responses.sorted { $0.url < $1.url }
+        }
+    }
+
+    private func query(of member: BootstrapCluster.Member) async -> (url: String, cluster: RunningCluster)? {
+        for url in member.peerURLs {
+            if let cluster = try? await client.cluster(at: url, seconds: 1) { return (url, cluster) }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,112 @@
+import Foundation
+import HTTPTransport
+import NIOConcurrencyHelpers
+import NIOCore
+import TLS
+
+/// A cluster as one of its members reports it on the peer port.
+struct RunningCluster: Equatable, Sendable {
+    struct Member: Decodable, Equatable, Sendable {
+        let id: UInt64
+        let peerURLs: [String]
+        var name: String?
+        var clientURLs: [String]?
+
+        /// Whether the member has published client URLs, that is, has served clients under this ID.
+        var isPublished: Bool { !(clientURLs ?? []).isEmpty }
+    }
+
+    let clusterID: UInt64
+    let members: [Member]
+    /// For example `3.4.0`; nil when it was not requested or is not decided yet.
+    var version: String?
+
+    /// Whether the cluster has had a leader. False while its initial members still wait for each other.
+    var isBootstrapped: Bool { members.contains(where: \.isPublished) }
+
+    /// The structure in Go's formatting, as etcd prints it.
+    var text: String {
+        let list = members.map { member in
+            let urls = (member.clientURLs ?? []).joined(separator: " ")
+            return "&{ID:\(MemberIdentity.text(member.id)) RaftAttributes:{PeerURLs:[\(member.peerURLs.joined(separator: " "))]"
+                + " IsLearner:false} Attributes:{Name:\(member.name ?? "") ClientURLs:[\(urls)]}}"
+        }
+        return "{ClusterID:\(MemberIdentity.text(clusterID)) Members:[\(list.joined(separator: " "))] RemovedMemberIDs:[]}"
+    }
+}
+
+/// An HTTP client for the peer ports of other members, used while there is no replica.
+struct PeerClient: Sendable {
+    let loop: any EventLoop
+    /// Used for `https` peer URLs.
+    var tls = TLSPolicy.system
+    /// Whether the process is shutting down. Polled before and during each request.
+    var isCancelled: @Sendable () -> Bool = { false }
+
+    enum PeerResponseError: Error, CustomStringConvertible {
+        case status(Int)
+        /// The member has not learned the member list yet.
+        case noMembers
+
+        var description: String {
+            switch self {
+            case .status(let status): "status \(status)"
+            case .noMembers: "it does not know the members yet"
+            }
+        }
+    }
+
+    /// - Parameter url: A peer URL.
+    func cluster(at url: String, seconds: Int) async throws -> RunningCluster {
+        let response = try await get("/members", at: url, seconds)
+        guard response.status == 200, let id = response.headers["X-Etcd-Cluster-Id"].flatMap({ UInt64($0, radix: 16) }) else {
+            throw PeerResponseError.status(response.status)
+        }
+        let members = try JSONDecoder().decode([RunningCluster.Member].self, from: Data(response.body))
+        if members.isEmpty { throw PeerResponseError.noMembers }
+        return RunningCluster(clusterID: id, members: members)
+    }
+
+    /// The cluster version that the member reports; nil when it is not decided or the request fails.
+    func clusterVersion(at url: String, seconds: Int) async -> String? {
+        struct Versions: Decodable { let etcdcluster: String? }
+        guard let response = try? await get("/version", at: url, seconds), response.status == 200 else { return nil }
+        let version = try? JSONDecoder().decode(Versions.self, from: Data(response.body)).etcdcluster
+        return version == "not_decided" ? nil : version
+    }
+
+    func get(_ target: String, at url: String, _ seconds: Int) async throws -> HTTPClientResponse {
+        try await send(HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url).with(target: target), deadlines: Self.deadlines(seconds)))
+    }
+
+    func send(_ request: HTTPClientRequest) async throws -> HTTPClientResponse {
+        try await HTTPClient(eventLoop: loop, tls: tls).response(to: request, maxBodyBytes: 1 << 20)
+    }
+
+    /// - Throws: `CancellationError`.
+    func pause(milliseconds: Int) throws { try wait { try await Task.sleep(for: .milliseconds(milliseconds)) } }
+
+    static func deadlines(_ seconds: Int) -> HTTPClientDeadlines {
+        HTTPClientDeadlines(connect: .seconds(seconds), head: .seconds(seconds), total: .seconds(seconds))
+    }
+
+    /// Runs `operation` and blocks the calling thread, which must not be the event loop's, until it completes.
+    ///
+    /// - Throws: `CancellationError` when `isCancelled` becomes true first.
+    func wait<Value: Sendable>(for operation: @escaping @Sendable () async throws -> Value) throws -> Value {
+        // Check here too, or a series of short operations would never notice the cancellation.
+        if isCancelled() { throw CancellationError() }
+        let promise = loop.makePromise(of: Value.self)
+        promise.completeWithTask { try await operation() }
+        let isComplete = ConditionLock(value: false)
+        promise.futureResult.whenComplete { _ in
+            isComplete.lock()
+            isComplete.unlock(withValue: true)
+        }
+        while !isComplete.lock(whenValue: true, timeoutSeconds: 0.1) {
+            if isCancelled() { throw CancellationError() }
+        }
+        isComplete.unlock()
+        return try promise.futureResult.wait()
+    }
+}

@@ -1,0 +1,79 @@
+import Discovery
+import Logging
+import NIOPosix
+
+/// The initial members, built from DNS SRV records.
+struct SRVCluster {
+    /// In the syntax of `--initial-cluster`. The other members get placeholder names, on which nothing depends.
+    let text: String
+    let notices: [StartupLogEvent]
+
+    /// - Parameters:
+    ///   - name: This member's name.
+    ///   - own: This member's peer URLs.
+    ///   - addresses: Resolves a host; returns an empty set for an unknown one.
+    init(
+        _ targets: [ServiceDiscovery.Target], name: String, own: [EndpointURL], addresses: (String) -> Set<String>
+    ) throws(StartupError) {
+        var localEndpoints: [(url: EndpointURL, addresses: Set<String>)] = []
+        for url in own where !url.scheme.isSocketFile {
+            let found = addresses(url.host)
+            guard !found.isEmpty else { throw Self.failure("lookup \(url.host): no such host") }
+            localEndpoints.append((url, found))
+        }
+        var items: [String] = []
+        var notices: [StartupLogEvent] = []
+        var placeholders = 0
+        for target in targets {
+            let url = "\(target.scheme)://\(target.host):\(target.port)"
+            let found = addresses(target.host)
+            guard !found.isEmpty else {
+                notices.append(StartupLogEvent(.warning, "embed", "skipping \(url) from DNS for \(target.service): lookup \(target.host): no such host"))
+                continue
+            }
+            let match = localEndpoints.first { endpoint in
+                endpoint.url.port == target.port && (endpoint.url.host == target.host || !endpoint.addresses.isDisjoint(with: found))
+            }
+            if let match, match.url.scheme.rawValue != target.scheme {
+                throw Self.failure(
+                    "bootstrap at \(url) from DNS for \(target.service) has scheme mismatch with expected peer \(match.url.text)")
+            }
+            items.append("\(match == nil ? String(placeholders) : name)=\(url)")
+            if match == nil { placeholders += 1 }
+            notices.append(StartupLogEvent(.notice, "embed", "got bootstrap from DNS for \(target.service) at \(items.last ?? "")"))
+        }
+        guard !items.isEmpty else { throw Self.failure("no target of the SRV records of \(targets.map(\.service).first ?? "") resolves to an address") }
+        text = items.joined(separator: ",")
+        self.notices = notices
+    }
+
+    static func failure(_ reason: String) -> StartupError { .fatal("error setting up initial cluster: \(reason)") }
+}
+
+extension ServerConfiguration {
+    /// Looks up the initial cluster in DNS.
+    ///
+    /// - Parameter isMember: Whether this process must appear in the records; false for a proxy.
+    func clusterFromSRV(using client: PeerClient, isMember: Bool = true) throws -> InitialCluster {
+        let (domain, suffix) = (discovery.domain, discovery.serviceName)
+        let (name, own) = (name, isMember ? initialAdvertisePeerURLs : [])
+        // The lookup blocks, so it runs on the thread pool.
+        let cluster = try client.wait { () async throws -> SRVCluster in
+            try await NIOThreadPool.singleton.runIfActive {
+                do {
+                    let targets = try ServiceDiscovery.targets("etcd-server", suffix: suffix, domain: domain)
+                    return try SRVCluster(targets, name: name, own: own, addresses: HostAddresses.of)
+                } catch let error as ServiceDiscovery.ServiceDiscoveryError {
+                    let reasons = error.reasons.map { "error querying DNS SRV records for _\($0.service) \($0.reason)" }
+                    throw SRVCluster.failure(reasons.joined(separator: "; "))
+                }
+            }
+        }
+        for notice in cluster.notices { Logger(label: notice.label).log(level: notice.level, "\(notice.text)") }
+        let found = try InitialCluster(parsing: cluster.text)
+        guard !isMember || found.members.contains(where: { $0.name == name }) else {
+            throw SRVCluster.failure("cannot find local etcd member \(Quoted.go(name)) in SRV records")
+        }
+        return found
+    }
+}

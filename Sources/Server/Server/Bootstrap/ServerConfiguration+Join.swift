@@ -1,0 +1,99 @@
+import Discovery
+import NIOCore
+import ReplicaRuntime
+
+extension ServerConfiguration {
+    /// The URLs of the other members, sorted.
+    private func otherURLs(_ cluster: InitialCluster) -> [String] {
+        cluster.members.filter { $0.name != name }.flatMap(\.peerURLs).map(\.text).sorted()
+    }
+
+    /// Fetches the cluster and member IDs of a running cluster to which this member was added.
+    ///
+    /// - Parameter discovered: The members, when they come from discovery instead of `--initial-cluster`.
+    func joinExistingCluster(
+        _ discovered: InitialCluster? = nil, using client: PeerClient, hostEnvironment: HostEnvironment = .live,
+        log: @escaping @Sendable (String) -> Void
+    ) throws -> BootstrapCluster {
+        let cluster = try discovered ?? parseInitialCluster()
+        try verify(cluster, hostEnvironment)
+        let urls = otherURLs(cluster)
+        let found = try client.wait { () async -> RunningCluster? in
+            for url in urls {
+                do {
+                    var found = try await client.cluster(at: url, seconds: 10)
+                    found.version = await client.clusterVersion(at: url, seconds: 10)
+                    return found
+                } catch {
+                    log("could not get cluster response from \(url): Get \"\(url)/members\": \(error)")
+                }
+            }
+            return nil
+        }
+        guard let found else {
+            throw StartupError.fatal(
+                "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs")
+        }
+        return try joinExistingCluster(found, cluster, hostEnvironment)
+    }
+
+    func joinExistingCluster(
+        _ running: RunningCluster, _ cluster: InitialCluster, _ hostEnvironment: HostEnvironment
+    ) throws(StartupError) -> BootstrapCluster {
+        guard running.members.count == cluster.members.count else {
+            throw .fatal("error validating peerURLs \(running.text): member count is unequal")
+        }
+        var unmatched = cluster.members
+        var members: [BootstrapCluster.Member] = []
+        var local: RunningCluster.Member?
+        for member in running.members.sorted(by: { $0.id < $1.id }) {
+            let urls = member.peerURLs.compactMap { try? EndpointURL(parsing: $0[...]) }.sorted { $0.text < $1.text }
+            var last = ""
+            let index = unmatched.firstIndex { candidate in
+                guard let difference = InitialCluster.difference(urls, candidate.peerURLs, resolve: hostEnvironment.resolve) else {
+                    return true
+                }
+                last = difference
+                return false
+            }
+            guard let index else {
+                throw .fatal(
+                    "error validating peerURLs \(running.text): PeerURLs: no match found for existing member "
+                        + "(\(MemberIdentity.text(member.id)), [\(member.peerURLs.joined(separator: " "))]), "
+                        + "last resolver error (\(last))")
+            }
+            let matched = unmatched.remove(at: index)
+            if matched.name == name { local = member }
+            members.append(BootstrapCluster.Member(id: member.id, name: matched.name, peerURLs: member.peerURLs))
+        }
+        guard let local else {
+            throw .fatal("couldn't find local name \(Quoted.go(name)) in the initial cluster configuration")
+        }
+        try Self.requireUnpublished(local)
+        guard ClusterVersion.accepts(running.version, server: BuildVersion.etcdCompatibility) else {
+            throw .fatal(
+                "incompatible with current running cluster (its version is \(running.version ?? ""), "
+                    + "this server's is \(BuildVersion.etcdCompatibility))")
+        }
+        return BootstrapCluster(clusterID: running.clusterID, localID: local.id, members: members, isJoining: true)
+    }
+
+    /// Rejects a former member whose data directory is empty: it could vote twice under its old ID. etcd allows this.
+    static func requireUnpublished(_ local: RunningCluster.Member) throws(StartupError) {
+        guard local.isPublished else { return }
+        let id = MemberIdentity.text(local.id)
+        throw .fatal(
+            "member \(id) has already been bootstrapped, and its data directory is empty; "
+                + "remove it with 'etcdctl member remove \(id)', add it again, and then start it")
+    }
+}
+
+extension ClusterVersion {
+    /// Whether a server may join a cluster of the given version, which must lie between the minimum supported version and the
+    /// server's own. A cluster whose version is not decided yet accepts any server.
+    static func accepts(_ running: String?, server: String) -> Bool {
+        guard let running else { return true }
+        guard let running = ClusterVersion(running), let own = ClusterVersion(server) else { return false }
+        return .minimum <= running && running <= own
+    }
+}

@@ -1,0 +1,209 @@
+import Discovery
+import Yams
+
+/// The YAML config file: a mapping from flag names to values, plus etcd's two nested security blocks.
+enum ConfigFile {
+    /// The maximum file size in bytes. Real files have a few kilobytes.
+    static let maxBytes = 1 << 20
+
+    /// The keys of each security block, with the option that each one sets.
+    private static let blocks: [String: [String: String]] = [
+        "client-transport-security": securityKeys(prefix: "", allowed: "client-cert-allowed-"),
+        "peer-transport-security": securityKeys(prefix: "peer-", allowed: "peer-cert-allowed-").merging(
+            ["skip-client-san-verification": "experimental-peer-skip-client-san-verification"], uniquingKeysWith: { first, _ in first }),
+    ]
+
+    private static func securityKeys(prefix: String, allowed: String) -> [String: String] {
+        var keys = ["allowed-cn": allowed + "cn", "allowed-hostname": allowed + "hostname"]
+        for key in ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "ca-file", "auto-tls"] { keys[key] = prefix + key }
+        return keys
+    }
+
+    /// Adds the file's values to `settings`.
+    ///
+    /// - Parameter text: The contents of the file.
+    /// - Throws: `.verification` for invalid YAML or a wrong type, `.plain` for invalid URLs, both with etcd's messages.
+    static func merge(
+        _ text: String, into settings: inout Settings, notices: inout [StartupLogEvent]
+    ) throws(StartupError) {
+        guard let root = try parse(text) else { return }
+        if root.null != nil { return }
+        guard let mapping = root.mapping else {
+            throw wrongType(root, "Go value of type embed.configYAML")
+        }
+        for (keyNode, node) in mapping {
+            // Go matches keys case-insensitively.
+            let key = keyNode.scalar?.string.lowercased() ?? ""
+            if let keys = blocks[key] {
+                try mergeBlock(node, named: key, keys: keys, into: &settings, notices: &notices)
+            } else {
+                try mergeValue(node, key: key, optionName: key, into: &settings, notices: &notices)
+            }
+        }
+    }
+
+    private static func parse(_ text: String) throws(StartupError) -> Node? {
+        do {
+            return try Yams.compose(yaml: text)
+        } catch let error as YamlError {
+            throw .verification("error converting YAML to JSON: yaml: \(summary(error))")
+        } catch {
+            throw .verification("error converting YAML to JSON: yaml: \(error)")
+        }
+    }
+
+    /// A one-line form of the error. Yams' own description spans several lines, with a caret under the position.
+    private static func summary(_ error: YamlError) -> String {
+        switch error {
+        case .scanner(_, let problem, let mark, _), .parser(_, let problem, let mark, _),
+            .composer(_, let problem, let mark, _):
+            "line \(mark.line): \(problem)"
+        case .reader(let problem, _, _, _), .writer(let problem), .emitter(let problem), .representer(let problem):
+            problem
+        case .duplicatedKeysInMapping(let duplicates, _):
+            "duplicate keys: " + duplicates.sorted().joined(separator: ", ")
+        case .no, .memory, .dataCouldNotBeDecoded:
+            "cannot be read"
+        }
+    }
+
+    private static func mergeBlock(
+        _ node: Node, named block: String, keys: [String: String], into settings: inout Settings, notices: inout [StartupLogEvent]
+    ) throws(StartupError) {
+        if node.null != nil { return }
+        guard let mapping = node.mapping else {
+            throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
+        }
+        for (keyNode, value) in mapping {
+            let key = keyNode.scalar?.string.lowercased() ?? ""
+            guard let name = keys[key] else {
+                // Generated files list etcd's keys for a separate client certificate without a value.
+                if ["client-cert-file", "client-key-file"].contains(key), value.null != nil || value.scalar?.string == "" { continue }
+                throw .verification(
+                    "unknown key \(Quoted.go("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))")
+            }
+            try mergeValue(
+                value, key: "\(block).\(key)", optionName: name, structName: "securityConfig", into: &settings,
+                notices: &notices)
+        }
+    }
+
+    private static func mergeValue(
+        _ node: Node, key: String, optionName: String, structName: String = "configYAML",
+        into settings: inout Settings, notices: inout [StartupLogEvent]
+    ) throws(StartupError) {
+        guard let option = OptionTable.option(optionName), optionName == option.name || optionName == "log-output",
+            option.group != .legacy, !["config-file", "version", "help"].contains(option.name)
+        else {
+            guard !looksLikeSecuritySetting(key) else {
+                throw .verification("unknown key \(Quoted.go(key)) in the config file. Check its spelling and indentation, or remove it")
+            }
+            notices.append(StartupLogEvent(.warning, "etcdmain", "unknown key \(Quoted.go(key)) in the config file"))
+            return
+        }
+        if node.null != nil { return }
+        let text = try value(node, of: option, field: "\(structName).\(key)")
+        if settings.isGiven(option.name), settings.text(option.name) != text {
+            throw .verification("the config file sets \(option.name) twice, with different values. Remove one of them")
+        }
+        settings.set(option.name, to: text, from: .file)
+    }
+
+    /// Whether an unknown top-level key looks like a misspelt or misplaced security setting, which must not be skipped with a warning.
+    /// A YAML merge key (`<<`) can bring in any setting.
+    private static func looksLikeSecuritySetting(_ key: String) -> Bool {
+        let name = key.replacing("_", with: "-")
+        return name == "<<" || TLSOptions.securityOptions.contains(name)
+            || ["transport-sec", "security", "cert-auth", "allowed-", "crl"].contains { name.contains($0) }
+    }
+
+    /// Converts a node to its command-line form. As in etcd, the YAML type must match the option's.
+    private static func value(_ node: Node, of option: Option, field: String) throws(StartupError) -> String {
+        let target = "Go struct field \(field) of type \(goType(option.kind))"
+        // In the file, host-whitelist is a single string, as is log-output (the etcd 3.3 name of log-outputs).
+        let isList = option.kind == .list && option.name != "host-whitelist" && !field.hasSuffix(".log-output")
+        if isList {
+            // The allowed certificate names were a single string before etcd 3.5.13.
+            let isNames = option.name.contains("-allowed-")
+            if isNames, let name = node.scalar?.string, !name.contains(",") { return name }
+            guard let sequence = node.sequence, sequence.allSatisfy({ $0.scalar != nil }) else {
+                throw wrongType(node, target)
+            }
+            let items = sequence.compactMap { $0.scalar?.string }
+            if isNames, let name = items.first(where: { $0.isEmpty || $0.contains(",") }) {
+                throw .verification("\(option.name) lists \(Quoted.go(name)). Use names that are not empty and have no comma")
+            }
+            return items.joined(separator: ",")
+        }
+        guard let scalar = node.scalar else { throw wrongType(node, target) }
+        let text = scalar.string
+        switch option.kind {
+        case .boolean:
+            guard let value = node.bool, isPlain(scalar) else { throw wrongType(node, target) }
+            return value ? "true" : "false"
+        case .unsigned, .signed:
+            guard jsonType(node) == "number" else { throw wrongType(node, target) }
+            guard OptionValue.validationError(text, option.kind) == nil else { throw wrongType(node, target, showing: text) }
+            return text
+        case .duration:
+            // The file has integer nanoseconds, whereas a flag needs a unit.
+            guard jsonType(node) == "number", OptionValue.validationError(text, .signed) == nil else {
+                throw wrongType(node, target)
+            }
+            return text + "ns"
+        case .choice(let choices):
+            // Accept unquoted values too: YAML reads `proxy: off` as a boolean.
+            guard text.isEmpty || choices.contains(text) else { throw badChoice(option, text) }
+            return text
+        case .urls, .origins:
+            guard jsonType(node) == "string" else { throw wrongType(node, target) }
+            if !text.isEmpty, let problem = OptionValue.validationError(text, option.kind) {
+                throw .plain("unexpected error setting up \(option.name): \(problem)")
+            }
+            return text
+        case .text, .path, .list, .address, .bindAddress:
+            guard jsonType(node) == "string" else { throw wrongType(node, target) }
+            return text
+        }
+    }
+
+    private static func badChoice(_ option: Option, _ text: String) -> StartupError {
+        switch option.name {
+        case "initial-cluster-state": .verification("unexpected clusterState \(Quoted.go(text))")
+        case "proxy": .plain("unexpected error setting up proxyFlag: invalid value")
+        default: .plain("unexpected error setting up \(option.name): invalid value")
+        }
+    }
+
+    private static func goType(_ kind: Option.Kind) -> String {
+        switch kind {
+        case .boolean: "bool"
+        case .unsigned(let type): type.rawValue
+        case .signed: "int64"
+        case .duration: "time.Duration"
+        case .list: "[]string"
+        case .text, .path, .urls, .origins, .choice, .address, .bindAddress: "string"
+        }
+    }
+
+    private static func jsonType(_ node: Node) -> String {
+        if node.mapping != nil { return "object" }
+        if node.sequence != nil { return "array" }
+        guard let scalar = node.scalar, isPlain(scalar) else { return "string" }
+        if node.bool != nil { return "bool" }
+        return node.int != nil || node.float != nil || OptionValue.unsigned(scalar.string) != nil
+            || OptionValue.validationError(scalar.string, .unsigned(.uint64)) == "value out of range" ? "number" : "string"
+    }
+
+    /// Quoted scalars are strings whatever they look like.
+    private static func isPlain(_ scalar: Node.Scalar) -> Bool {
+        scalar.style == .plain || scalar.style == .any
+    }
+
+    private static func wrongType(_ node: Node, _ target: String, showing text: String = "") -> StartupError {
+        let type = jsonType(node)
+        let shown = text.isEmpty ? type : "\(type) \(text)"
+        return .verification(
+            "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal \(shown) into \(target)")
+    }
+}

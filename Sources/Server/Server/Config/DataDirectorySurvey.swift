@@ -1,0 +1,66 @@
+import Discovery
+
+/// The result of inspecting the data directory before anything in it is opened.
+struct DataDirectorySurvey {
+    /// Whether the directory holds a member. If so, all bootstrap flags are ignored.
+    let holdsMember: Bool
+    /// Whether the directory belongs to a proxy. If so, the process runs as a proxy regardless of the flags.
+    let holdsProxy: Bool
+    let notices: [StartupLogEvent]
+
+    /// - Throws: `.fatal` if this version cannot use the directory.
+    init(_ directory: String, hostEnvironment: HostEnvironment) throws(StartupError) {
+        let names = try Self.names(in: directory, hostEnvironment)
+        let unexpected = names.filter { !["member", "proxy", "fixtures"].contains($0) }.sorted()
+        notices =
+            Self.permissionWarnings(of: [directory, directory + "/member"], hostEnvironment)
+            + unexpected.map {
+                StartupLogEvent(
+                    .warning, "etcdmain",
+                    "found invalid file/dir \($0) under data dir \(directory) (Ignore this if you are upgrading etcd)")
+            }
+        let files = names.contains("member") ? try Self.names(in: directory + "/member", hostEnvironment) : []
+        holdsProxy = names.contains("proxy")
+        if holdsProxy {
+            // When etcd falls back to a proxy it leaves a member directory without a log, and then refuses to restart. Tolerate
+            // that.
+            guard !files.contains("log.db"), !files.contains("wal") else {
+                throw .fatal("invalid datadir. Both member and proxy directories exist.")
+            }
+            holdsMember = false
+            return
+        }
+        holdsMember = files.contains("log.db")
+        if !holdsMember, files.contains("wal") || files.contains("snap") {
+            throw .fatal(
+                "data dir \(directory) holds files of etcd (member/wal, member/snap). Choose another --data-dir, or import its "
+                    + "keys. For an etcd of one member: etcliteutl restore \(directory) --data-dir NEW. For a cluster, copy one "
+                    + "member's directory to all members and run on each: ETCDCTL_API=3 etclitectl snapshot restore COPY "
+                    + "--data-dir NEW --name NAME --initial-advertise-peer-urls URL --initial-cluster NAME=URL,...")
+        }
+    }
+
+    /// A warning for each directory that group or others can access. The mode may be deliberate, so it is not changed.
+    private static func permissionWarnings(of directories: [String], _ hostEnvironment: HostEnvironment) -> [StartupLogEvent] {
+        directories.compactMap { directory in
+            guard let mode = hostEnvironment.mode(directory), mode & 0o077 != 0 else { return nil }
+            return StartupLogEvent(
+                .warning, "pkg/fileutil",
+                "check file permission: directory \(Quoted.go(directory)) exist, but the permission is \"d\(Self.text(mode))\". "
+                    + "The recommended permission is \"-rwx------\" to prevent possible unprivileged access to the data.")
+        }
+    }
+
+    /// Formats a mode, for example `rwxr-x---`.
+    private static func text(_ mode: UInt32) -> String {
+        String("rwxrwxrwx".enumerated().map { index, letter in mode >> UInt32(8 - index) & 1 == 1 ? letter : "-" })
+    }
+
+    private static func names(in directory: String, _ hostEnvironment: HostEnvironment) throws(StartupError) -> [String] {
+        switch hostEnvironment.list(directory) {
+        case .missing: return []
+        case .names(let names): return names
+        case .failed(let reason): throw .fatal("cannot access data directory: open \(directory): \(reason)")
+        }
+    }
+}

@@ -1,0 +1,68 @@
+import Discovery
+
+/// The `ETCD_*` variables: each flag's name in upper case, with `_` for `-`.
+struct EnvironmentVariables {
+    private let environment: [String: String]
+
+    init(_ environment: [String: String]) { self.environment = Self.normalized(environment) }
+
+    /// The value of an option's variable; nil when it is unset or empty.
+    func value(of option: String) -> String? {
+        OptionTable.option(option).flatMap { environment[$0.variable] }.flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    /// Adds the variables that no flag overrides to `settings`, and logs which were used, shadowed or unknown. An empty variable
+    /// counts as unset.
+    ///
+    /// - Throws: `.verification` for an invalid value.
+    func merge(into settings: inout Settings, notices: inout [StartupLogEvent]) throws(StartupError) {
+        var known: Set<String> = []
+        for option in OptionTable.all.sorted(by: { $0.name < $1.name }) {
+            known.insert(option.variable)
+            guard let value = environment[option.variable], !value.isEmpty else { continue }
+            try Self.merge(value, of: option, into: &settings, notices: &notices)
+        }
+        for (name, value) in environment.sorted(by: { $0.key < $1.key })
+        where name.hasPrefix("ETCD_") && !known.contains(name) {
+            notices.append(StartupLogEvent(.warning, "pkg/flags", "unrecognized environment variable \(name)=\(value)"))
+        }
+    }
+
+    /// Removes the artefacts of an environment file written on Windows: a byte order mark in the first name and a carriage return
+    /// at the end of each value.
+    private static func normalized(_ environment: [String: String]) -> [String: String] {
+        var normalized: [String: String] = [:]
+        for (name, value) in environment where name.contains("ETCD_") {
+            let hasBOM = name.unicodeScalars.first == "\u{feff}"
+            let plain = hasBOM ? String(name.unicodeScalars.dropFirst()) : name
+            guard plain.hasPrefix("ETCD_"), !hasBOM || environment[plain] == nil else { continue }
+            normalized[plain] = value.unicodeScalars.last == "\r" ? String(value.unicodeScalars.dropLast()) : value
+        }
+        return normalized
+    }
+
+    private static func merge(
+        _ value: String, of option: Option, into settings: inout Settings, notices: inout [StartupLogEvent]
+    ) throws(StartupError) {
+        if option.support == .retired {
+            notices.append(.ignoredFlag(option.name))
+            return
+        }
+        // etcd reads these two as well, but they have no effect once the command line is parsed.
+        guard option.name != "version", option.name != "help" else { return }
+        if settings.source(of: option.name) != nil {
+            notices.append(
+                StartupLogEvent(
+                    .warning, "pkg/flags",
+                    "environment variable \(option.variable)=\(value) is shadowed by the command-line flag --\(option.name)"
+                ))
+            return
+        }
+        if let problem = OptionValue.validationError(value, option.kind) {
+            throw .verification("invalid value \(Quoted.go(value)) for \(option.variable): \(problem)")
+        }
+        settings.set(option.name, to: value, from: .environment)
+        notices.append(
+            StartupLogEvent(.info, "pkg/flags", "recognized and used environment variable \(option.variable)=\(value)"))
+    }
+}

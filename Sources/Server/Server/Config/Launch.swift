@@ -1,0 +1,188 @@
+import Discovery
+import Logging
+
+/// The result of parsing the options: run the server, or print a text and exit.
+package enum Launch: Sendable {
+    /// `notices` are the log events so far, in order.
+    case run(ServerConfiguration, notices: [StartupLogEvent])
+    /// `stderr` may contain formatted log lines.
+    case exit(code: Int32, stdout: String, stderr: String)
+}
+
+/// Reads the command line, environment and config file, and runs every check that needs neither a port nor a database.
+///
+/// - Parameters:
+///   - arguments: The command line without the program name.
+///   - environment: All environment variables of the process.
+package func launch(
+    arguments: [String], environment: [String: String], hostEnvironment: HostEnvironment = .live
+) -> Launch {
+    var attempt = LaunchAttempt(hostEnvironment: hostEnvironment)
+    do throws(StartupError) {
+        return try attempt.configure(arguments, environment)
+    } catch {
+        return attempt.report(error)
+    }
+}
+
+/// Parses the same command line again, to pick up changes in the config file. Returns nil if it only prints a text.
+package func currentConfiguration(arguments: [String], environment: [String: String]) throws(StartupError) -> ServerConfiguration? {
+    var attempt = LaunchAttempt(hostEnvironment: .live)
+    guard case .run(let configuration, _) = try attempt.configure(arguments, environment) else { return nil }
+    return configuration
+}
+
+private struct LaunchAttempt {
+    let hostEnvironment: HostEnvironment
+    var notices: [StartupLogEvent] = []
+    /// The format of lines that are logged before the logger exists.
+    var format = LogFormat.text
+
+    mutating func configure(_ arguments: [String], _ environment: [String: String]) throws(StartupError) -> Launch {
+        if arguments.first == "completion" {
+            guard arguments.count == 2, let text = ServerManual.manual.text(for: arguments[1]) else {
+                throw .plain("usage: etclite completion bash|zsh|fish|man")
+            }
+            return .exit(code: 0, stdout: text, stderr: "")
+        }
+        let reader = try ArgumentReader(arguments)
+        if reader.isHelpRequested { return .exit(code: 0, stdout: HelpText.flags, stderr: HelpText.usage) }
+        if reader.settings.boolean("version") { return .exit(code: 0, stdout: BuildVersion.text, stderr: "") }
+        notices = reader.notices
+        var settings = reader.settings
+        let variables = EnvironmentVariables(environment)
+        if let path = settings.isGiven("config-file") ? settings.text("config-file") : variables.value(of: "config-file") {
+            settings = try readConfigFile(path, ignoring: settings, variables)
+        } else {
+            try variables.merge(into: &settings, notices: &notices)
+        }
+        format = ServerConfiguration.logFormat(settings)
+        try LegacyAddresses.translate(&settings, hostEnvironment: hostEnvironment)
+        try StartupChecks.verify(settings)
+
+        var configuration = ServerConfiguration(settings, hostEnvironment: hostEnvironment)
+        configuration.joinPeers = try LegacyAddresses.peers(
+            settings, own: configuration.initialAdvertisePeerURLs, hostEnvironment: hostEnvironment)
+        notices += identityLines(configuration, settings)
+        let survey = try DataDirectorySurvey(configuration.dataDirectory, hostEnvironment: hostEnvironment)
+        notices += survey.notices
+        configuration.proxy.isStored = survey.holdsProxy
+        // An existing member stays a member. etcd ignores `--proxy` silently here.
+        if survey.holdsMember { configuration.proxy.mode = .off }
+        notices += try StartupChecks.verifySupport(
+            settings, isBootstrapping: !survey.holdsMember, memberDirectory: configuration.memberDirectory,
+            hostEnvironment: hostEnvironment)
+        if survey.holdsMember || survey.holdsProxy {
+            let kind = survey.holdsMember ? "member" : "proxy"
+            notices.append(
+                StartupLogEvent(
+                    .notice, "etcdmain",
+                    "the server is already initialized as \(kind) before, starting as etcd \(kind)..."))
+        }
+        notices += configuration.summaryLines
+        if !survey.holdsMember, !configuration.isProxy { try configuration.verifyBootstrapFlags(hostEnvironment: hostEnvironment) }
+        return .run(configuration, notices: notices)
+    }
+
+    /// Reads the configuration file, which is then the only source of settings, as in etcd. Packages export permissive defaults as
+    /// variables (`ETCD_CLIENT_CERT_AUTH=false`, clear-text URLs) and rely on the file to replace them.
+    ///
+    /// - Throws: Also when an ignored flag or variable requests a security setting that the file does not set.
+    private mutating func readConfigFile(
+        _ path: String, ignoring flags: Settings, _ variables: EnvironmentVariables
+    ) throws(StartupError) -> Settings {
+        notices.append(
+            StartupLogEvent(
+                .info, "etcdmain",
+                "Loading server configuration from \(Quoted.go(path)). "
+                    + "Other configuration command line flags and environment variables will be ignored if provided."))
+        var settings = Settings()
+        switch hostEnvironment.readFile(path) {
+        case .failed(let reason):
+            throw .verification("open \(path): \(reason)")
+        case .text(let text):
+            try ConfigFile.merge(text, into: &settings, notices: &notices)
+        }
+        for option in OptionTable.all where option.name != "config-file" {
+            let flag = flags.source(of: option.name).map { _ in flags.text(option.name) }
+            let sources = [("flag --\(option.name)", flag), ("environment variable \(option.variable)", variables.value(of: option.name))]
+            for case (let source, let value?) in sources {
+                if TLSOptions.securityOptions.contains(option.name), option.differsFromDefault(value: value),
+                    !option.differsFromDefault(value: settings.text(option.name))
+                {
+                    throw .verification(
+                        "\(source) would be ignored, because only the config file is used. Set \(option.name) in \(path), or remove it")
+                }
+                notices.append(StartupLogEvent(.warning, "etcdmain", "\(source) is ignored, because only the config file is used"))
+            }
+        }
+        return settings
+    }
+
+    private func identityLines(_ configuration: ServerConfiguration, _ settings: Settings) -> [StartupLogEvent] {
+        var lines = [
+            StartupLogEvent(.info, "etcdmain", "etcd Version: \(BuildVersion.etcdCompatibility)"),
+            StartupLogEvent(.info, "etcdmain", "etclite Version: \(BuildVersion.etclite)"),
+        ]
+        if !settings.isGiven("data-dir") {
+            lines.append(
+                StartupLogEvent(
+                    .warning, "etcdmain",
+                    "no data-dir provided, using default data-dir ./\(configuration.dataDirectory)"))
+        }
+        let advertised = configuration.initialAdvertisePeerURLs + configuration.advertiseClientURLs
+        let configured = settings.urls("initial-advertise-peer-urls") + settings.urls("advertise-client-urls")
+        if let url = advertised.first(where: { !configured.contains($0) }) {
+            lines.append(
+                StartupLogEvent(.info, "etcdmain", "advertising using detected default host \(Quoted.go(url.host))"))
+        }
+        return lines
+    }
+
+    func report(_ failure: StartupError) -> Launch {
+        var stderr = lines(notices)
+        switch failure {
+        case .usage(let text):
+            stderr += text + "\n" + HelpText.usage
+        case .verification(let reason, let further):
+            let messages = ["error verifying flags, \(reason). See 'etcd --help'."] + further
+            stderr += lines(messages.map { StartupLogEvent(.error, "etcdmain", $0) })
+        case .plain(let text):
+            stderr += text + "\n"
+        case .fatal(let text):
+            stderr += lines([StartupLogEvent(.critical, "etcdmain", text)])
+        }
+        return .exit(code: failure.exitCode, stdout: "", stderr: stderr)
+    }
+
+    private func lines(_ notices: [StartupLogEvent]) -> String {
+        let time = hostEnvironment.now()
+        return notices.map { notice in
+            let line = format.bytes(
+                level: notice.level, label: notice.label, text: notice.text, seconds: time.seconds, microseconds: time.microseconds)
+            return String(decoding: line, as: UTF8.self)
+        }.joined()
+    }
+}
+
+extension ServerConfiguration {
+    /// The configuration summary that etcd logs at startup.
+    var summaryLines: [StartupLogEvent] {
+        var lines = [
+            "name = \(name)",
+            "data dir = \(dataDirectory)",
+            "member dir = \(memberDirectory)",
+            "heartbeat = \(heartbeatMilliseconds)ms",
+            "election = \(electionMilliseconds)ms",
+            "snapshot count = \(snapshotCount)",
+            "advertise client URLs = \(advertiseClientURLs.map(\.text).joined(separator: ","))",
+        ].map { StartupLogEvent(.info, "embed", $0) }
+        if maxRequestBytes > 10_485_760 {
+            lines.append(
+                StartupLogEvent(
+                    .warning, "etcdserver",
+                    "MaxRequestBytes \(maxRequestBytes) exceeds maximum recommended size 10485760"))
+        }
+        return lines
+    }
+}

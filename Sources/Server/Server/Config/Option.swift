@@ -1,0 +1,85 @@
+/// One server flag: its name, value syntax, default, help text and level of support.
+struct Option: Sendable {
+    /// The syntax of a value. Each case mirrors the Go flag type that etcd uses, so that the same strings are accepted.
+    enum Kind: Equatable, Sendable {
+        case text
+        case path
+        case boolean
+        case unsigned(UnsignedType)
+        case signed
+        case duration
+        /// Comma separated `scheme://host:port`.
+        case urls
+        /// `*`, or comma separated URLs (`--cors`).
+        case origins
+        /// Comma separated words on the command line, a YAML list in a config file.
+        case list
+        case choice([String])
+        /// `host:port` of etcd 0.4.6.
+        case address
+        /// `host` or `host:port` of etcd 0.4.6.
+        case bindAddress
+    }
+
+    /// Named as in etcd's configuration struct, because the name appears in its config file errors.
+    enum UnsignedType: String, Sendable {
+        case uint, uint32, uint64
+    }
+
+    enum Support: Equatable, Sendable {
+        case supported
+        /// Accepted for compatibility. A non-default value causes a warning that it has no effect.
+        case inert
+        /// Not implemented. A non-default value aborts startup, because running without the requested behaviour would be worse
+        /// than not running.
+        case unsupported
+        /// Used only to bootstrap or join a cluster; ignored when the data directory already holds a member.
+        case bootstrapOnly
+        /// A flag of etcd 0.4.6 that later releases ignore with a warning.
+        case retired
+    }
+
+    enum Group: String, CaseIterable, Sendable {
+        case member = "Member"
+        case clustering = "Clustering"
+        case limits = "Limits"
+        case security = "Security"
+        case logging = "Logging and monitoring"
+        case proxy = "v2 proxy"
+        case experimental = "Experimental and unsafe"
+        case legacy = "Flags of etcd 0.4.6"
+    }
+
+    let name: String
+    let kind: Kind
+    /// In command-line syntax; empty if there is no default.
+    let defaultValue: String
+    let support: Support
+    let group: Group
+    let help: String
+
+    init(
+        _ name: String, _ kind: Kind, _ defaultValue: String, _ support: Support = .supported, in group: Group,
+        _ help: String
+    ) {
+        self.name = name
+        self.kind = kind
+        self.defaultValue = defaultValue
+        self.support = support
+        self.group = group
+        self.help = help
+    }
+
+    /// The environment variable that sets this option.
+    var variable: String { "ETCD_" + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined() }
+
+    /// Whether `text` has a different effect than omitting the option.
+    func differsFromDefault(value text: String) -> Bool {
+        switch kind {
+        case .boolean:
+            OptionValue.boolean(text) != OptionValue.boolean(defaultValue)
+        default:
+            text != defaultValue && !(text.isEmpty)
+        }
+    }
+}

@@ -1,0 +1,273 @@
+import ClientAPI
+import Discovery
+import ReplicaRuntime
+import TLS
+
+/// The server's configuration, typed and validated. Created by `launch`.
+package struct ServerConfiguration: Equatable, Sendable {
+    package enum ClusterState: String, Sendable {
+        case new, existing
+    }
+
+    package enum LogLevel: String, CaseIterable, Sendable {
+        case debug, info, warn, error, panic, fatal
+    }
+
+    package enum LogOutput: Equatable, Sendable {
+        case standardError, standardOutput
+        /// Reopened on SIGHUP.
+        case file(String)
+    }
+
+    package var name = "default"
+    /// As given, or `<name>.etcd`; relative to the working directory.
+    package var dataDirectory = "default.etcd"
+    package var listenClientURLs: [EndpointURL] = []
+    package var listenPeerURLs: [EndpointURL] = []
+    package var listenMetricsURLs: [EndpointURL] = []
+    package var isMetricsPageExtensive = false
+    package var advertiseClientURLs: [EndpointURL] = []
+    package var initialAdvertisePeerURLs: [EndpointURL] = []
+    /// Unparsed, because it is only read at bootstrap and ignored for an existing member. See
+    /// `bootstrapCluster(hostEnvironment:)`.
+    package var initialCluster = ""
+    package var initialClusterState = ClusterState.new
+    package var initialClusterToken = "etcd-cluster"
+    /// The peers that are asked to add this member to their cluster, as in etcd 0.4.6. Empty if unused.
+    package var joinPeers: [EndpointURL] = []
+    /// The discovery settings, used unless `initialCluster` lists the initial members.
+    package var discovery = DiscoverySettings()
+    package var proxy = ProxySettings()
+    /// Applied entries between two log compactions; never 0.
+    package var snapshotCount: UInt64 = 100_000
+    package var heartbeatMilliseconds = 100
+    package var electionMilliseconds = 1000
+    package var strictReconfigCheck = true
+    /// 0 disables the quota.
+    package var quotaBytes: UInt64 = 0
+    /// Concurrent gRPC calls on one connection; 0 leaves the server's own limit, as in gRPC.
+    package var maxConcurrentStreams = Int(UInt32.max)
+    package var strictAlarms = false
+    package var initialCorruptCheck = false
+    /// The interval of progress notifications to idle watches that request them.
+    package var watchProgressNanoseconds: Int64 = 600_000_000_000
+    /// `--experimental-enable-lease-checkpoint`, or the same with `-persist`.
+    package var checkpointsLeases = false
+    /// Removes all other members at startup.
+    package var forceNewCluster = false
+    package var enableV2 = true
+    package var accessPolicy = AccessPolicy()
+    package var enableJSON = true
+    /// `*` for all, else origins such as `http://example.com:80`.
+    package var corsOrigins = ["*"]
+    /// `*` for all, else host names.
+    package var hostWhitelist = ["*"]
+    /// The size limit of v3 requests. v2 requests are limited by `limits.maxRequestBodyBytes`.
+    package var maxRequestBytes: UInt64 = 1_572_864
+    /// Whole seconds; see `GRPCLimits`.
+    package var keepAliveSeconds = 7200
+    package var keepAliveTimeoutSeconds = 20
+    package var maxTxnOperations: UInt64 = 128
+    package var etcdVersion = BuildVersion.etcdCompatibility
+    /// The retention for automatic compaction of the v3 store.
+    package var compactionRetention = CompactionRetention.all
+    package var logLevel = LogLevel.info
+    /// Every line goes to every output. Never empty.
+    package var logOutputs = [LogOutput.standardError]
+    package var logFormat = LogFormat.text
+    /// The number of past v2 events retained for watches.
+    package var historyEvents = 1000
+    package var tokens = TokenOptions()
+    /// The TTL of an unused simple token.
+    package var tokenSeconds: UInt32 = 300
+    package var limits = ConnectionLimits()
+    package var clientTLS = TLSSettings()
+    package var peerTLS = TLSSettings()
+    /// Whether this member generates self-signed certificates.
+    package var clientAutoTLS = false
+    package var peerAutoTLS = false
+    package var autoTLSYears = 1
+}
+
+/// The settings for discovering the initial members through a discovery URL or DNS.
+package struct DiscoverySettings: Equatable, Sendable {
+    /// The discovery URL; empty if unused.
+    package var url = ""
+    /// The HTTP proxy for requests to `url`; empty if unused.
+    package var httpProxy = ""
+    /// Whether the process becomes a proxy when the discovered cluster is full. Otherwise it exits.
+    package var fallsBackToProxy = true
+    /// The DNS domain of the SRV records; empty if unused.
+    package var domain = ""
+    /// The suffix of the SRV service name.
+    package var serviceName = ""
+}
+
+/// Whether and how this process acts as a proxy to a cluster instead of as a member.
+package struct ProxySettings: Equatable, Sendable {
+    package enum Mode: String, Sendable {
+        case off, readonly, on
+    }
+
+    package var mode = Mode.off
+    /// The data directory belongs to a proxy, which overrides `mode`.
+    package var isStored = false
+    package var failureWaitMilliseconds = 5000
+    package var refreshIntervalMilliseconds = 30_000
+    package var dialTimeoutMilliseconds = 1000
+    package var writeTimeoutMilliseconds = 5000
+    /// 0 disables the timeout.
+    package var readTimeoutMilliseconds = 0
+}
+
+/// Limits on client connections and requests. Each is at least 1.
+package struct ConnectionLimits: Equatable, Sendable {
+    package var maxConnections = 16384
+    package var maxRequestBodyBytes = 10_485_760
+    package var maxHeaderBytes = 1_048_576
+    package var maxHeaders = 256
+    package var headerTimeoutMilliseconds = 10_000
+    package var bodyTimeoutMilliseconds = 60_000
+    package var idleTimeoutMilliseconds = 300_000
+    package var maxPendingProposals = 16384
+
+    package init() {}
+}
+
+extension ServerConfiguration {
+    /// The member directory that etcd's log lines name.
+    package var memberDirectory: String { dataDirectory + "/member" }
+
+    /// The timeout of a write, quorum read or membership change: 5 s plus two election timeouts.
+    package var requestTimeoutMilliseconds: Int { 5000 + 2 * electionMilliseconds }
+
+    /// Whether this process starts as a proxy. It may also become one later, if the discovered cluster is full.
+    package var isProxy: Bool { proxy.mode != .off || proxy.isStored }
+
+    /// Distinguishes clusters with the same URLs; an input of all member and cluster IDs.
+    var clusterName: String { discovery.url.isEmpty ? initialClusterToken : discovery.url }
+
+    /// - Precondition: `settings` passed `StartupChecks.verify`, so that every value parses and is in bounds.
+    init(_ settings: Settings, hostEnvironment: HostEnvironment) {
+        let text = { (name: String) in
+            settings.isGiven(name) ? settings.text(name) : OptionTable.option(name)?.defaultValue ?? ""
+        }
+        let urls = { (name: String) in (try? EndpointURL.list(text(name))) ?? [] }
+        let count = { (name: String) in Int(clamping: settings.unsigned(name)) }
+        name = text("name")
+        dataDirectory = settings.isGiven("data-dir") ? text("data-dir") : name + ".etcd"
+        listenClientURLs = urls("listen-client-urls") + urls("listen-client-http-urls")
+        listenPeerURLs = urls("listen-peer-urls")
+        listenMetricsURLs = urls("listen-metrics-urls")
+        isMetricsPageExtensive = text("metrics") == "extensive"
+        advertiseClientURLs = Self.advertised(
+            urls("advertise-client-urls"), defaultOf: "advertise-client-urls", listening: listenClientURLs, hostEnvironment)
+        initialAdvertisePeerURLs = Self.advertised(
+            urls("initial-advertise-peer-urls"), defaultOf: "initial-advertise-peer-urls", listening: listenPeerURLs,
+            hostEnvironment)
+        // The default is derived from the name and the advertised URLs, which etcd 0.5 failed to do.
+        initialCluster =
+            settings.isGiven("initial-cluster")
+            ? text("initial-cluster") : initialAdvertisePeerURLs.map { "\(name)=\($0.text)" }.joined(separator: ",")
+        initialClusterState = ClusterState(rawValue: text("initial-cluster-state")) ?? .new
+        // An empty token is valid and yields different IDs, so it does not fall back to the default.
+        initialClusterToken = settings.text("initial-cluster-token")
+        discovery.url = text("discovery")
+        discovery.httpProxy = text("discovery-proxy")
+        discovery.fallsBackToProxy = text("discovery-fallback") == "proxy"
+        discovery.domain = text("discovery-srv")
+        discovery.serviceName = text("discovery-srv-name")
+        proxy.mode = ProxySettings.Mode(rawValue: text("proxy")) ?? .off
+        proxy.failureWaitMilliseconds = count("proxy-failure-wait")
+        proxy.refreshIntervalMilliseconds = count("proxy-refresh-interval")
+        proxy.dialTimeoutMilliseconds = count("proxy-dial-timeout")
+        proxy.writeTimeoutMilliseconds = count("proxy-write-timeout")
+        proxy.readTimeoutMilliseconds = count("proxy-read-timeout")
+        // In etcd, 0 selects the default.
+        snapshotCount = settings.unsigned("snapshot-count") == 0 ? 100_000 : settings.unsigned("snapshot-count")
+        heartbeatMilliseconds = count("heartbeat-interval")
+        electionMilliseconds = count("election-timeout")
+        strictReconfigCheck = settings.boolean("strict-reconfig-check")
+        maxConcurrentStreams = Int(clamping: settings.unsigned("max-concurrent-streams"))
+        // As in etcd, a negative quota disables it.
+        quotaBytes = UInt64(settings.text("quota-backend-bytes")) ?? 0
+        strictAlarms = settings.boolean("strict-alarms")
+        initialCorruptCheck =
+            settings.boolean("experimental-initial-corrupt-check")
+            || settings.isGateEnabled("InitialCorruptCheck")
+        // As in etcd, 0 selects the default and the minimum is 100 ms.
+        let progress = OptionValue.nanoseconds(text("experimental-watch-progress-notify-interval")) ?? 0
+        if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }
+        checkpointsLeases =
+            settings.boolean("experimental-enable-lease-checkpoint")
+            || settings.boolean("experimental-enable-lease-checkpoint-persist")
+            || settings.isGateEnabled("LeaseCheckpoint") || settings.isGateEnabled("LeaseCheckpointPersist")
+        func seconds(_ name: String) -> Int { Int((Double(OptionValue.nanoseconds(text(name)) ?? 0) / 1e9).rounded(.up)) }
+        (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
+        forceNewCluster = settings.boolean("force-new-cluster")
+        enableV2 = settings.boolean("enable-v2")
+        if settings.boolean("open-v2-keys") { accessPolicy.openKeys.insert(.v2) }
+        if settings.boolean("open-v3-keys") { accessPolicy.openKeys.insert(.v3) }
+        enableJSON = settings.boolean("enable-grpc-gateway")
+        corsOrigins = text("cors") == "*" ? ["*"] : ((try? EndpointURL.list(text("cors"), needsPort: false)) ?? []).map(\.text)
+        hostWhitelist = Blanks.items(text("host-whitelist"))
+        maxRequestBytes = settings.unsigned("max-request-bytes")
+        maxTxnOperations = settings.unsigned("max-txn-ops")
+        etcdVersion = text("etcd-version")
+        compactionRetention = Self.compactionRetention(text("auto-compaction-retention"), isRevisionMode: text("auto-compaction-mode") == "revision")
+        logLevel = settings.boolean("debug") ? .debug : LogLevel(rawValue: text("log-level")) ?? .info
+        logOutputs = Self.logOutputs(Blanks.items(text("log-outputs")))
+        logFormat = Self.logFormat(settings)
+        historyEvents = count("history-events")
+        tokens = (try? TokenOptions(settings.text("auth-token"))) ?? TokenOptions()
+        tokenSeconds = UInt32(clamping: settings.unsigned("auth-token-ttl"))
+        limits.maxConnections = count("max-connections")
+        limits.maxRequestBodyBytes = count("max-request-body-bytes")
+        limits.maxHeaderBytes = count("max-header-bytes")
+        limits.maxHeaders = count("max-headers")
+        limits.headerTimeoutMilliseconds = count("header-timeout")
+        limits.bodyTimeoutMilliseconds = count("body-timeout")
+        limits.idleTimeoutMilliseconds = count("idle-timeout")
+        limits.maxPendingProposals = count("max-pending-proposals")
+        (clientTLS, clientAutoTLS) = (TLSOptions.clients(settings), TLSOptions.isAutomatic("", settings))
+        (peerTLS, peerAutoTLS) = (TLSOptions.peers(settings), TLSOptions.isAutomatic("peer-", settings))
+        autoTLSYears = max(1, count("self-signed-cert-validity"))
+    }
+
+    /// Parses `--auto-compaction-retention`. A number without a unit means revisions or hours, depending on the mode.
+    static func compactionRetention(_ retention: String, isRevisionMode: Bool) -> CompactionRetention {
+        let number = Int64(retention)
+        if isRevisionMode { return number.map { $0 > 0 ? .revisions($0) : .all } ?? .all }
+        let kept = number.map { max(0, min($0, 1 << 40)) * 3600 } ?? OptionValue.seconds(retention)
+        return kept > 0 ? .seconds(kept) : .all
+    }
+
+    /// `console` is zap's name for text. Without `--log-format`, `--logger=zap` selects JSON.
+    static func logFormat(_ settings: Settings) -> LogFormat {
+        let word = settings.isGiven("log-format") ? settings.text("log-format") : settings.text("logger") == "zap" ? "json" : "text"
+        return word == "json" ? .json : .text
+    }
+
+    private static func logOutputs(_ items: [String]) -> [LogOutput] {
+        var outputs: [LogOutput] = []
+        for item in items.isEmpty ? ["default"] : items {
+            // `systemd/journal` maps to stderr, which systemd forwards to the journal.
+            let isFile = item.contains("/") && item != "systemd/journal"
+            let output: LogOutput = item == "stdout" ? .standardOutput : isFile ? .file(item) : .standardError
+            if !outputs.contains(output) { outputs.append(output) }
+        }
+        return outputs
+    }
+
+    /// A member that listens on all interfaces but advertises the default `localhost` would direct other hosts to themselves. As
+    /// etcd does, advertise the host's default address instead.
+    private static func advertised(
+        _ urls: [EndpointURL], defaultOf option: String, listening: [EndpointURL], _ hostEnvironment: HostEnvironment
+    ) -> [EndpointURL] {
+        guard urls.map(\.text) == [OptionTable.option(option)?.defaultValue], let first = listening.first,
+            first.host == "0.0.0.0", let address = hostEnvironment.defaultAddress(),
+            let url = try? EndpointURL(parsing: "http://\(HostAndPort.bracketed(address)):\(first.port)")
+        else { return urls }
+        return [url]
+    }
+}

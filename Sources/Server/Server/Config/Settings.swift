@@ -1,0 +1,45 @@
+import Discovery
+
+/// The raw option values by name: from the config file if there is one, else from flags and then environment variables.
+struct Settings: Sendable {
+    enum Source: Sendable {
+        case flag, environment, file
+    }
+
+    private var values: [String: (text: String, source: Source)] = [:]
+
+    /// The effective value: the given one, else the default.
+    func text(_ name: String) -> String {
+        values[name]?.text ?? OptionTable.option(name)?.defaultValue ?? ""
+    }
+
+    /// Whether the option was set to a non-empty value.
+    func isGiven(_ name: String) -> Bool {
+        values[name].map { !$0.text.isEmpty } ?? false
+    }
+
+    func source(of name: String) -> Source? { values[name]?.source }
+
+    mutating func set(_ name: String, to text: String, from source: Source) {
+        values[name] = (text, source)
+    }
+
+    func boolean(_ name: String) -> Bool { OptionValue.boolean(text(name)) ?? false }
+
+    /// Whether `--feature-gates` turns this gate on, as in `LeaseCheckpoint=true`.
+    func isGateEnabled(_ gate: String) -> Bool {
+        let value = Blanks.items(text("feature-gates")).last { $0.hasPrefix(gate + "=") }?.dropFirst(gate.count + 1)
+        return value.flatMap { OptionValue.boolean(String($0)) } ?? false
+    }
+
+    func unsigned(_ name: String) -> UInt64 { OptionValue.unsigned(text(name)) ?? 0 }
+
+    func urls(_ name: String) -> [EndpointURL] { (try? EndpointURL.list(text(name))) ?? [] }
+
+    /// The options with a non-default value, in table order.
+    var nonDefaultOptions: [Option] {
+        OptionTable.all.filter { option in
+            values[option.name].map { option.differsFromDefault(value: $0.text) } ?? false
+        }
+    }
+}

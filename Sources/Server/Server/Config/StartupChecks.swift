@@ -1,0 +1,209 @@
+import Discovery
+import PeerTransport
+
+/// The configuration checks that etcd runs at startup, in its order and with its messages.
+enum StartupChecks {
+    /// Each log output has its own thread.
+    private static let maxLogOutputs = 8
+    /// In milliseconds.
+    private static let maxElectionTimeout: UInt64 = 50_000
+
+    /// - Throws: The first error found.
+    static func verify(_ settings: Settings) throws(StartupError) {
+        try verifyLogging(settings)
+        for name in ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"] {
+            for url in settings.urls(name) where !url.isBindable {
+                throw .verification("expected IP in URL for binding (\(url.text))")
+            }
+        }
+        for name in ["initial-advertise-peer-urls", "advertise-client-urls"] {
+            let urls = settings.urls(name)
+            if let url = urls.first(where: { $0.host.isEmpty && !$0.scheme.isSocketFile }) {
+                let all = urls.map(\.text).joined(separator: ",")
+                throw .verification(
+                    "--\(name) \(Quoted.go(all)) must be \"host:port\" (unexpected empty host (\(url.text)))")
+            }
+        }
+        if ["initial-cluster", "discovery", "discovery-srv"].count(where: { settings.isGiven($0) }) > 1 {
+            throw .verification(
+                "multiple discovery or bootstrap flags are set. "
+                    + "Choose one of \"initial-cluster\", \"discovery\" or \"discovery-srv\"")
+        }
+        try verifyTiming(settings)
+        try verifyAdvertising(settings)
+        let mode = settings.text("auto-compaction-mode")
+        guard ["periodic", "revision", ""].contains(mode) else {
+            throw .verification("unknown auto-compaction-mode \(Quoted.go(mode))")
+        }
+        let version = settings.text("etcd-version")
+        guard version.split(separator: ".", omittingEmptySubsequences: false).map({ UInt16($0) }).count(where: { $0 != nil }) == 3 else {
+            throw .verification("--etcd-version must be like 3.5.24 (set to \(Quoted.go(version)))")
+        }
+        try verifyLimits(settings)
+    }
+
+    private static func verifyLogging(_ settings: Settings) throws(StartupError) {
+        let logger = settings.text("logger")
+        guard ["capnslog", "zap", ""].contains(logger) else {
+            throw .verification("unknown logger option \(Quoted.go(logger))")
+        }
+        let outputs = Blanks.items(settings.text("log-outputs"))
+        for output in outputs where !["default", "stderr", "stdout"].contains(output) && !output.contains("/") {
+            throw .verification(
+                "unknown log-output \(Quoted.go(output)) (only supports \"default\", \"stderr\", \"stdout\")")
+        }
+        guard Set(outputs).count <= 1 || !outputs.contains("default") else {
+            throw .verification("multi logoutput for \(Quoted.go("default")) is not supported yet")
+        }
+        guard outputs.count <= maxLogOutputs else {
+            throw .verification("--log-outputs lists \(outputs.count) outputs, but at most \(maxLogOutputs) are supported")
+        }
+        let level = settings.text("log-level")
+        guard level.isEmpty || ServerConfiguration.LogLevel(rawValue: level) != nil else {
+            let known = ServerConfiguration.LogLevel.allCases.map { Quoted.go($0.rawValue) }.joined(separator: ", ")
+            throw .verification("unknown log-level \(Quoted.go(level)) (only supports \(known))")
+        }
+    }
+
+    private static func verifyTiming(_ settings: Settings) throws(StartupError) {
+        let heartbeat = settings.unsigned("heartbeat-interval")
+        let election = settings.unsigned("election-timeout")
+        if heartbeat == 0 { throw .verification("--heartbeat-interval must be >0 (set to 0ms)") }
+        if election == 0 { throw .verification("--election-timeout must be >0 (set to 0ms)") }
+        let minElection = heartbeat.multipliedReportingOverflow(by: 5)
+        if minElection.overflow || minElection.partialValue > election {
+            throw .verification(
+                "--election-timeout[\(election)ms] should be at least as 5 times as --heartbeat-interval[\(heartbeat)ms]"
+            )
+        }
+        if election > maxElectionTimeout {
+            throw .verification(
+                "--election-timeout[\(election)ms] is too long, and should be set less than \(maxElectionTimeout)ms")
+        }
+    }
+
+    /// Requires `--advertise-client-urls` with `--listen-client-urls`, unless the process is or may become a proxy.
+    private static func verifyAdvertising(_ settings: Settings) throws(StartupError) {
+        let mayBeProxy =
+            !["off", ""].contains(settings.text("proxy"))
+            || settings.isGiven("discovery") && settings.text("discovery-fallback") != "exit"
+        guard settings.isGiven("listen-client-urls"), !settings.isGiven("advertise-client-urls"), !mayBeProxy else { return }
+        throw .verification(
+            "--advertise-client-urls is required when --listen-client-urls is set explicitly",
+            further: [
+                "When listening on specific address(es), this etcd process must advertise accessible url(s) to each connected client."
+            ])
+    }
+
+    private static func verifyLimits(_ settings: Settings) throws(StartupError) {
+        let bounds: [(name: String, values: ClosedRange<UInt64>)] = [
+            ("history-events", 1...100_000_000),
+            ("max-txn-ops", 1...16_384),
+            ("max-connections", 1...1_000_000),
+            ("max-request-body-bytes", 1...(1 << 30)),
+            ("max-header-bytes", 1024...(1 << 26)),
+            ("max-headers", 1...65_536),
+            ("header-timeout", 1...86_400_000),
+            ("body-timeout", 1...86_400_000),
+            ("idle-timeout", 1...86_400_000),
+            ("max-pending-proposals", 1...1_000_000),
+            ("proxy-failure-wait", 0...86_400_000),
+            ("proxy-refresh-interval", 1...86_400_000),
+            ("proxy-dial-timeout", 1...86_400_000),
+            ("proxy-write-timeout", 1...86_400_000),
+            ("proxy-read-timeout", 0...86_400_000),
+        ]
+        for (name, values) in bounds where !values.contains(settings.unsigned(name)) {
+            throw .verification(
+                "--\(name) must be between \(values.lowerBound) and \(values.upperBound) (set to \(settings.unsigned(name)))"
+            )
+        }
+        try verifyEntrySize(settings)
+    }
+
+    /// The space that a log entry needs in addition to the request, for example for the client's address.
+    private static let maxEntryOverhead = 4096
+
+    /// Rejects limits that allow an entry too large to replicate, which would be retried forever.
+    private static func verifyEntrySize(_ settings: Settings) throws(StartupError) {
+        // A v2 key and its values can arrive both in the request head and in the body.
+        let body = settings.unsigned("max-request-body-bytes")
+        let head = settings.unsigned("max-header-bytes")
+        let maxEntryBytes = UInt64(PeerLimits().maxEntryBytes - maxEntryOverhead)
+        let request = settings.unsigned("max-request-bytes")
+        if request > maxEntryBytes { throw .verification("--max-request-bytes (\(request)) exceeds the maximum size that members can replicate (\(maxEntryBytes))") }
+        guard body + head > maxEntryBytes else { return }
+        throw .verification(
+            "--max-request-body-bytes (\(body)) and --max-header-bytes (\(head)) allow a write of \(body + head) bytes, "
+                + "but members can replicate at most \(maxEntryBytes)")
+    }
+
+    /// The checks that follow `verify`: unsupported features, TLS options and process limits.
+    ///
+    /// - Parameter isBootstrapping: False when the data directory already holds a member.
+    /// - Returns: Warnings about options that have no effect.
+    static func verifySupport(
+        _ settings: Settings, isBootstrapping: Bool, memberDirectory: String, hostEnvironment: HostEnvironment
+    ) throws(StartupError) -> [StartupLogEvent] {
+        var notices: [StartupLogEvent] = []
+        for option in settings.nonDefaultOptions {
+            switch option.support {
+            case .supported, .retired:
+                break
+            case .inert where option.name == "feature-gates" && hasOnlySupportedGates(settings):
+                break
+            case .inert:
+                notices.append(
+                    StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect in this version of etclite"))
+            case .unsupported:
+                throw .unsupported("--\(option.name)")
+            case .bootstrapOnly:
+                if !isBootstrapping { notices.append(ignoredOptionWarning(option, memberDirectory)) }
+            }
+        }
+        for name in ["peers", "peers-file"] where isBootstrapping && settings.isGiven(name) {
+            for other in ["initial-cluster", "discovery", "discovery-srv"] where settings.isGiven(other) {
+                throw .verification("Set only one of flags -\(name) and -\(other)")
+            }
+        }
+        try verifyCompaction(settings)
+        _ = try TokenOptions(settings.text("auth-token"))
+        try TLSOptions.verify(settings)
+        notices += TLSOptions.notices(settings)
+        let descriptors = hostEnvironment.fileDescriptorLimit()
+        guard descriptors > 150 else {
+            throw .fatal(
+                "file descriptor limit[\(descriptors)] of etcd process is too low, "
+                    + "and should be set higher than 150 to ensure internal usage")
+        }
+        return notices
+    }
+
+    private static func hasOnlySupportedGates(_ settings: Settings) -> Bool {
+        Blanks.items(settings.text("feature-gates")).allSatisfy { gate in
+            ["InitialCorruptCheck=", "CompactHashCheck=", "LeaseCheckpoint=", "LeaseCheckpointPersist="].contains { gate.hasPrefix($0) }
+        }
+    }
+
+    private static func ignoredOptionWarning(_ option: Option, _ memberDirectory: String) -> StartupLogEvent {
+        let subject = option.name == "discovery" ? "discovery token" : "--\(option.name)"
+        return StartupLogEvent(
+            .warning, "etcdserver",
+            "\(subject) ignored since a cluster has already been initialized. "
+                + "Valid log found at \(Quoted.go(memberDirectory))")
+    }
+
+    private static func verifyCompaction(_ settings: Settings) throws(StartupError) {
+        let retention = settings.text("auto-compaction-retention")
+        let isNumber = OptionValue.validationError(retention, .signed) == nil
+        if settings.text("auto-compaction-mode") == "revision" {
+            guard isNumber || retention.isEmpty else {
+                throw .fatal(
+                    "error parsing CompactionRetention: strconv.ParseInt: parsing \(Quoted.go(retention)): invalid syntax"
+                )
+            }
+        } else if !isNumber, !retention.isEmpty, !OptionValue.isDuration(retention) {
+            throw .fatal("error parsing CompactionRetention: time: invalid duration \(Quoted.go(retention))")
+        }
+    }
+}

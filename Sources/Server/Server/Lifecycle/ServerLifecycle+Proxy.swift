@@ -1,0 +1,92 @@
+import ClientAPI
+import Discovery
+import HTTPTransport
+import Logging
+import NIOCore
+import Proxy
+import TLS
+
+/// Proxy mode: the process forwards requests to a cluster, either from startup or as a fallback when the discovered cluster is
+/// full.
+extension ServerLifecycle {
+    /// Returns the peer URLs to query for the member list: from the cluster file, else from discovery, DNS or
+    /// `--initial-cluster`.
+    func proxyPeerURLs() throws -> [String] {
+        let log = Logger(label: "etcdmain")
+        log.notice("proxy: this proxy supports v2 API only!")
+        let file = ProxyClusterFile(configuration.dataDirectory)
+        if let peers = try file.read() {
+            for (flag, source) in [(configuration.discovery.url, "discovery token"), (configuration.discovery.domain, "DNS SRV discovery")]
+            where !flag.isEmpty {
+                log.warning(
+                    "\(source) ignored since the proxy has already been initialized. Valid cluster file found at \(Quoted.go(file.path))")
+            }
+            log.info("proxy: using peer urls [\(peers.joined(separator: " "))] from cluster file \(Quoted.go(file.path))")
+            return peers
+        }
+        let peers: [String]
+        if !configuration.discovery.url.isEmpty {
+            let token = try configuration.discoveryToken(using: peerClient)
+            peers = try ServerConfiguration.cluster(of: peerClient.wait { try await token.members() }).peerURLs
+        } else if !configuration.discovery.domain.isEmpty {
+            peers = try configuration.clusterFromSRV(using: peerClient, isMember: false).peerURLs
+        } else {
+            peers = try configuration.parseInitialCluster().peerURLs
+        }
+        log.info("proxy: using peer urls [\(peers.joined(separator: " "))]")
+        return peers
+    }
+
+    /// Starts the proxy and routes all client requests to it.
+    ///
+    /// - Parameter handlers: The handlers of the ports that are already bound.
+    func becomeProxy(_ handlers: NIOLoopBound<PortHandlers>, of peers: [String]) throws {
+        let settings = configuration.proxy
+        var proxy = ProxyConfiguration()
+        proxy.isReadOnly = settings.mode == .readonly
+        proxy.failureWait = .milliseconds(Int64(settings.failureWaitMilliseconds))
+        proxy.refreshInterval = .milliseconds(Int64(settings.refreshIntervalMilliseconds))
+        proxy.dialTimeout = .milliseconds(Int64(settings.dialTimeoutMilliseconds))
+        proxy.writeTimeout = .milliseconds(Int64(settings.writeTimeoutMilliseconds))
+        proxy.readTimeout = settings.readTimeoutMilliseconds == 0 ? nil : .milliseconds(Int64(settings.readTimeoutMilliseconds))
+        proxy.maxConnections = FileDescriptorBudget.maxUpstreamConnections(
+            limit: HostEnvironment.live.fileDescriptorLimit(), clients: maxClientConnections)
+        let file = ProxyClusterFile(configuration.dataDirectory)
+        try file.prepare()
+        let cluster = ProxiedCluster(peers, file: file, client: peerClient)
+        let policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
+        let http = try HTTPClient(eventLoop: loop, tls: upstreamTLSPolicy())
+        let (loop, forwarding) = (loop, proxy)
+        try loop.submit {
+            let handler = ProxyHandler(
+                forwarding, policy: policy, http: http, log: Logger(label: "proxy/httpproxy"), loop: loop,
+                writeProcessMetrics: { ProcessMetricsWriter.write(into: &$0) }, fetch: { await cluster.clientURLs() })
+            self.proxy = handler
+            handlers.value.clients.handOver(to: handler)
+            handler.start()
+        }.wait()
+        let presentedTLS = certificates?.clients == nil ? configuration.peerTLS : configuration.clientTLS
+        if let file = presentedTLS.certificateFile {
+            // As in etcd, members only ever see the proxy's certificate, never the client's.
+            Logger(label: "etcdmain").notice(
+                "proxy: presenting \(file) to members that require a client certificate; clients that send no password get the permissions of its common name")
+        }
+        for url in configuration.listenClientURLs {
+            Logger(label: "etcdmain").info("v2 proxy started listening on client requests on \(Quoted.go(url.text))")
+        }
+        notifyReady()
+    }
+
+    /// The TLS policy for connections to members: the client certificate if there is one, else the peer certificate. With
+    /// `--auto-tls` the members' certificates are self-signed, so they are not verified.
+    private func upstreamTLSPolicy() throws(StartupError) -> TLSPolicy {
+        guard configuration.clientAutoTLS else { return certificates?.clients ?? certificates?.peers ?? .system }
+        var settings = configuration.clientTLS
+        settings.trustsAnyServer = true
+        do throws(TLSError) {
+            return try TLSPolicy(settings)
+        } catch {
+            throw .fatal(error.description)
+        }
+    }
+}

@@ -1,0 +1,438 @@
+import ClientAPI
+import Discovery
+import Glibc
+import GRPCTransport
+import HTTPTransport
+import Logging
+import NIOCore
+import NIOPosix
+import PeerTransport
+import Proxy
+import Raft
+import ReplicaRuntime
+import Storage
+import Synchronization
+import TLS
+import Codec
+
+/// Starts the server's components in order and stops them in reverse order.
+///
+/// `@unchecked Sendable`: the main thread calls `start` and then `stop`; state that belongs to the event loop is accessed only
+/// there.
+final class ServerLifecycle: @unchecked Sendable {
+    let configuration: ServerConfiguration
+    private let arguments: [String]
+    private let environment: [String: String]
+    private let isReady = Atomic<Bool>(false)
+    /// Components that cache file contents register a reload hook here.
+    var reloader = Reloader()
+    private let embed = Logger(label: "embed")
+    private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    let loop: any EventLoop
+    private var listeners: [Listener] = []
+    /// The gRPC server, which shares the client port with HTTP. Accessed on the event loop.
+    private var grpcServer: GRPCServer?
+    private var peerListener: Listener?
+    private var replica: ReplicaService?
+    var proxy: ProxyHandler?
+    /// The maximum number of concurrent client connections.
+    private(set) var maxClientConnections = 0
+    private let directory: DataDirectory
+    /// The initial members, when they come from discovery instead of `--initial-cluster`.
+    private var discovered: DiscoveredCluster?
+    private(set) var certificates: Certificates?
+    private var jwtProvider: JWTProvider?
+
+    init(_ configuration: ServerConfiguration, arguments: [String], environment: [String: String]) {
+        self.configuration = configuration
+        self.arguments = arguments
+        self.environment = environment
+        loop = group.next()
+        directory = DataDirectory(path: configuration.dataDirectory)
+    }
+
+    private func notifySystemd(_ text: String) { SystemNotification.send(text, socketPath: environment["NOTIFY_SOCKET"]) }
+
+    /// Returns once the ports are bound and the data directory is open. Clients are served only after the member is published.
+    func start() {
+        do {
+            jwtProvider = try configuration.tokens.makeProvider()
+            let certificates = try Certificates(configuration)
+            self.certificates = certificates
+            let handlers = try bindAll(certificates)
+            certificates.startPolling()
+            reloader.hooks.append { certificates.reload() }
+            if configuration.isProxy { return try becomeProxy(handlers, of: proxyPeerURLs()) }
+            if !directory.isInitialised {
+                // Discover before writing anything: a process that falls back to a proxy must not leave a member directory
+                // behind.
+                do {
+                    try discover()
+                } catch DiscoveryError.clusterIsFull(let initialMembers) where configuration.discovery.fallsBackToProxy {
+                    Logger(label: "etcdmain").notice("discovery cluster full, falling back to proxy")
+                    try closePeerPort()
+                    return try becomeProxy(handlers, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
+                }
+            }
+            for stray in try directory.openForServing() {
+                Logger(label: "etcdserver").warning(
+                    "found invalid file/dir \(stray) under data dir \(configuration.dataDirectory) (Ignore this if you are upgrading etcd)")
+            }
+            try openReplica(handlers)
+        } catch let failure as StartupError {
+            ServerLifecycle.die(message(of: failure), further: discovered?.wasRegistered == true ? configuration.alreadyRegisteredEvents : [])
+        } catch let failure as DiscoveryError {
+            ServerLifecycle.die(configuration.logEvents(of: failure))
+        } catch is CancellationError {
+            // A shutdown signal arrived during startup.
+        } catch {
+            ServerLifecycle.die("\(error)")
+        }
+    }
+
+    private func discover() throws {
+        guard discovered == nil else { return }
+        discovered = try configuration.discoverCluster(using: peerClient)
+    }
+
+    var peerClient: PeerClient { PeerClient(loop: loop, tls: certificates?.peers ?? .system) { Signals.isShutdownPending } }
+
+    private func message(of failure: StartupError) -> String {
+        switch failure {
+        case .usage(let text), .verification(let text, _), .plain(let text), .fatal(let text): text
+        }
+    }
+
+    // MARK: Ports
+
+    /// The request handlers of the client and peer ports. They exist before the replica does.
+    struct PortHandlers {
+        let clients: ClientRouter
+        let peers: ReadyGate
+    }
+
+    private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {
+        let (api, timeout) = (api, configuration.requestTimeoutMilliseconds)
+        let handlers = try loop.submit { [loop] in
+            let clients = ClientRouter(configuration: api, loop: loop)
+            return NIOLoopBound(PortHandlers(clients: clients, peers: ReadyGate(loop: loop, timeoutMilliseconds: timeout)), eventLoop: loop)
+        }.wait()
+        let limit = HostEnvironment.live.fileDescriptorLimit()
+        let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
+        try bind(configuration.isProxy ? [] : configuration.listenPeerURLs, certificates.peers, maxConnections: descriptors.peers, "listening for peers on") { listener in
+            self.peerListener = listener
+            listener.secondaryProtocol = PeerLinks.unavailable
+        } responder: {
+            handlers.value.peers
+        }
+        let log = embed
+        var calls = GRPCLimits()
+        if configuration.maxConcurrentStreams > 0 { calls.maxCalls = min(calls.maxCalls, configuration.maxConcurrentStreams) }
+        calls.maxMessageBytes = api.v3.maxMessageBytes
+        (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds)
+        let maxClientConnections = min(configuration.limits.maxConnections, descriptors.clients)
+        self.maxClientConnections = maxClientConnections
+        if maxClientConnections < configuration.limits.maxConnections {
+            embed.notice("client connections are limited to \(maxClientConnections) by the file descriptor limit; the rest is reserved for peers and files")
+        }
+        try bind(configuration.listenClientURLs, certificates.clients, maxConnections: maxClientConnections) { [calls, loop] listener in
+            handlers.value.clients.listener = listener
+            let server = GRPCServer(
+                responder: handlers.value.clients.grpc, limits: calls, loop: loop, isServing: false,
+                budget: listener.budget)
+            listener.secondaryProtocol = server.secondaryProtocol
+            handlers.value.clients.grpc.server = server
+            self.grpcServer = server
+            listener.onConnectionLimitReached = {
+                log.warning(
+                    """
+                    reached the limit of \(maxClientConnections) client connections; no more are accepted until some close \
+                    (--max-connections and the file descriptor limit determine the limit)
+                    """)
+            }
+        } responder: {
+            handlers.value.clients
+        }
+        try bind(configuration.listenMetricsURLs, certificates.clients, maxConnections: descriptors.metrics) { _ in
+        } responder: {
+            MetricsHandler(handlers.value.clients)
+        }
+        return handlers
+    }
+
+    /// - Parameters:
+    ///   - configure: Called before the listener accepts connections. Runs on the event loop, as does `responder`.
+    private func bind(
+        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, _ logPrefix: String? = nil, configure: @escaping @Sendable (Listener) -> Void,
+        responder: @escaping @Sendable () -> any HTTPResponder
+    ) throws {
+        guard !urls.isEmpty else { return }
+        var limits = configuration.limits.transport
+        limits.maxConnections = maxConnections
+        let listener = try loop.submit { [loop, limits] in
+            // All listeners share the memory budget of the first one.
+            let listener = Listener(responder: responder(), limits: limits, loop: loop, budget: self.listeners.first?.budget)
+            configure(listener)
+            let log = Logger(label: "embed")
+            listener.onHandshakeRejected = { address, reason, others in
+                let more = others > 0 ? "; \(others) more since the last message" : ""
+                log.warning("rejected connection from \"\(address)\" (error \"\(reason)\", ServerName \"\")\(more)")
+            }
+            // Retained for `stop`; accessed on the event loop.
+            self.listeners.append(listener)
+            return NIOLoopBound(listener, eventLoop: loop)
+        }.wait()
+        for (url, urls) in groupByAddress(urls) {
+            do {
+                let security = certificates?.security(of: urls, policy) ?? .plaintext
+                _ = try loop.flatSubmit { listener.value.bind(url.address, security) }.wait()
+            } catch {
+                let reason = (error as? IOError).map { FileOperations.errorText($0.errnoCode) } ?? "\(error)"
+                throw StartupError.fatal("listen \(url.scheme.isSocketFile ? "unix" : "tcp") \(url.hostAndPort): bind: \(reason)")
+            }
+            if let logPrefix { embed.info("\(logPrefix) \(url.hostAndPort)") }
+        }
+    }
+
+    /// Groups URLs by address. An address may be listed with both schemes, but is bound only once.
+    private func groupByAddress(_ urls: [EndpointURL]) -> [(EndpointURL, [EndpointURL])] {
+        var addresses: [(EndpointURL, [EndpointURL])] = []
+        for url in urls {
+            if url.port != 0 || url.scheme.isSocketFile, let index = addresses.firstIndex(where: { $0.0.address == url.address }) {
+                addresses[index].1.append(url)
+            } else {
+                addresses.append((url, [url]))
+            }
+        }
+        return addresses
+    }
+
+    // MARK: Replica
+
+    private func openReplica(_ handlers: NIOLoopBound<PortHandlers>) throws {
+        var settings = ReplicaConfiguration(
+            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+            clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: .none)
+        let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore.hasIdentity(directory.log) }
+        if !isMember {
+            let bootstrap = try resolveBootstrapCluster(handlers)
+            settings.member = MemberID(bootstrap.localID)
+            settings.cluster = MemberID(bootstrap.clusterID)
+            settings.isJoining = bootstrap.isJoining
+            let members = bootstrap.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
+            if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }
+        }
+        settings.snapshotCount = configuration.snapshotCount
+        settings.historyEvents = configuration.historyEvents
+        // In etcd, 0 selects the default.
+        if configuration.tokenSeconds > 0 { settings.tokenSeconds = configuration.tokenSeconds }
+        settings.maxPendingProposals = configuration.limits.maxPendingProposals
+        settings.heartbeatMilliseconds = UInt64(clamping: configuration.heartbeatMilliseconds)
+        settings.electionMilliseconds = UInt64(clamping: configuration.electionMilliseconds)
+        settings.serverVersion = BuildVersion.etcdCompatibility
+        settings.makeMemberID = { urls, time in
+            MemberID(MemberIdentity.member(peerURLs: urls, clusterName: "", time: time))
+        }
+        settings.accessPolicy = configuration.accessPolicy
+        settings.isStrict = configuration.strictReconfigCheck
+        settings.quotaBytes = configuration.quotaBytes
+        settings.checksStateAtStart = configuration.initialCorruptCheck
+        settings.hasStrictAlarms = configuration.strictAlarms
+        settings.watchProgressNanoseconds = configuration.watchProgressNanoseconds
+        settings.checkpointsLeases = configuration.checkpointsLeases
+        settings.forcesNewCluster = configuration.forceNewCluster
+        settings.peerTLS = certificates?.peers ?? .system
+        let log = ReplicaLog()
+        let service = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
+            try ReplicaService.open(
+                directory, settings, on: loop, logEvent: { log.write($0) }, fail: { ServerLifecycle.die($0.description) },
+                onRemoved: { self.exitAfterRemoval() }, onPublished: { self.serve(handlers.value.clients) })
+        }
+        replica = service
+        // Serve peers from here on. Clients are served once the member is published.
+        try loop.submit {
+            self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
+            handlers.value.peers.open(PeerHandler(replica: service, configuration: self.api))
+            handlers.value.clients.attach(service)
+        }.wait()
+    }
+
+    /// Determines the members of the cluster that this member bootstraps or joins.
+    ///
+    /// - Throws: `CancellationError` when a shutdown signal arrives.
+    private func resolveBootstrapCluster(_ handlers: NIOLoopBound<PortHandlers>) throws -> BootstrapCluster {
+        let log = Logger(label: "etcdserver")
+        let client = peerClient
+        if !configuration.joinPeers.isEmpty {
+            try loop.submit { handlers.value.peers.open(BootstrapHandler()) }.wait()
+            let join = PeersJoin(
+                name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+                peers: configuration.joinPeers.map(\.text), client: client) { log.info("\($0)") }
+            return try join.join()
+        }
+        guard configuration.initialClusterState == .new else {
+            try loop.submit { handlers.value.peers.open(BootstrapHandler()) }.wait()
+            try discover()
+            return try configuration.joinExistingCluster(discovered?.cluster, using: client) { log.warning("\($0)") }
+        }
+        try discover()
+        let bootstrap = try discovered.map { found throws(StartupError) in try configuration.bootstrapCluster(found.cluster) } ?? configuration.bootstrapCluster()
+        guard bootstrap.members.count > 1 else { return bootstrap }
+        try loop.submit { handlers.value.peers.open(PeerHandler(bootstrap, configuration: self.api)) }.wait()
+        try BootstrapQuorum(bootstrap: bootstrap, client: client) { log.info("\($0)") }.waitForQuorum()
+        return bootstrap
+    }
+
+    /// Exits after the cluster has removed this member. The status is 0, so that a supervisor does not restart it.
+    private func exitAfterRemoval() {
+        notifySystemd("STOPPING=1")
+        for listener in listeners { listener.drain() }
+        let end: @Sendable () -> Void = {
+            ProcessLog.flush()
+            _exit(0)
+        }
+        guard let replica else { return end() }
+        replica.stop(end)
+    }
+
+    /// Starts serving clients. Called on the event loop once the member is published.
+    private func serve(_ clients: ClientRouter) {
+        // The event loop can get here before the main thread has stored the result of `open`. Retry on the next tick.
+        guard let replica else {
+            let bound = NIOLoopBound(clients, eventLoop: loop)
+            return loop.execute { self.serve(bound.value) }
+        }
+        clients.startServing(replica)
+        embed.info("ready to serve client requests")
+        for url in configuration.listenClientURLs {
+            if url.scheme.isEncrypted {
+                embed.info("serving client requests on \(url.hostAndPort)")
+            } else {
+                embed.notice("serving insecure client requests on \(url.hostAndPort), this is strongly discouraged!")
+            }
+        }
+        notifyReady()
+    }
+
+    func notifyReady() {
+        isReady.store(true, ordering: .relaxed)
+        notifySystemd("READY=1")
+        // Start the watchdog only now: systemd does not expect pings earlier, and if it reads slowly they could crowd out
+        // READY=1.
+        Watchdog.start(environment, on: loop)
+    }
+
+    private func closePeerPort() throws {
+        try loop.submit {
+            guard let listener = self.peerListener else { return }
+            listener.close()
+            self.listeners.removeAll { $0 === listener }
+            self.peerListener = nil
+        }.wait()
+    }
+
+    private var api: ClientAPIConfiguration {
+        var api = ClientAPIConfiguration()
+        api.corsOrigins = configuration.corsOrigins
+        api.hostWhitelist = configuration.hostWhitelist
+        api.isV2Enabled = configuration.enableV2
+        api.accessPolicy = configuration.accessPolicy
+        api.isJSONEnabled = configuration.enableJSON
+        api.serverVersion = configuration.etcdVersion
+        api.v3.serverVersion = configuration.etcdVersion
+        api.v3.compactionRetention = configuration.compactionRetention
+        api.v3.maxRequestBytes = Int(clamping: configuration.maxRequestBytes)
+        api.v3.maxTxnOps = Int(clamping: configuration.maxTxnOperations)
+        api.v3.jwtProvider = jwtProvider
+        api.v3.recordsLatency = configuration.isMetricsPageExtensive
+        api.productVersion = BuildVersion.etclite
+        api.commandLine = ["etclite"] + arguments
+        if let certificates {
+            api.certificates = {
+                certificates.metrics().map {
+                    CertificateMetrics(
+                        port: $0.kind, certificateExpires: $0.figures.certificateExpires, authorityExpires: $0.figures.caExpires,
+                        renewals: $0.figures.renewals, failures: $0.figures.failures)
+                }
+            }
+        }
+        api.setLogLevel = { LogThreshold.set(named: $0) }
+        api.requestTimeoutMilliseconds = configuration.requestTimeoutMilliseconds
+        return api
+    }
+
+    /// Handles SIGHUP on the main thread.
+    ///
+    /// - Parameter read: See `Reloader.run`.
+    func reload(_ read: () -> ServerConfiguration?) {
+        var time = timespec()
+        clock_gettime(CLOCK_MONOTONIC, &time)
+        // For `Type=notify-reload` (sd_notify(3)); other types ignore it. A server that is still starting must not report READY
+        // after a reload.
+        let isReady = isReady.load(ordering: .relaxed)
+        if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(Int64(time.tv_sec) * 1_000_000 + Int64(time.tv_nsec) / 1000)") }
+        reloader.run(read)
+        if isReady { notifySystemd("READY=1") }
+    }
+
+    // MARK: Shutdown
+
+    func stop(because signal: Int32) {
+        Logger(label: "pkg/osutil").notice(
+            "received \(signal == SIGINT ? "interrupt" : signal == SIGHUP ? "hangup" : "terminated") signal, shutting down...")
+        notifySystemd("STOPPING=1")
+        let stopped = loop.makePromise(of: Void.self)
+        loop.execute {
+            for listener in self.listeners { listener.drain() }
+            self.grpcServer?.drain()
+            self.proxy?.close()
+            guard let replica = self.replica else {
+                self.directory.unlock(isClean: true)
+                return stopped.succeed()
+            }
+            if replica.isSingleVoter {
+                Logger(label: "etcdserver").info("skipped leadership transfer for single voting member cluster")
+            }
+            replica.stop { stopped.succeed() }
+        }
+        try? stopped.futureResult.wait()
+        try? loop.submit {
+            self.grpcServer?.close()
+            for listener in self.listeners { listener.close() }
+        }.wait()
+    }
+
+    /// Logs the reason and exits without running exit handlers, because other threads may be in the middle of a write.
+    static func die(_ reason: String, further: [StartupLogEvent] = []) -> Never {
+        // The log accepts no line after a critical one, so use the error level when more lines follow.
+        die([StartupLogEvent(further.isEmpty ? .critical : .error, "etcdmain", reason)] + further)
+    }
+
+    static func die(_ reasons: [StartupLogEvent]) -> Never {
+        for reason in reasons { Logger(label: reason.label).log(level: reason.level, "\(reason.text)") }
+        ProcessLog.flush()
+        _exit(1)
+    }
+}
+
+extension EndpointURL {
+    var address: Listener.Address {
+        if let path = socketPath { return .unix(path: path) }
+        // As in etcd, `localhost` means the IPv4 loopback address.
+        return .tcp(host: host == "localhost" ? "127.0.0.1" : host, port: Int(port))
+    }
+}
+
+extension ConnectionLimits {
+    var transport: HTTPServerLimits {
+        var limits = HTTPServerLimits()
+        limits.maxConnections = maxConnections
+        limits.maxBodyBytes = maxRequestBodyBytes
+        limits.maxHeadBytes = maxHeaderBytes
+        limits.maxHeadFields = maxHeaders
+        limits.headTimeoutSeconds = max(1, headerTimeoutMilliseconds / 1000)
+        limits.bodyTimeoutSeconds = max(1, bodyTimeoutMilliseconds / 1000)
+        limits.idleTimeoutSeconds = max(1, idleTimeoutMilliseconds / 1000)
+        return limits
+    }
+}

@@ -1,0 +1,20 @@
+import Glibc
+import NIOCore
+
+/// Sends keep-alive pings to systemd, which restarts the process after `WATCHDOG_USEC` without one (sd_watchdog_enabled(3)). The
+/// event loop sends them, so that a stalled loop is detected.
+enum Watchdog {
+    /// The watchdog timeout in microseconds; nil if the watchdog is not enabled for this process.
+    static func microseconds(_ environment: [String: String], pid: pid_t = getpid()) -> Int64? {
+        guard let text = environment["WATCHDOG_USEC"], let number = Int64(text), number > 0 else { return nil }
+        if let other = environment["WATCHDOG_PID"], other != String(pid) { return nil }
+        return number
+    }
+
+    /// Pings at half the timeout, as the systemd manual recommends.
+    static func start(_ environment: [String: String], on loop: any EventLoop) {
+        guard let interval = microseconds(environment), let socket = environment["NOTIFY_SOCKET"] else { return }
+        let delay = TimeAmount.microseconds(max(interval / 2, 1000))
+        loop.scheduleRepeatedTask(initialDelay: .zero, delay: delay) { _ in SystemNotification.send("WATCHDOG=1", socketPath: socket) }
+    }
+}

@@ -1,0 +1,135 @@
+import Logging
+import PeerTransport
+import Raft
+import ReplicaRuntime
+import Synchronization
+
+/// Logs the replica's events, in etcd's wording where etcd has an equivalent line.
+final class ReplicaLog: Sendable {
+    private let server = Logger(label: "etcdserver")
+    private let membership = Logger(label: "etcdserver/membership")
+    private let raft = Logger(label: "raft")
+    private let node = Logger(label: "raft.node")
+    private let peers = Logger(label: "rafthttp")
+    private let storage = Logger(label: "storage")
+    /// The last known leader, for the "lost leader" line.
+    private let leader = Mutex<MemberID?>(nil)
+
+    func write(_ notice: ReplicaLogEvent) {
+        switch notice {
+        case .founded(let member, let cluster): server.info("starting member \(member) in cluster \(cluster)")
+        case .restarting(let member, let cluster, let commit, let version):
+            server.info("restarting member \(member) in cluster \(cluster) at commit index \(commit)")
+            guard !version.isEmpty else { return }
+            membership.info("set the cluster version to \(Self.majorMinor(version)) from store")
+            writeCapabilities(version)
+        case .treeRebuilt(let index): storage.warning("tree.db was missing; rebuilding it from the log, from index \(index)")
+        case .verifyingStateDatabase(let file):
+            storage.warning("the WAL of \(file) is corrupt; the file's contents are checked against the state hash")
+        case .tornTail(let file, let frames):
+            storage.warning("\(file) ends in \(frames) frames of a transaction that was never acknowledged; truncating them")
+        case .electionStarted(let member, let term): raft.info("\(member) is starting a new election at term \(term)")
+        case .becameLeader(let member, let term):
+            raft.info("\(member) became leader at term \(term)")
+            node.info("\(member) elected leader \(member) at term \(term)")
+        case .core(let member, let event): write(event, of: member)
+        case .peer(let event):
+            switch event.severity {
+            case .info: peers.info("\(event.text)")
+            case .warning: peers.warning("\(event.text)")
+            case .error: peers.error("\(event.text)")
+            }
+        case .v2AuthEnabled(let guestHasFullAccess):
+            server.notice("auth: enabled auth")
+            server.notice("auth: while v3 authentication is off, the v3 keys are closed unless --open-v3-keys is set")
+            if guestHasFullAccess {
+                server.warning(
+                    "unauthenticated requests can still read and write all keys, because the guest role has /*; revoke that once all clients authenticate")
+            }
+        case .v2AuthDisabled: server.notice("auth: disabled auth")
+        case .v3AuthEnabled:
+            server.notice("auth: enabled auth of the v3 API")
+            server.notice("auth: while v2 authentication is off, the v2 keys are closed unless --open-v2-keys is set")
+        case .v3AuthDisabled: server.notice("auth: disabled auth of the v3 API")
+        case .comparison(let finding, let marker): ComparisonLog.write(finding, marker: marker, to: server)
+        case .divergedEarlier(let marker):
+            server.error("this member has diverged from the majority; \(ComparisonLog.consequence(marker: marker))")
+        case .divergenceNotRecorded(let reason):
+            server.error("\(reason); after a restart this member would serve until it is compared again, so do not restart it")
+        case .changeRefused(let reason): server.warning("rejecting the member change: \(reason)")
+        case .joining(let member, let cluster): server.info("starting member \(member) in cluster \(cluster)")
+        case .forcedNewCluster(let member, let cluster, let commit, let isChanged):
+            if isChanged { server.notice("forcing restart of member \(member) in cluster \(cluster) at commit index \(commit)") }
+            server.warning(
+                "--force-new-cluster made this member the only one in its cluster; remove the flag before the next start, or members added since will be removed again"
+            )
+        case .assumedCommitted(let tail):
+            server.warning("\(tail); --force-new-cluster treats the whole log as committed, unacknowledged writes included")
+        case .memberRemoved(let member, let cluster): membership.info("removed member \(member) from cluster \(cluster)")
+        case .removed:
+            server.error("the member has been permanently removed from the cluster")
+            server.error("the data-dir used by this member must be removed.")
+        case .memberAdded(let member, let peerURLs, let cluster):
+            membership.info("added member \(member) [\(peerURLs.joined(separator: " "))] to cluster \(cluster)")
+        case .clusterVersionSet(let version, let before):
+            let majorMinor = Self.majorMinor(version)
+            membership.notice(
+                before.isEmpty
+                    ? "set the initial cluster version to \(majorMinor)"
+                    : "updated the cluster version from \(Self.majorMinor(before)) to \(majorMinor)")
+            writeCapabilities(version)
+        case .published(let name, let clientURLs, let cluster):
+            server.info("published {Name:\(name) ClientURLs:[\(clientURLs.joined(separator: " "))]} to cluster \(cluster)")
+        case .logCompacted(let index): storage.info("log compaction: cutting the log up to index \(index)")
+        case .backupFailed(let reason): storage.error("a hot backup failed: \(reason)")
+        case .scanFailed(let reason): storage.warning("directory listing or history scan failed: \(reason)")
+        case .snapshotFailed(let reason): storage.warning("a snapshot failed: \(reason)")
+        case .snapshotInstalling(let index): raft.info("applying snapshot at index \(index)...")
+        case .snapshotInstalled(let index): raft.info("raft applied incoming snapshot at index \(index)")
+        case .checkpointBlocked(let file, let bytes, let holders):
+            let holder = holders.isEmpty ? "a backup, a snapshot or a process in another container" : holders.joined(separator: ", ")
+            let advice = "the WAL grows until that ends, and may fill the disk. End the reader if it is idle"
+            storage.warning("\(file)-wal has grown to \(bytes >> 20) MiB because \(holder) keeps a read transaction open; \(advice)")
+        case .diskFull: storage.error("no space left on the device: writes are refused until space is freed")
+        case .fileLocked(let file, let holders):
+            let holder = holders.isEmpty ? "another program" : holders.joined(separator: ", ")
+            storage.error("\(holder) has a write transaction open on \(file); end it: writes are refused until then")
+        case .filesRemoved(let directory):
+            let advice =
+                "If only a -wal or -shm file is gone, its contents are saved: end any sqlite3 session and restart the server. "
+                + "Otherwise put the file back, or read the keys from this process before it ends"
+            storage.error(
+                "\(directory), or a file in it, was removed while the server runs, or replaced: writes are refused. \(advice)")
+        case .diskWritable: storage.notice("disk space is available again: writes are accepted")
+        }
+    }
+
+    private func writeCapabilities(_ version: String) {
+        Logger(label: "etcdserver/api").info("enabled capabilities for version \(Self.majorMinor(version))")
+    }
+
+    private static func majorMinor(_ version: String) -> String { version.split(separator: ".").prefix(2).joined(separator: ".") }
+
+    private func write(_ event: CoreLogEvent, of member: MemberID) {
+        switch event {
+        case .preVoteStarted(let term): raft.info("\(member) is starting a new election at term \(term)")
+        case .electionStarted(let term): raft.info("\(member) became candidate at term \(term)")
+        case .becameLeader: break
+        case .becameFollower(let term, _): raft.info("\(member) became follower at term \(term)")
+        case .leaderChanged(let term, let new):
+            let old = leader.withLock { leader in
+                defer { leader = new == .none ? nil : new }
+                return leader
+            }
+            if let old, new != old { node.info("\(member) lost leader \(old) at term \(term)") }
+            // The `becameLeader` event has already logged this member's own election.
+            if new != .none, new != member { node.info("\(member) elected leader \(new) at term \(term)") }
+        case .lostQuorum(let term): raft.warning("\(member) stepped down to follower at term \(term) since quorum is not active")
+        case .configurationChanged(let configuration, let index):
+            let voters = configuration.voters.map(\.description).joined(separator: " ")
+            raft.info("\(member) switched to configuration voters=(\(voters)) at index \(index)")
+        case .transferStarted(let target): raft.info("\(member) starts leadership transfer to \(target)")
+        case .transferFailed(let target): raft.warning("\(member) aborted the leadership transfer to \(target)")
+        }
+    }
+}

@@ -1,0 +1,66 @@
+#ifndef ETCLITE_VFS_H
+#define ETCLITE_VFS_H
+
+/* A SQLite VFS named "etclite", layered on the default VFS (the system's, or a simulated one that was made the default earlier).
+ * Programs without this VFS can read the files as usual. */
+
+struct sqlite3;
+
+/* Reads a file's inode number without its timestamps. Returns 0 or an errno. Since Linux 6.13 a query of the timestamps makes the
+ * next write update the inode (docs.kernel.org/filesystems/multigrain-ts.html), which slows a small commit. */
+int etclite_inode(const char *path, unsigned long long *inode);
+
+/* Registers the VFS; more than once does no harm. Returns a SQLite result code. */
+int etclite_vfs_register(void);
+
+/* Tests, on a database in memory, that the SQLite library behaves as this VFS assumes (self_test.c). Returns NULL, or the
+ * assumption that does not hold. Not thread-safe. */
+const char *etclite_vfs_self_test(void);
+
+/* Syncs the database and its WAL after every `bytes` bytes written, in addition to SQLite's own syncs. For a connection that
+ * writes much and rarely syncs: otherwise all its data reaches the disk at once, and delays the fsync of other small writes. */
+void etclite_vfs_sync_every(struct sqlite3 *db, int bytes);
+
+/* --- Checksums in the last 8 bytes of every page of a database file (page_checksum.c).
+ *
+ * SQLite checks the structure of a page but not its contents, so a bit flip in a value or a B-tree key would be served as is.
+ * In a database created with 8 reserved bytes per page (SQLITE_FCNTL_RESERVE_BYTES), each page gets a checksum when it is
+ * written to the main file. Each read verifies it, even a read of part of a page, and returns SQLITE_IOERR_DATA on a mismatch.
+ *
+ * A database in WAL mode can also be sealed, so that no program without this VFS can leave a page without a valid checksum:
+ *  - Pages already carry their checksums in the WAL (wal_checksum.c), so a checkpoint by any program copies valid pages.
+ *  - The header's write version is stored as 3, so any other program opens the database read-only
+ *    (sqlite.org/fileformat2.html#file_format_version_numbers). This VFS shows SQLite the usual 2.
+ * The seal is part of the file. It ends when the database leaves WAL mode, and `VACUUM INTO` does not copy it. */
+
+/* True when the database has page checksums and is not sealed. The connection must have read from it. */
+int etclite_page_checksum_needs_seal(struct sqlite3 *db);
+
+/* Seals the database with the next commit that writes page 1. The WAL must be empty: its frames would fail verification. */
+void etclite_page_checksum_seal(struct sqlite3 *db);
+
+/* Writes the checksums of a closed file. Needed after VACUUM INTO, which may write other pages before page 1, from which this
+ * VFS learns that the file has checksums. Returns 0, or -1 with errno set. */
+int etclite_page_checksum_stamp(const char *path);
+
+/* The 1-based number of the last page that failed its checksum on this thread; 0 if none has. */
+unsigned int etclite_page_checksum_damaged_page(void);
+
+/* --- For the only connection that writes to a database in WAL mode (wal.c). --- */
+
+/* While on, the connection keeps the write and checkpoint locks from its first write, and other connections get SQLITE_BUSY.
+ * Otherwise a forgotten shell could block the server, and a shell's checkpoint could write pages without checksums. */
+void etclite_wal_keep_locks(struct sqlite3 *db, int on);
+
+/* Buffers all frames of a transaction and writes them at once, at the following sync. For a connection that syncs at each
+ * commit. A write error is then reported by the sync. */
+void etclite_wal_gather(struct sqlite3 *db);
+
+/* Makes the next checkpoint coalesce writes of adjacent pages, unless a reader blocks it. */
+void etclite_wal_gather_pages(struct sqlite3 *db);
+
+/* Call after that checkpoint. Returns the bytes that are buffered but not written. A failed checkpoint may leave some, which
+ * the next one copies again; a successful one must not. */
+int etclite_wal_pages_left(struct sqlite3 *db);
+
+#endif

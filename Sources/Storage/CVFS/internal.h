@@ -1,0 +1,105 @@
+/* The per-file state that the parts of the VFS share. */
+#ifndef ETCLITE_VFS_INTERNAL_H
+#define ETCLITE_VFS_INTERNAL_H
+
+#include <sqlite3.h>
+#include <stdint.h>
+
+#include "vfs.h"
+
+enum { PAGE_BYTES_MAX = 65536, WAL_HEADER_BYTES = 32, FRAME_HEADER_BYTES = 24 };
+
+static inline uint32_t big_endian_32(const unsigned char *bytes) {
+    return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];
+}
+
+typedef struct {
+    /* The write buffer: contiguous bytes from `waiting_offset` that SQLite has written but the lower VFS has not received. */
+    unsigned char *waiting;
+    int waiting_bytes;
+    sqlite3_int64 waiting_offset;
+    /* Whether the buffer is flushed at the sync; otherwise at the end of the transaction. */
+    int gathers;
+    /* Whether the last write was the header of a non-commit frame. */
+    int is_in_frame;
+    /* A lower bound of the file size. */
+    sqlite3_int64 file_bytes;
+    /* The offset of the last read. */
+    sqlite3_int64 read_offset;
+    /* The read-ahead buffer, used only if no other connection writes the file. Valid until the next write. */
+    unsigned char *around;
+    int has_around;
+    sqlite3_int64 around_offset;
+    /* Whether this connection has written the WAL, after which it no longer rebuilds the WAL index. */
+    int is_written;
+    /* The page size in the WAL header; 0 if this connection has neither written the header nor rebuilt the index. */
+    int page_bytes;
+    /* The magic number in the WAL's header, which gives the byte order of frame checksums; 0 until it is needed or written. */
+    uint32_t magic;
+} wal_writes;
+
+typedef struct vfs_file {
+    sqlite3_file base;
+    /* The page size, once pages are known to have checksums; 0 until then, and for all other files. */
+    int page_bytes;
+    int is_main_database;
+    int is_read_only;
+    /* Main database only: see `vfs.h`. */
+    int is_sealed;
+    /* For the only writer: the write and checkpoint locks are kept once acquired. `kept_locks` has one bit for each. */
+    int keeps_locks;
+    unsigned int kept_locks;
+    /* Set during a checkpoint that will copy all frames: adjacent page writes are coalesced in `wal.waiting`. */
+    int gathers_pages;
+    /* Whether the buffered pages are index pages. */
+    int has_index_pages;
+    int is_wal;
+    /* WAL only: its main database. */
+    struct vfs_file *database;
+    wal_writes wal;
+    /* The number of bytes after which the VFS syncs by itself (0 for never), and the bytes written since the last sync. */
+    int synced_every, unsynced;
+    sqlite3_file *real; /* follows this struct, in the same allocation */
+} vfs_file;
+
+/* This VFS on top of another one. */
+typedef struct {
+    sqlite3_vfs base;
+    sqlite3_vfs *lower;
+} vfs_shim;
+
+void etclite_vfs_init(vfs_shim *shim, const char *name, sqlite3_vfs *lower);
+
+/* The `vfs_file` of a connection's database or WAL; NULL if another VFS opened it. */
+vfs_file *etclite_vfs_file(sqlite3 *db, int operation);
+extern sqlite3_vfs *etclite_system_vfs;
+
+/* page_checksum.c: reading and writing a database file. */
+int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
+int etclite_page_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
+/* Turns a page from the form that SQLite sees into the stored form. `number` counts from 1. */
+void etclite_page_encode(const vfs_file *database, unsigned char *page, uint32_t number);
+/* Verifies a stored page and turns it into the form that SQLite sees. */
+int etclite_page_decode(vfs_file *database, unsigned char *page, uint32_t number);
+/* Called with each page from a WAL that is not known to be sealed: page 1 tells whether it is. */
+int etclite_page_inspect(vfs_file *database, unsigned char *page, int bytes);
+
+/* wal_checksum.c: reading and writing a WAL, with page checksums if its database is sealed. */
+int etclite_wal_checksum_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
+int etclite_wal_checksum_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
+
+/* wal.c: buffered reading and writing of a WAL. */
+int etclite_wal_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
+int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
+/* Read and overwrite bytes that SQLite has written, which may still be in the write buffer. */
+int etclite_wal_peek(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
+int etclite_wal_patch(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
+/* Buffers a write and coalesces it with adjacent ones. It may not reach the file until `etclite_wal_flush`. */
+int etclite_write_gathered(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
+/* Writes out the buffer. Must precede any other operation on the file. */
+int etclite_wal_flush(vfs_file *file);
+void etclite_wal_free(vfs_file *file);
+int etclite_wal_lock(vfs_file *file, int offset, int count, int flags);
+void etclite_wal_give_locks_back(vfs_file *file);
+
+#endif

@@ -1,0 +1,154 @@
+/* The SQLite file methods. Database and WAL I/O goes to the checksum and buffering code, everything else to the lower VFS. */
+#include <pthread.h>
+#include <string.h>
+
+#include "internal.h"
+
+sqlite3_vfs *etclite_system_vfs;
+static vfs_shim vfs;
+static pthread_once_t registered = PTHREAD_ONCE_INIT;
+static int registration_result;
+
+#define FILE_OF(base) ((vfs_file *)(base))
+#define REAL(base) (FILE_OF(base)->real)
+
+/* Data still buffered when a WAL is closed belongs to an uncommitted transaction, and is discarded. */
+static int file_close(sqlite3_file *base) {
+    etclite_wal_free(FILE_OF(base));
+    return REAL(base)->pMethods->xClose(REAL(base));
+}
+static int file_read(sqlite3_file *base, void *buffer, int amount, sqlite3_int64 offset) {
+    vfs_file *file = FILE_OF(base);
+    if (file->is_wal) return etclite_wal_checksum_read(file, buffer, amount, offset);
+    return file->is_main_database ? etclite_page_read(file, buffer, amount, offset) : file->real->pMethods->xRead(file->real, buffer, amount, offset);
+}
+static int file_sync(sqlite3_file *base, int flags) {
+    int result = etclite_wal_flush(FILE_OF(base));
+    FILE_OF(base)->unsynced = 0;
+    return result != SQLITE_OK ? result : REAL(base)->pMethods->xSync(REAL(base), flags);
+}
+static int write_any(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
+    if (file->is_wal) return etclite_wal_checksum_write(file, buffer, amount, offset);
+    return file->is_main_database ? etclite_page_write(file, buffer, amount, offset) : file->real->pMethods->xWrite(file->real, buffer, amount, offset);
+}
+static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite3_int64 offset) {
+    vfs_file *file = FILE_OF(base);
+    int result = write_any(file, buffer, amount, offset);
+    if (result != SQLITE_OK || file->synced_every == 0) return result;
+    file->unsynced += amount;
+    if (file->unsynced < file->synced_every) return SQLITE_OK;
+    /* This sync guarantees nothing, so buffered data stays buffered. */
+    file->unsynced = 0;
+    return file->real->pMethods->xSync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+}
+static int file_truncate(sqlite3_file *base, sqlite3_int64 size) {
+    int result = etclite_wal_flush(FILE_OF(base));
+    FILE_OF(base)->wal.file_bytes = FILE_OF(base)->wal.has_around = 0;
+    return result != SQLITE_OK ? result : REAL(base)->pMethods->xTruncate(REAL(base), size);
+}
+static int file_size(sqlite3_file *base, sqlite3_int64 *size) {
+    int result = etclite_wal_flush(FILE_OF(base));
+    return result != SQLITE_OK ? result : REAL(base)->pMethods->xFileSize(REAL(base), size);
+}
+static int file_lock(sqlite3_file *base, int level) { return REAL(base)->pMethods->xLock(REAL(base), level); }
+static int file_unlock(sqlite3_file *base, int level) { return REAL(base)->pMethods->xUnlock(REAL(base), level); }
+static int file_is_locked(sqlite3_file *base, int *result) { return REAL(base)->pMethods->xCheckReservedLock(REAL(base), result); }
+/* A checkpoint announces the new file size and then copies pages in order, starting with page 1, which holds the page count. A
+ * crash in between would leave a file that SQLite considers corrupt, so the file is extended first. Errors are ignored: a full
+ * disk is reported when the pages are copied. */
+static void grow(vfs_file *file, sqlite3_int64 size) {
+    static const unsigned char zeros[4096];
+    sqlite3_int64 now = 0;
+    const sqlite3_io_methods *real = file->real->pMethods;
+    if (real->xFileSize(file->real, &now) == SQLITE_OK && now < size && size >= (sqlite3_int64)sizeof zeros)
+        (void)real->xWrite(file->real, zeros, sizeof zeros, size - (sqlite3_int64)sizeof zeros);
+}
+static int file_control(sqlite3_file *base, int operation, void *argument) {
+    if (operation == SQLITE_FCNTL_SIZE_HINT && FILE_OF(base)->page_bytes != 0) grow(FILE_OF(base), *(sqlite3_int64 *)argument);
+    return REAL(base)->pMethods->xFileControl(REAL(base), operation, argument);
+}
+static int file_sector(sqlite3_file *base) { return REAL(base)->pMethods->xSectorSize(REAL(base)); }
+static int file_characteristics(sqlite3_file *base) { return REAL(base)->pMethods->xDeviceCharacteristics(REAL(base)); }
+static int file_shm_map(sqlite3_file *base, int region, int size, int extend, void volatile **memory) {
+    return REAL(base)->pMethods->xShmMap(REAL(base), region, size, extend, memory);
+}
+static int file_shm_lock(sqlite3_file *base, int offset, int count, int flags) { return etclite_wal_lock(FILE_OF(base), offset, count, flags); }
+static void file_shm_barrier(sqlite3_file *base) { REAL(base)->pMethods->xShmBarrier(REAL(base)); }
+static int file_shm_unmap(sqlite3_file *base, int remove) {
+    etclite_wal_give_locks_back(FILE_OF(base));
+    return REAL(base)->pMethods->xShmUnmap(REAL(base), remove);
+}
+
+/* Version 2 has shared memory for the WAL but no memory mapping, which would bypass the checksums. */
+static const sqlite3_io_methods methods = {
+    .iVersion = 2,
+    .xClose = file_close,
+    .xRead = file_read,
+    .xWrite = file_write,
+    .xTruncate = file_truncate,
+    .xSync = file_sync,
+    .xFileSize = file_size,
+    .xLock = file_lock,
+    .xUnlock = file_unlock,
+    .xCheckReservedLock = file_is_locked,
+    .xFileControl = file_control,
+    .xSectorSize = file_sector,
+    .xDeviceCharacteristics = file_characteristics,
+    .xShmMap = file_shm_map,
+    .xShmLock = file_shm_lock,
+    .xShmBarrier = file_shm_barrier,
+    .xShmUnmap = file_shm_unmap,
+};
+
+static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base, int flags, int *out) {
+    sqlite3_vfs *lower = ((vfs_shim *)vfs)->lower;
+    vfs_file *file = FILE_OF(base);
+    memset(file, 0, sizeof *file);
+    file->real = (sqlite3_file *)(file + 1);
+    file->is_main_database = (flags & SQLITE_OPEN_MAIN_DB) != 0;
+    file->is_read_only = (flags & SQLITE_OPEN_READONLY) != 0;
+    file->is_wal = (flags & SQLITE_OPEN_WAL) != 0;
+    if (file->is_wal) file->database = FILE_OF(sqlite3_database_file_object(name));
+    int result = lower->xOpen(lower, name, file->real, flags, out);
+    /* SQLite closes a file that has methods, even after a failed open. */
+    if (file->real->pMethods != NULL) base->pMethods = &methods;
+    return result;
+}
+
+vfs_file *etclite_vfs_file(sqlite3 *db, int operation) {
+    sqlite3_file *base = NULL;
+    int result = sqlite3_file_control(db, "main", operation, &base);
+    return result == SQLITE_OK && base != NULL && base->pMethods == &methods ? FILE_OF(base) : NULL;
+}
+
+void etclite_vfs_sync_every(sqlite3 *db, int bytes) {
+    vfs_file *files[] = {etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER), etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER)};
+    for (int i = 0; i < 2; i++)
+        if (files[i] != NULL) files[i]->synced_every = bytes;
+}
+
+void etclite_vfs_init(vfs_shim *shim, const char *name, sqlite3_vfs *lower) {
+    shim->lower = lower;
+    shim->base = *lower;
+    shim->base.pNext = NULL;
+    shim->base.zName = name;
+    shim->base.szOsFile = (int)sizeof(vfs_file) + lower->szOsFile;
+    shim->base.xOpen = vfs_open;
+}
+
+static void register_once(void) {
+    /* Memory statistics are unused, and take a global lock. */
+    sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
+    etclite_system_vfs = sqlite3_vfs_find(NULL);
+    if (etclite_system_vfs == NULL) {
+        registration_result = SQLITE_ERROR;
+        return;
+    }
+    etclite_vfs_init(&vfs, "etclite", etclite_system_vfs);
+    registration_result = sqlite3_vfs_register(&vfs.base, 0);
+}
+
+int etclite_vfs_register(void) {
+    pthread_once(&registered, register_once);
+    return registration_result;
+}

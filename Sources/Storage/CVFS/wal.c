@@ -1,0 +1,257 @@
+/* Buffered WAL I/O, checkpoint writes and locking for a database's only writer
+ * (sqlite.org/fileformat2.html#the_write_ahead_log). */
+#include <stdlib.h>
+#include <string.h>
+
+#include "internal.h"
+
+/* The size of the write buffer. SQLite's unix VFS writes at most 131,071 bytes per call, and reports a longer write as a full
+ * disk. */
+enum { GATHERED_BYTES_MAX = 120 * 1024 };
+
+enum { AROUND_BYTES = 64 * 1024, PIECE_BYTES = 64 * 1024 };
+
+enum { SMALL_COMMIT_BYTES = 2 * 1024, CACHE_PAGE_BYTES = 4096, GROWN_PAGES = 64 };
+
+/* The shared-memory locks that exclude other writers and checkpoints (sqlite.org/walformat.html#wal_locks). */
+enum { WRITE_LOCK = 0, CHECKPOINT_LOCK = 1 };
+
+/* --- Writing --- */
+
+/* True when the file is known to end before `end`; `file_bytes` is its size then. */
+static int ends_before(vfs_file *file, sqlite3_int64 end) {
+    if (end <= file->wal.file_bytes) return 0;
+    sqlite3_int64 size = 0;
+    if (file->real->pMethods->xFileSize(file->real, &size) != SQLITE_OK) return 0;
+    file->wal.file_bytes = size;
+    return size < end;
+}
+
+/* Extends the file one kernel page at a time. The kernel caches the first write to a region as one unit, and dirties all of it
+ * when any part changes. Each commit starts in the unit where the previous one ended, in every later WAL generation too. */
+static int write_new_part(vfs_file *file, const unsigned char *buffer, int bytes, sqlite3_int64 offset) {
+    while (bytes > 0) {
+        int amount = CACHE_PAGE_BYTES - (int)(offset % CACHE_PAGE_BYTES);
+        if (amount > bytes) amount = bytes;
+        int result = file->real->pMethods->xWrite(file->real, buffer, amount, offset);
+        if (result != SQLITE_OK) return result;
+        buffer += amount;
+        bytes -= amount;
+        offset += amount;
+    }
+    return SQLITE_OK;
+}
+
+/* A commit that extends the file must also sync its size, which makes a small commit a third slower. So the file is extended
+ * with zeros, which later commits overwrite. Errors are ignored: the commit that runs out of space reports a full disk. */
+static void grow_behind_commit(vfs_file *file, sqlite3_int64 end) {
+    static const unsigned char zeros[CACHE_PAGE_BYTES];
+    wal_writes *wal = &file->wal;
+    if (!ends_before(file, end + 1)) return;
+    sqlite3_int64 next = (wal->file_bytes + CACHE_PAGE_BYTES - 1) / CACHE_PAGE_BYTES * CACHE_PAGE_BYTES;
+    for (int count = 0; count < GROWN_PAGES; count++, next += CACHE_PAGE_BYTES) {
+        if (file->real->pMethods->xWrite(file->real, zeros, CACHE_PAGE_BYTES, next) != SQLITE_OK) return;
+        wal->file_bytes = next + CACHE_PAGE_BYTES;
+    }
+}
+
+int etclite_wal_flush(vfs_file *file) {
+    wal_writes *wal = &file->wal;
+    if (wal->waiting_bytes == 0) return SQLITE_OK;
+    int bytes = wal->waiting_bytes;
+    wal->waiting_bytes = wal->has_around = 0;
+    /* Also true while the log is being created and `gathers` is not set yet. */
+    int is_synced_at_commits = file->is_wal && file->synced_every == 0;
+    int result = is_synced_at_commits && ends_before(file, wal->waiting_offset + bytes)
+        ? write_new_part(file, wal->waiting, bytes, wal->waiting_offset)
+        : file->real->pMethods->xWrite(file->real, wal->waiting, bytes, wal->waiting_offset);
+    if (result == SQLITE_OK && wal->gathers && bytes <= SMALL_COMMIT_BYTES) grow_behind_commit(file, wal->waiting_offset + bytes);
+    return result;
+}
+
+static void note_header(wal_writes *wal, const unsigned char *header) {
+    uint32_t page_bytes = big_endian_32(header + 8);
+    wal->page_bytes = page_bytes <= PAGE_BYTES_MAX ? (int)page_bytes : 0;
+}
+
+static int is_buffered(const wal_writes *wal, int amount, sqlite3_int64 offset) {
+    return offset >= wal->waiting_offset && offset + amount <= wal->waiting_offset + wal->waiting_bytes;
+}
+
+static int flush_if_overlapping(vfs_file *file, int amount, sqlite3_int64 offset) {
+    const wal_writes *wal = &file->wal;
+    int overlaps = offset < wal->waiting_offset + wal->waiting_bytes && offset + amount > wal->waiting_offset;
+    return overlaps ? etclite_wal_flush(file) : SQLITE_OK;
+}
+
+int etclite_wal_peek(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
+    if (is_buffered(&file->wal, amount, offset)) {
+        memcpy(buffer, file->wal.waiting + (offset - file->wal.waiting_offset), (size_t)amount);
+        return SQLITE_OK;
+    }
+    int result = flush_if_overlapping(file, amount, offset);
+    return result != SQLITE_OK ? result : file->real->pMethods->xRead(file->real, buffer, amount, offset);
+}
+
+int etclite_wal_patch(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
+    if (is_buffered(&file->wal, amount, offset)) {
+        memcpy(file->wal.waiting + (offset - file->wal.waiting_offset), buffer, (size_t)amount);
+        return SQLITE_OK;
+    }
+    file->wal.has_around = 0;
+    int result = flush_if_overlapping(file, amount, offset);
+    return result != SQLITE_OK ? result : file->real->pMethods->xWrite(file->real, buffer, amount, offset);
+}
+
+int etclite_write_gathered(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
+    wal_writes *wal = &file->wal;
+    if (wal->waiting == NULL) {
+        wal->waiting = malloc(GATHERED_BYTES_MAX);
+        if (wal->waiting == NULL) return SQLITE_IOERR_NOMEM;
+    }
+    if (offset != wal->waiting_offset + wal->waiting_bytes || wal->waiting_bytes + amount > GATHERED_BYTES_MAX) {
+        int result = etclite_wal_flush(file);
+        if (result != SQLITE_OK) return result;
+    }
+    if (wal->waiting_bytes == 0) wal->waiting_offset = offset;
+    memcpy(wal->waiting + wal->waiting_bytes, buffer, (size_t)amount);
+    wal->waiting_bytes += amount;
+    return SQLITE_OK;
+}
+
+/* Flushes at boundaries aligned with the kernel's cache units, so that a sync during a long transaction leaves no unit to be
+ * written twice. */
+static int write_in_pieces(vfs_file *file, const unsigned char *buffer, int amount, sqlite3_int64 offset) {
+    int first = PIECE_BYTES - (int)(offset % PIECE_BYTES);
+    if (amount < first) return etclite_write_gathered(file, buffer, amount, offset);
+    int result = etclite_write_gathered(file, buffer, first, offset);
+    if (result == SQLITE_OK) result = etclite_wal_flush(file);
+    return result != SQLITE_OK || amount == first ? result : etclite_write_gathered(file, buffer + first, amount - first, offset + first);
+}
+
+/* SQLite writes each frame as a header and a page, and the system call costs more than the bytes. No reader sees a frame before
+ * its transaction's commit frame is written, and any write error aborts the transaction, so frames can be buffered until then. */
+int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
+    wal_writes *wal = &file->wal;
+    /* A header whose checksum is rewritten at commit has just been read, and no page follows it. */
+    int is_frame_header = amount == FRAME_HEADER_BYTES && offset >= WAL_HEADER_BYTES && offset != wal->read_offset;
+    wal->is_written = 1;
+    if (offset == 0 && amount == WAL_HEADER_BYTES) note_header(wal, buffer);
+    int more_follows = is_frame_header || wal->is_in_frame;
+    wal->is_in_frame = 0;
+    int result = wal->gathers ? etclite_write_gathered(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
+    if (result != SQLITE_OK) return result;
+    wal->is_in_frame = is_frame_header && big_endian_32((const unsigned char *)buffer + 4) == 0;
+    return more_follows || wal->gathers ? SQLITE_OK : etclite_wal_flush(file);
+}
+
+void etclite_wal_gather(sqlite3 *db) {
+    vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER);
+    if (file != NULL && file->is_wal) file->wal.gathers = 1;
+}
+
+/* --- Reading --- */
+
+/* Read-ahead: deleting long entries reads each of their pages, and pages of one commit are adjacent. Returns SQLITE_NOTFOUND if
+ * the read is near the end of the file or spans two blocks. */
+static int read_around(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
+    wal_writes *wal = &file->wal;
+    sqlite3_int64 start = offset / AROUND_BYTES * AROUND_BYTES;
+    if (offset + amount > start + AROUND_BYTES) return SQLITE_NOTFOUND;
+    if (start != wal->around_offset || !wal->has_around) {
+        if (wal->around == NULL) wal->around = malloc(AROUND_BYTES);
+        if (wal->around == NULL) return SQLITE_NOTFOUND;
+        int result = file->real->pMethods->xRead(file->real, wal->around, AROUND_BYTES, start);
+        wal->has_around = result == SQLITE_OK;
+        wal->around_offset = start;
+        if (result != SQLITE_OK) return result == SQLITE_IOERR_SHORT_READ ? SQLITE_NOTFOUND : result;
+    }
+    memcpy(buffer, wal->around + (offset - start), (size_t)amount);
+    return SQLITE_OK;
+}
+
+/* To rebuild the WAL index, SQLite reads the header and then all frames in sequence. It holds all locks meanwhile, and the only
+ * writer keeps them afterwards (`etclite_wal_lock`), so no other connection can invalidate the read-ahead buffer. */
+static int read_for_index(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
+    if (offset == 0) file->wal.has_around = 0;
+    int result = read_around(file, buffer, amount, offset);
+    if (result == SQLITE_NOTFOUND) result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
+    if (result == SQLITE_OK && offset == 0) note_header(&file->wal, buffer);
+    return result;
+}
+
+int etclite_wal_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
+    wal_writes *wal = &file->wal;
+    wal->read_offset = offset;
+    /* Flush only on overlap: other buffered data may be left from a rolled-back transaction. */
+    int flushed = flush_if_overlapping(file, amount, offset);
+    if (flushed != SQLITE_OK) return flushed;
+    /* A writer also reads whole frames, to recompute their checksums. */
+    if (!wal->is_written && ((offset == 0 && amount == WAL_HEADER_BYTES) || (wal->page_bytes > 0 && amount == FRAME_HEADER_BYTES + wal->page_bytes)))
+        return read_for_index(file, buffer, amount, offset);
+    if (wal->gathers && amount == wal->page_bytes) {
+        int result = read_around(file, buffer, amount, offset);
+        if (result != SQLITE_NOTFOUND) return result;
+    }
+    return file->real->pMethods->xRead(file->real, buffer, amount, offset);
+}
+
+void etclite_wal_free(vfs_file *file) {
+    free(file->wal.waiting);
+    free(file->wal.around);
+    file->wal = (wal_writes){0};
+}
+
+/* --- Checkpoints --- */
+
+/* After a complete checkpoint SQLite truncates and syncs the file, which flushes the buffer and reports errors. After a partial
+ * one it does neither, so coalescing is safe only if no reader blocks. SQLite probes each reader's lock before copying
+ * (sqlite.org/walformat.html#wal_locks). A later reader cannot block: with a single writer, it sees the latest commit. */
+void etclite_wal_gather_pages(sqlite3 *db) {
+    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    if (database != NULL) database->gathers_pages = database->kept_locks >> WRITE_LOCK & 1;
+}
+
+int etclite_wal_pages_left(sqlite3 *db) {
+    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    if (database == NULL) return 0;
+    int left = database->wal.waiting_bytes;
+    database->gathers_pages = database->wal.waiting_bytes = 0;
+    return left;
+}
+
+/* --- Locks --- */
+
+int etclite_wal_lock(vfs_file *file, int offset, int count, int flags) {
+    const sqlite3_io_methods *real = file->real->pMethods;
+    if (!file->keeps_locks || !(flags & SQLITE_SHM_EXCLUSIVE)) return real->xShmLock(file->real, offset, count, flags);
+    /* Kept locks are already held, and are not released. */
+    while (count > 0 && file->kept_locks >> offset & 1) offset++, count--;
+    if (count == 0) return SQLITE_OK;
+    int result = real->xShmLock(file->real, offset, count, flags);
+    if (result != SQLITE_OK) file->gathers_pages = 0;
+    if (result != SQLITE_OK || !(flags & SQLITE_SHM_LOCK)) return result;
+    if (offset <= CHECKPOINT_LOCK) file->kept_locks |= 1u << offset;
+    /* A connection that cannot write must not checkpoint either. */
+    if (offset == WRITE_LOCK && !(file->kept_locks >> CHECKPOINT_LOCK & 1) &&
+        real->xShmLock(file->real, CHECKPOINT_LOCK, 1, SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE) == SQLITE_OK)
+        file->kept_locks |= 1u << CHECKPOINT_LOCK;
+    return SQLITE_OK;
+}
+
+void etclite_wal_give_locks_back(vfs_file *file) {
+    for (int offset = WRITE_LOCK; offset <= CHECKPOINT_LOCK; offset++)
+        if (file->kept_locks >> offset & 1) file->real->pMethods->xShmLock(file->real, offset, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
+    file->kept_locks = 0;
+}
+
+void etclite_wal_keep_locks(sqlite3 *db, int on) {
+    vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    if (file == NULL) return;
+    file->keeps_locks = on;
+    if (on) return;
+    etclite_wal_give_locks_back(file);
+    /* From here on, other connections may write to the WAL. */
+    vfs_file *wal = etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER);
+    if (wal != NULL) wal->wal.gathers = 0;
+}

@@ -1,0 +1,151 @@
+import EtcdProto
+import Foundation
+import V2Store
+import MVCC
+
+/// An entry of etcd's Raft log, translated into etclite commands. etcd validated the request before logging it, so it is not
+/// validated again.
+package enum EntryEffect: Equatable {
+    /// A command for the v2 keys. The time is used for expiry, in nanoseconds since the Unix epoch.
+    case v2(Command, at: Int64)
+    /// Commands for etcd's internal v2 keys: members and cluster version under `/0`, users and roles under `/2`. Each successful
+    /// command also consumes a v2 index.
+    case v2System([Command])
+    /// A command for the v3 store.
+    case mvcc(MVCCCommand)
+    case nothing
+
+    init(_ entry: Etcdfiles_Entry, of path: String) throws(EtcdFormatError) {
+        guard entry.type == .normal else {
+            self = .v2System(Self.commands(try decode(entry.data, of: path)))
+            return
+        }
+        // A v2 request is usually stored without the `InternalRaftRequest` wrapper. Other entries do not decode to a known
+        // method.
+        if let request = try? Etcdfiles_Request(serializedBytes: entry.data), Self.methods.contains(request.method) {
+            self = Self.effect(of: request)
+            return
+        }
+        let request: Etcdfiles_InternalRaftRequest = try decode(entry.data, of: path)
+        if request.hasV2 {
+            self = Self.effect(of: request.v2)
+        } else if request.hasClusterVersionSet {
+            self = .v2System([Self.set("/0/version", request.clusterVersionSet.ver)])
+        } else if request.hasClusterMemberAttrSet {
+            let change = request.clusterMemberAttrSet
+            let attributes = ["name": change.memberAttributes.name]
+            self = .v2System([Self.set("/0/members/\(String(change.memberID, radix: 16))/attributes", Self.json(attributes))])
+        } else {
+            self = Self.command(request).map { .mvcc($0) } ?? .nothing
+        }
+    }
+
+    /// Translates a configuration change. A removed member moves from `/0/members` to `/0/removed_members`.
+    private static func commands(_ change: Etcdfiles_ConfChange) -> [Command] {
+        let id = String(change.nodeID, radix: 16)
+        guard change.type == .removeNode else {
+            return [set("/0/members/\(id)/raftAttributes", String(decoding: change.context, as: UTF8.self))]
+        }
+        var removal = Command(.delete, TreePath("/0/members/\(id)"))
+        (removal.isDirectory, removal.isRecursive) = (true, true)
+        return [removal, Command(.create, TreePath("/0/removed_members/\(id)"))]
+    }
+
+    private static func set(_ path: String, _ value: String) -> Command {
+        var command = Command(.set, TreePath(path))
+        command.value = Array(value.utf8)
+        return command
+    }
+
+    private static func json(_ attributes: [String: String]) -> String { (try? JSONEncoder().encode(attributes)).map { String(decoding: $0, as: UTF8.self) } ?? "{}" }
+
+    private static let methods = Set(["PUT", "POST", "DELETE", "QGET", "SYNC"].map { Data($0.utf8) })
+
+    /// Chooses the operation as etcd does in etcdserver/apply_v2.go.
+    private static func effect(of request: Etcdfiles_Request) -> EntryEffect {
+        let method = String(decoding: request.method, as: UTF8.self)
+        if method == "SYNC" { return .v2(Command(.expire, .root), at: request.time) }
+        guard method != "QGET" else { return .nothing }
+        // User keys are stored under /1.
+        let prefix = Array("/1".utf8)
+        let path = Array(request.path)
+        let isKey = path.starts(with: prefix) && (path.count == prefix.count || path[prefix.count] == UInt8(ascii: "/"))
+        var command = Command(.set, TreePath(trimming: path[(isKey ? prefix.count : 0)...]))
+        let isConditional = request.prevIndex != 0 || !request.prevValue.isEmpty
+        switch method {
+        case "POST": command.operation = .createInOrder
+        case "DELETE": command.operation = isConditional ? .compareAndDelete : .delete
+        default:
+            if request.hasPrevExist, !request.prevExist {
+                command.operation = .create
+            } else if isConditional {
+                command.operation = .compareAndSwap
+            } else if request.hasPrevExist {
+                command.operation = .update
+            }
+        }
+        let createsNode = [.set, .create, .createInOrder].contains(command.operation)
+        command.isDirectory = request.dir && (createsNode || method == "DELETE")
+        command.isRecursive = request.recursive
+        if !command.isDirectory { command.value = Array(request.val) }
+        if request.expiration != 0 { command.expiration = request.expiration }
+        if command.operation == .compareAndSwap || command.operation == .compareAndDelete {
+            command.previousValue = request.prevValue.isEmpty ? nil : Array(request.prevValue)
+            command.previousIndex = request.prevIndex
+        }
+        command.isRefresh = request.refresh && ![.create, .createInOrder].contains(command.operation)
+        return isKey ? .v2(command, at: request.time) : .v2System([command])
+    }
+
+    /// Returns nil for a request that changes no key or lease. Compactions are ignored, because history is not imported.
+    private static func command(_ request: Etcdfiles_InternalRaftRequest) -> MVCCCommand? {
+        if request.hasPut { return .operation(.put(put(request.put))) }
+        if request.hasDeleteRange { return .operation(.delete(DeleteRequest(KeyRange(key: Array(request.deleteRange.key), rangeEnd: Array(request.deleteRange.rangeEnd))))) }
+        if request.hasTxn { return .operation(.txn(txn(request.txn))) }
+        if request.hasLeaseGrant {
+            // The log has the TTL as the client sent it. etcd rejects a TTL that is too long, and raises one that is too short.
+            let seconds = request.leaseGrant.ttl
+            return seconds > 9_000_000_000 ? nil : .grant(lease: request.leaseGrant.id, seconds: max(seconds, 1))
+        }
+        return request.hasLeaseRevoke ? .revoke(leases: [request.leaseRevoke.id], isExpiry: false) : nil
+    }
+
+    private static func put(_ message: Etcdserverpb_PutRequest) -> PutRequest {
+        var request = PutRequest(key: Array(message.key), value: Array(message.value))
+        (request.lease, request.keepsValue, request.keepsLease) = (message.lease, message.ignoreValue, message.ignoreLease)
+        return request
+    }
+
+    private static func txn(_ message: Etcdserverpb_TxnRequest) -> Txn {
+        Txn(compares: message.compare.map(compare), success: message.success.compactMap(operation), failure: message.failure.compactMap(operation))
+    }
+
+    /// Drops range operations, because their results are not needed.
+    private static func operation(_ message: Etcdserverpb_RequestOp) -> MVCC.Operation? {
+        switch message.request {
+        case .requestPut(let request)?: .put(put(request))
+        case .requestDeleteRange(let request)?: .delete(DeleteRequest(KeyRange(key: Array(request.key), rangeEnd: Array(request.rangeEnd))))
+        case .requestTxn(let request)?: .txn(txn(request))
+        case .requestRange?, nil: nil
+        }
+    }
+
+    private static func compare(_ message: Etcdserverpb_Compare) -> Compare {
+        let subject: Compare.Subject =
+            switch message.target {
+            case .create: .created(message.createRevision)
+            case .mod: .modified(message.modRevision)
+            case .value: .value(Array(message.value))
+            case .lease: .lease(message.lease)
+            case .version, .UNRECOGNIZED: .version(message.version)
+            }
+        let relation: Compare.Relation =
+            switch message.result {
+            case .greater: .greater
+            case .less: .less
+            case .notEqual: .notEqual
+            case .equal, .UNRECOGNIZED: .equal
+            }
+        return Compare(KeyRange(key: Array(message.key), rangeEnd: Array(message.rangeEnd)), relation, subject)
+    }
+}

@@ -1,0 +1,70 @@
+import Foundation
+import Glibc
+
+/// A read-only file with bounds-checked random access.
+final class InputFile {
+    let path: String
+    let bytes: Int
+    private let descriptor: Int32
+
+    init(_ path: String) throws(EtcdFormatError) {
+        // Without O_NONBLOCK, opening a FIFO would block until it has a writer.
+        descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        var info = stat()
+        guard descriptor >= 0, fstat(descriptor, &info) == 0 else {
+            let reason = String(cString: strerror(errno)).lowercased()
+            if descriptor >= 0 { close(descriptor) }
+            throw .unreadable(file: path, reason: reason)
+        }
+        (self.path, bytes) = (path, Int(info.st_size))
+    }
+
+    deinit { close(descriptor) }
+
+    /// Returns the sorted names of the files in `directory` that have the suffix.
+    static func names(in directory: String, endingIn suffix: String) throws(EtcdFormatError) -> [String] {
+        do {
+            return try FileManager.default.contentsOfDirectory(atPath: directory).filter { $0.hasSuffix(suffix) }.sorted()
+        } catch {
+            throw .unreadable(file: directory, reason: access(directory, R_OK | X_OK) == 0 ? "it is not a directory" : String(cString: strerror(errno)).lowercased())
+        }
+    }
+
+    /// Takes a shared lock. Returns false if another process holds an exclusive lock.
+    func lock() -> Bool { flock(descriptor, LOCK_SH | LOCK_NB) == 0 || errno != EWOULDBLOCK }
+
+    func read(at offset: Int, count: Int) throws(EtcdFormatError) -> [UInt8] {
+        guard offset >= 0, count >= 0, offset <= bytes, count <= bytes - offset else {
+            throw .corrupt(file: path, location: "offset \(offset)", reason: "unexpected end of file after \(bytes) bytes")
+        }
+        var (filled, code) = (0, Int32(0))
+        let read = [UInt8](unsafeUninitializedCapacity: count) { buffer, initialised in
+            while filled < count {
+                let bytesRead = pread(descriptor, buffer.baseAddress.map { $0 + filled }, count - filled, off_t(offset + filled))
+                if bytesRead > 0 { filled += bytesRead } else if bytesRead == 0 || errno != EINTR {
+                    code = bytesRead == 0 ? 0 : errno
+                    break
+                }
+            }
+            initialised = filled
+        }
+        guard filled == count else {
+            throw .unreadable(file: path, reason: code == 0 ? "the file was truncated while being read" : String(cString: strerror(code)).lowercased())
+        }
+        return read
+    }
+}
+
+extension ArraySlice<UInt8> {
+    /// Reads a little-endian integer, as bbolt writes them. Returns nil if it is out of bounds.
+    func littleEndian<Value: FixedWidthInteger>(at offset: Int, as _: Value.Type = Value.self) -> Value? {
+        let size = MemoryLayout<Value>.size
+        guard offset >= 0, offset <= count - size else { return nil }
+        return self[(startIndex + offset)..<(startIndex + offset + size)].reversed().reduce(0) { $0 << 8 | Value(truncatingIfNeeded: $1) }
+    }
+
+    /// Reads a big-endian integer, as etcd writes revisions. Returns nil if it is out of bounds.
+    package func bigEndian<Value: FixedWidthInteger>(at offset: Int, as _: Value.Type = Value.self) -> Value? {
+        littleEndian(at: offset).map { Value(bigEndian: Value(littleEndian: $0)) }
+    }
+}

@@ -1,0 +1,105 @@
+import EtcdProto
+import MVCC
+
+/// A reader for etcd's v3 database: `member/snap/db`, or a snapshot, which is a copy of that file.
+package struct MVCCDatabase {
+    private let file: BoltFile
+    package var path: String { file.path }
+    /// etcd's consistent index: the last log entry that is known to be applied to the database.
+    package let applied: UInt64
+    /// True if v3 authentication was enabled.
+    package let isAuthEnabled: Bool
+    package let hasAlarms: Bool
+    package let leases: [(id: Int64, seconds: Int64)]
+
+    /// Opens the database. Throws if a running etcd holds its lock.
+    package init(_ path: String) throws(EtcdFormatError) {
+        file = try BoltFile(path)
+        applied = try file.value(of: "consistent_index", in: "meta")?.bigEndian(at: 0) ?? 0
+        isAuthEnabled = try file.value(of: "authEnabled", in: "auth")?.first == 1
+        var alarms = try file.pairs(in: "alarm")
+        hasAlarms = try alarms.next() != nil
+        var pairs = try file.pairs(in: "lease")
+        var leases: [(id: Int64, seconds: Int64)] = []
+        while let pair = try pairs.next() {
+            let lease: Etcdfiles_Lease = try decode(pair.value, of: path)
+            leases.append((lease.id, lease.ttl))
+        }
+        self.leases = leases
+    }
+
+    /// Returns true if the file is in bbolt format.
+    package static func isDatabaseFile(_ path: String) -> Bool { BoltFile.isBoltFile(path) }
+
+    /// Returns the current state of each key. The file holds every change since the last compaction in revision order, so this
+    /// takes two passes.
+    package func keys() throws(EtcdFormatError) -> KeyIterator { try KeyIterator(file, leases: Set(leases.map(\.id))) }
+
+    /// Iterates over the live keys in revision order, ending with every change of the latest revision. A deletion has version 0.
+    ///
+    /// An imported store is compacted at its latest revision, and a watch that starts there must still receive all events of that
+    /// revision.
+    package struct KeyIterator {
+        /// The latest revision, even if it was a deletion.
+        package private(set) var revision: Int64
+        private var changes: ChangeIterator
+        private var latestChanges: [[UInt8]: ChangeIterator.ChangeKey] = [:]
+        private let leases: Set<Int64>
+
+        fileprivate init(_ file: BoltFile, leases: Set<Int64>) throws(EtcdFormatError) {
+            // Compaction may have removed the latest change.
+            revision = try file.value(of: "scheduledCompactRev", in: "meta")?.bigEndian(at: 0) ?? 0
+            self.leases = leases
+            changes = try ChangeIterator(file)
+            while let (changeKey, change) = try changes.next() {
+                latestChanges[Array(change.key)] = changeKey.isDeletion ? nil : changeKey
+                revision = max(revision, changeKey.revision)
+            }
+            guard 0...Int64.max / 2 ~= revision else { throw .corrupt(file: file.path, location: "bucket key", reason: "revision \(revision) is out of range") }
+            changes = try ChangeIterator(file)
+        }
+
+        package mutating func next() throws(EtcdFormatError) -> KeyValue? {
+            while let (changeKey, change) = try changes.next() {
+                let key = Array(change.key)
+                guard latestChanges[key] == changeKey || changeKey.revision == revision else { continue }
+                // The marker of a revision bump is not an event.
+                if changeKey.isDeletion, key.isEmpty { continue }
+                if changeKey.isDeletion { return KeyValue(key: key, modified: revision) }
+                return KeyValue(
+                    key: key, value: Array(change.value), created: change.createRevision, modified: change.modRevision, version: change.version,
+                    lease: leases.contains(change.lease) ? change.lease : 0)
+            }
+            return nil
+        }
+    }
+
+    fileprivate struct ChangeIterator {
+        /// The bbolt key of a change: the revision, `_`, the sub-revision, and a trailing `t` for a tombstone.
+        struct ChangeKey: Equatable {
+            let revision: Int64
+            let subRevision: Int64
+            let isDeletion: Bool
+        }
+
+        private let path: String
+        private var pairs: BoltFile.Cursor
+
+        init(_ file: BoltFile) throws(EtcdFormatError) { (path, pairs) = (file.path, try file.pairs(in: "key")) }
+
+        mutating func next() throws(EtcdFormatError) -> (ChangeKey, Mvccpb_KeyValue)? {
+            guard let pair = try pairs.next() else { return nil }
+            guard let revision: Int64 = pair.key.bigEndian(at: 0), let subRevision: Int64 = pair.key.bigEndian(at: 9) else {
+                throw .corrupt(file: path, location: "bucket key", reason: "a key of \(pair.key.count) bytes is not a valid revision")
+            }
+            // `etcdutl snapshot restore --bump-revision` writes an empty value, which only advances the revision.
+            let isDeletion = pair.key.count > 17 || pair.value.isEmpty
+            let change: Mvccpb_KeyValue = try decode(pair.value, of: path)
+            let numbers = [change.createRevision, change.modRevision, change.version]
+            guard isDeletion || numbers.allSatisfy({ 1...Int64.max / 2 ~= $0 }) else {
+                throw .corrupt(file: path, location: "bucket key, revision \(revision)", reason: "a revision or version is out of range")
+            }
+            return (ChangeKey(revision: revision, subRevision: subRevision, isDeletion: isDeletion), change)
+        }
+    }
+}

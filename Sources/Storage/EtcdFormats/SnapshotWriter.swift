@@ -1,0 +1,56 @@
+import EtcdProto
+import Foundation
+import MVCC
+
+/// Writes the MVCC store, with its history and leases, as a snapshot that etcd's tools can read and restore. The snapshot has no
+/// members, users or alarms; a restore creates the members.
+package struct SnapshotWriter {
+    private var file = BoltFileWriter()
+    private var revision: Int64 = 0
+    /// The position of the most recently added change within `revision`.
+    private var subRevision: Int64 = 0
+    private static let chunkBytes = 1 << 20
+
+    /// The buckets that etcd creates at its first start, in name order, before and after `key` and `lease`.
+    private static let (bucketsBefore, bucketsAfter) = (["alarm", "auth", "authRoles", "authUsers", "cluster"], ["members", "members_removed", "meta"])
+
+    package init() { for name in Self.bucketsBefore { file.endBucket(name) } }
+
+    /// Adds the next change. Changes must be added in the order in which they were made.
+    ///
+    /// - Returns: The bytes to append to the file now, usually none.
+    package mutating func add(_ state: KeyValue, isDeletion: Bool) throws(EtcdFormatError) -> [UInt8] {
+        subRevision = state.modified == revision ? subRevision + 1 : 0
+        revision = state.modified
+        var change = Mvccpb_KeyValue()
+        change.key = Data(state.key)
+        if !isDeletion {
+            (change.createRevision, change.modRevision, change.version, change.lease) = (state.created, state.modified, state.version, state.lease)
+            change.value = Data(state.value)
+        }
+        file.put(Self.changeKey(revision, subRevision) + (isDeletion ? [UInt8(ascii: "t")] : []), try encode(change))
+        return file.outputBytes > Self.chunkBytes ? file.takeOutput() : []
+    }
+
+    /// - Parameter compacted: The compaction revision, before which reads are rejected; 0 if the store was never compacted.
+    /// - Returns: The bytes to append to the file, and the bytes that then overwrite its start.
+    package mutating func finish(leases: [(id: Int64, seconds: Int64)], compacted: Int64) throws(EtcdFormatError) -> (end: [UInt8], beginning: [UInt8]) {
+        file.endBucket("key")
+        for (id, seconds) in leases.sorted(by: { UInt64(bitPattern: $0.id) < UInt64(bitPattern: $1.id) }) {
+            var lease = Etcdfiles_Lease()
+            (lease.id, lease.ttl) = (id, seconds)
+            file.put(id.bigEndianBytes, try encode(lease))
+        }
+        file.endBucket("lease")
+        for name in Self.bucketsAfter {
+            if name == "meta", compacted > 0 {
+                for key in ["finishedCompactRev", "scheduledCompactRev"] { file.put(Array(key.utf8), Self.changeKey(compacted, 0)) }
+            }
+            file.endBucket(name)
+        }
+        let beginning = file.finish()
+        return (file.takeOutput(), beginning)
+    }
+
+    private static func changeKey(_ revision: Int64, _ subRevision: Int64) -> [UInt8] { revision.bigEndianBytes + [UInt8(ascii: "_")] + subRevision.bigEndianBytes }
+}

@@ -1,0 +1,97 @@
+import Glibc
+import Storage
+
+/// Creates and verifies backups. A backup is a single file that the `sqlite3` shell can open.
+package enum Backup {
+    /// Copies the committed state of a data directory to a new file. A server may be running on the directory.
+    ///
+    /// - Parameter onOmittedTail: Called when the log has entries that the backup does not include.
+    package static func make(
+        of path: String, to file: String, progress: ProgressReport? = nil, onOmittedTail: (UncommittedTail) -> Void = { _ in }
+    ) throws(RecoveryError) -> BackupManifest {
+        try requireNotDiverged(ReadOnlyOpen.directory(path))
+        let reader = try ReadOnlyOpen.reader(path)
+        let manifest = try mappingStorageErrors { () throws(StorageError) in try BackupFile.make(of: reader, to: file, progress: progress) }
+        if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) { onOmittedTail(tail) }
+        return manifest
+    }
+
+    /// Creates a backup from `tree.db` alone, for a directory whose log is unreadable. The latest changes may be missing; the
+    /// manifest records the applied index.
+    package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil) throws(RecoveryError) -> BackupManifest {
+        let directory = try ReadOnlyOpen.directory(path)
+        try requireNotDiverged(directory)
+        return try mappingStorageErrors { () throws(StorageError) in try BackupFile.make(ofStateIn: directory, to: file, progress: progress) }
+    }
+
+    /// Verifies a backup against its manifest, and returns the manifest and the latest revision.
+    package static func inspect(of file: String) throws(RecoveryError) -> (manifest: BackupManifest, revision: Int64) {
+        try ReadOnlyOpen.validateBackupFile(file)
+        return try mappingStorageErrors { () throws(StorageError) in try BackupFile.inspect(at: file) }
+    }
+
+    /// A backup does not carry the divergence marker, so a restore would serve the wrong state as healthy.
+    private static func requireNotDiverged(_ directory: DataDirectory) throws(RecoveryError) {
+        guard DivergenceMarker.exists(in: directory) else { return }
+        throw .rejected(
+            "the state in \(directory.path) differs from the majority's; back up another member, "
+                + "or remove \(DivergenceMarker.path(in: directory)) to accept this state")
+    }
+}
+
+extension UncommittedTail {
+    /// The note that a command prints when its result omits these entries.
+    package var omissionNotice: String {
+        "\(self): omitted, but acknowledged writes may be among them. To include those, run this command again while the member "
+            + "is running with a quorum or, if the cluster is lost, after starting it with --force-new-cluster"
+    }
+}
+
+/// A backup streamed from a running server. It is written to `PATH.partial`, verified, and then renamed.
+package final class IncomingBackup {
+    private let path: String
+    private let partial: String
+    private let isReplacing: Bool
+    private var descriptor: Int32
+
+    /// - Parameter isReplacing: Allows `path` to exist. The old file stays until the new one is verified.
+    package init(to path: String, isReplacing: Bool = false) throws(RecoveryError) {
+        (self.path, self.isReplacing) = (path, isReplacing)
+        partial = path + ".partial"
+        guard isReplacing || FileOperations.kind(path) == nil else { throw .rejected("\(path) already exists; choose another name") }
+        let partial = partial
+        try mappingStorageErrors { () throws(StorageError) in try FileOperations.remove(partial) }
+        descriptor = open(partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else { throw .inaccessible("cannot create \(partial): \(FileOperations.errorText(errno))") }
+    }
+
+    deinit { abandon() }
+
+    package func append(_ bytes: [UInt8]) throws(RecoveryError) {
+        try mappingStorageErrors { () throws(StorageError) in
+            try FileOperations.writeAll(bytes[...], to: descriptor, name: partial)
+        }
+    }
+
+    /// Verifies the file and renames it to its final name.
+    ///
+    /// - Parameter stateHash: The state hash that the server announced, if any.
+    package func finish(stateHash: String? = nil) throws(RecoveryError) -> BackupManifest {
+        close(descriptor)
+        descriptor = -1
+        do {
+            return try BackupFile.verifyAndRename(partial, as: path, isReplacing: isReplacing, stateHash: stateHash)
+        } catch {
+            try? FileOperations.remove(partial)
+            throw RecoveryError(error)
+        }
+    }
+
+    /// Removes the partial file. Does nothing after `finish`.
+    package func abandon() {
+        guard descriptor >= 0 else { return }
+        close(descriptor)
+        descriptor = -1
+        try? FileOperations.remove(partial)
+    }
+}

@@ -1,0 +1,65 @@
+import V2Store
+import Raft
+import Storage
+
+/// Offline compaction: copies a data directory with the same identity and state, but without the applied log entries.
+package enum Compaction {
+    package struct Report: Sendable {
+        package let directory: String
+        package let state: StateMetadata
+        /// The number of log entries that the source has and the new directory does not.
+        package let compactedEntries: UInt64
+        /// Entries that the new log retains without applying them.
+        package let uncommittedTail: UncommittedTail?
+        package let bytesBefore: Int
+        package let bytesAfter: Int
+    }
+
+    /// Applies the log up to the commit index and compacts it there.
+    ///
+    /// Later entries, the term and the vote are copied unchanged, because only the cluster can decide whether those entries
+    /// commit. The state hash is computed in both the source and the copy.
+    package static func run(
+        _ path: String, into new: String, progress: ProgressReport? = nil
+    ) throws(RecoveryError) -> Report {
+        let directory = try ReadOnlyOpen.directory(path)
+        let source = try mappingStorageErrors { () throws(StorageError) in
+            try ReadOnlyOpen.requireStopped(directory)
+            return try DirectoryReader(directory)
+        }
+        let built = try DirectoryBuilder.build(
+            new,
+            { (target: DataDirectory) throws(StorageError) in
+                let before = try StateSummary(source.stateReader) { progress?("reading the state database", UInt64($0), nil) }
+                try before.require(source.stateReader.state(), file: directory.stateDatabase)
+                let expected = try source.currentState(progress).state
+                if source.hasStateDatabase { try StateCopy.make(of: directory, to: target.stateDatabase) }
+                let state = try StateCopy.catchUp(
+                    target.stateDatabase, with: source.log, upTo: source.committed, historyEvents: source.historyEvents,
+                    progress: progress)
+                Failpoint.hit("compact.tree-made")
+                try ReadOnlyOpen.requireStopped(directory)
+                guard state == expected else {
+                    throw .corrupted(
+                        file: target.stateDatabase, location: "table state, state_hash",
+                        reason: "found \(state.hash.hex) in the copy, but \(expected.hash.hex) in the source")
+                }
+                try LogCopy.make(
+                    of: source.log, after: source.log.link(at: source.committed), upTo: source.tail.position.index,
+                    to: target.log, origin: source.log.identity.origin, progress: progress)
+                try LogCopy.shrink(target.log)
+                try DivergenceMarker.carryOver(from: directory, to: target)
+                return state
+            }, beforeRename: { Failpoint.hit("compact.before-rename") })
+        return Report(
+            directory: new, state: built, compactedEntries: source.entryCount - (source.uncommittedTail?.count ?? 0),
+            uncommittedTail: source.uncommittedTail, bytesBefore: totalSize(directory.path), bytesAfter: totalSize(new))
+    }
+
+    private static func totalSize(_ path: String) -> Int {
+        let directory = DataDirectory(path: path)
+        return [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"].reduce(0) {
+            $0 + (FileOperations.size($1) ?? 0)
+        }
+    }
+}

@@ -1,0 +1,112 @@
+import V2Store
+import Raft
+import Storage
+import Codec
+
+/// The identity and state of a data directory, after applying in memory the entries that are known to be committed.
+package struct DirectoryStatus: Sendable {
+    package struct File: Sendable {
+        package let name: String
+        package let bytes: Int
+    }
+
+    package let path: String
+    package let identity: Identity
+    package let members: [Member]
+    package let clusterVersion: String
+    package let holder: DataDirectory.LockHolder
+
+    package let term: Term
+    /// A lower bound on the commit index, derived from the files.
+    package let commit: Index
+    package let uncommittedTail: UncommittedTail?
+    /// The first index in the log; nil if the log is empty.
+    package let first: Index?
+    package let last: Index
+    /// The applied index of `tree.db`.
+    package let stored: Index
+    /// The position of the entry at the commit index.
+    package let applied: LogPosition
+    /// The v2 index at the commit index.
+    package let keysIndex: UInt64
+    /// The MVCC revisions at the commit index. `keys` and `leases` also describe the MVCC store at that index.
+    package let revisions: MVCCCounters
+    package let keys: Int64
+    package let leases: Int
+    package let stateHash: StateHash
+    /// The timestamp of the latest entry that has one, in nanoseconds since the Unix epoch.
+    package let lastTime: Int64?
+
+    package let nodes: UInt64
+    package let directories: UInt64
+    package let entries: UInt64
+    package let events: UInt64
+    package let files: [File]
+    package let logSchema: Int
+    package let treeSchema: Int
+
+    package init(_ path: String, progress: ProgressReport? = nil) throws(RecoveryError) {
+        let reader = try ReadOnlyOpen.reader(path)
+        let directory = reader.directory
+        self.path = directory.path
+        holder = directory.lockHolder
+        identity = reader.log.identity
+        term = max(reader.log.hardState.term, reader.tail.position.term)
+        commit = reader.committed
+        uncommittedTail = reader.uncommittedTail
+        entries = reader.entryCount
+        first = entries == 0 ? nil : reader.log.compactionPoint.position.index.next
+        last = reader.tail.position.index
+        let found = try mappingStorageErrors { () throws(StorageError) in
+            let stored = try reader.stateReader.state().applied.index
+            let current = try reader.currentState(progress)
+            return (
+                stored: stored, current: current, counts: try DirectoryStatus.countNodes(reader, current),
+                events: UInt64(current.history.count), keys: try current.keyCount(), time: try reader.newestTime(),
+                schemas: try reader.schemas()
+            )
+        }
+        let state = found.current.state
+        stored = found.stored
+        applied = state.applied
+        keysIndex = state.keysIndex
+        revisions = state.revisions
+        keys = found.keys
+        leases = found.current.leases.count
+        stateHash = state.hash
+        lastTime = found.time ?? (state.time == 0 ? nil : state.time)
+        members = found.current.members
+        clusterVersion = found.current.clusterVersion
+        (nodes, directories) = found.counts
+        events = found.events
+        (logSchema, treeSchema) = found.schemas
+        files = [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"].compactMap { file in
+            FileOperations.size(file).map { File(name: String(file.dropFirst(directory.path.count + 1)), bytes: $0) }
+        }
+    }
+
+    /// Counts v2 nodes and directories. SQLite counts them if the write buffer is empty; otherwise a scan merges the stored nodes
+    /// with the buffered changes.
+    private static func countNodes(
+        _ reader: DirectoryReader, _ current: StateMachine
+    ) throws(StorageError) -> (UInt64, UInt64) {
+        let buffer = current.tree.table.active
+        var (nodes, directories) = try reader.stateReader.counts()
+        guard !buffer.isEmpty else { return (nodes, directories) }
+        (nodes, directories) = (0, 0)
+        let newest = buffer.latestChanges
+        let touched = Set(newest.map(\.path))
+        try reader.stateReader.visitAllNodes { (path: TreePath, node: TreeNode) throws(StorageError) in
+            if !touched.contains(path), !buffer.isCleared(path) {
+                nodes += 1
+                directories += node.isDirectory ? 1 : 0
+            }
+            return true
+        }
+        for case let node? in newest.map(\.node) {
+            nodes += 1
+            directories += node.isDirectory ? 1 : 0
+        }
+        return (nodes, directories)
+    }
+}

@@ -1,0 +1,145 @@
+import EtcdFormats
+import V2Store
+import Raft
+import Storage
+
+/// Converts etcd's data into an etclite backup: v2 keys with their indexes, and v3 keys with their revisions, versions and
+/// leases.
+///
+/// A data directory provides both stores; a snapshot provides only the v3 store. History is not imported. Users and roles are not
+/// imported either, because etclite does not support etcd's password hash.
+struct EtcdImport {
+    private let database: MVCCDatabase?
+    private let snapshot: LatestSnapshot?
+    private let log: EtcdWAL?
+
+    /// Returns true if `path` is an etcd data directory or snapshot.
+    static func isEtcdData(_ path: String) -> Bool {
+        FileOperations.isDirectory(path) ? FileOperations.exists(path + "/member/snap") : MVCCDatabase.isDatabaseFile(path)
+    }
+
+    /// - Parameter skipsDigest: Accepts a snapshot without verifying its SHA-256 digest.
+    init(_ path: String, skipsDigest: Bool) throws(StorageError) {
+        (database, snapshot, log) = try mappingFormatErrors { () throws(EtcdFormatError) in
+            guard FileOperations.isDirectory(path) else {
+                if !skipsDigest { try SnapshotDigest.verify(path) }
+                return (try MVCCDatabase(path), nil, nil)
+            }
+            let snapshots = path + "/member/snap"
+            let snapshot = try LatestSnapshot(snapshots)
+            return (try Self.database(in: snapshots, for: snapshot), snapshot, try EtcdWAL(path + "/member/wal", after: snapshot.index))
+        }
+    }
+
+    /// Opens the v3 database. Returns nil if the etcd member never served the v3 API.
+    private static func database(in directory: String, for snapshot: LatestSnapshot) throws(EtcdFormatError) -> MVCCDatabase? {
+        guard FileOperations.exists(directory + "/db") else { return nil }
+        let database = try MVCCDatabase(directory + "/db")
+        guard database.applied < snapshot.index else { return database }
+        // The member received a snapshot from the leader, but has not yet replaced `db` with it.
+        let digits = String(snapshot.index, radix: 16)
+        let received = "\(directory)/\(String(repeating: "0", count: 16 - digits.count))\(digits).snap.db"
+        guard FileOperations.exists(received) else {
+            throw .rejected("\(directory)/db is older than the snapshots in the same directory, so the copy is inconsistent. Copy the directory while etcd is stopped")
+        }
+        return try MVCCDatabase(received)
+    }
+
+    /// Information about the source that is not part of the backup.
+    struct Outcome {
+        /// The name of the member that owned the directory, as recorded in the cluster's membership.
+        let name: String?
+        let peerURLs: [String]
+        /// The number of members in the etcd cluster; 0 for a snapshot.
+        let memberCount: Int
+        /// Warnings for the operator.
+        let notices: [String]
+    }
+
+    func write(to file: String) throws(StorageError) -> Outcome {
+        let identity = Identity(member: MemberID(log?.node ?? 0), cluster: MemberID(log?.cluster ?? 0), origin: "etcd")
+        var systemKeys = V2SystemKeys()
+        var applied = LogPosition(
+            index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)), term: Term(snapshot?.term ?? 0))
+        _ = try BackupFile.make(to: file, identity: identity) { (new: StateImport) throws(StorageError) in
+            let keys = TreePath("/1")
+            for (path, node) in snapshot?.store?.nodes ?? [] {
+                if path.isBelow(keys) {
+                    try new.add(node, at: TreePath(clean: Array(path.bytes.dropFirst(keys.bytes.count))))
+                } else if path != keys {
+                    systemKeys.add(node, at: path)
+                }
+            }
+            new.advance(toIndex: snapshot?.store?.index ?? 0)
+            if let database {
+                for lease in database.leases { new.grant(lease: lease.id, seconds: lease.seconds) }
+                var keys = try mappingFormatErrors { () throws(EtcdFormatError) in try database.keys() }
+                while let key = try mappingFormatErrors({ () throws(EtcdFormatError) in try keys.next() }) { try new.add(key) }
+                new.advance(toRevision: keys.revision)
+            }
+            if let log { try applyCommitted(log, to: new, &systemKeys, &applied) }
+            try new.finish(at: applied)
+        }
+        var notices: [String] = []
+        if database?.isAuthEnabled == true || systemKeys.isAuthEnabled {
+            notices.append(
+                "authentication was enabled in etcd, but users and roles are not imported, so every client has full access; "
+                    + "recreate them and enable authentication before exposing the client port")
+        }
+        if let log, log.count > 0,
+            let tail = UncommittedTail(committed: applied.index, last: Index(log.position(of: log.count - 1).index))
+        {
+            notices.append(
+                "\(tail): omitted, but acknowledged writes may be among them. To include those, start the etcd cluster, "
+                    + "stop it with SIGTERM, and import again")
+        }
+        let member = log.map { systemKeys.member($0.node) }
+        return Outcome(
+            name: member?.name, peerURLs: member?.peerURLs ?? [], memberCount: systemKeys.memberCount, notices: notices)
+    }
+
+    /// Applies the entries that are known to be committed, as etcd does at startup. etcd persists its v2 store only in snapshots,
+    /// and its v3 store may lack the last writes before a crash.
+    ///
+    /// - Parameter applied: The last entry that either store contains. Advances as entries are applied.
+    private func applyCommitted(
+        _ log: EtcdWAL, to new: StateImport, _ systemKeys: inout V2SystemKeys, _ applied: inout LogPosition
+    ) throws(StorageError) {
+        let committed = max(log.commit, applied.index.value)
+        for offset in 0..<log.count {
+            let position = log.position(of: offset)
+            // A single voter commits an entry by persisting it.
+            guard position.index <= committed || systemKeys.isOnlyVoter(log.node) else { return }
+            applied = LogPosition(index: max(applied.index, Index(position.index)), term: max(applied.term, Term(position.term)))
+            let (index, effect) = try mappingFormatErrors { () throws(EtcdFormatError) in try log.effect(of: offset) }
+            switch effect {
+            case .v2(let command, let time):
+                // Since version 3.5, etcd rejects a TTL update of a directory.
+                if command.operation == .update, systemKeys.isVersion35OrLater, try new.isDirectory(command.path) { continue }
+                try new.apply(command, at: time)
+            case .v2System(let commands): for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
+            case .mvcc(let command):
+                guard let database, index > database.applied else { continue }
+                // The log also contains requests that etcd rejected for lack of permission or space.
+                if case .grant = command, !database.hasAlarms {} else if database.isAuthEnabled || database.hasAlarms {
+                    throw .rejected(
+                        "\(database.path) does not contain the last entries of the WAL, and only etcd can determine whether they were rejected: "
+                            + "start etcd again, change any key with `ETCDCTL_API=3 etcdctl put`, stop it, and retry")
+                }
+                try new.apply(command)
+            case .nothing: break
+            }
+        }
+    }
+}
+
+/// Runs `body` and converts an `EtcdFormatError` to a `StorageError`.
+func mappingFormatErrors<Value>(_ body: () throws(EtcdFormatError) -> Value) throws(StorageError) -> Value {
+    do { return try body() } catch {
+        switch error {
+        case .unreadable: throw .failed(error.description)
+        case .corrupt(let file, let location, let reason): throw .corrupted(file: file, location: location, reason: reason)
+        case .rejected(let text): throw .rejected(text)
+        }
+    }
+}

@@ -1,0 +1,82 @@
+import Glibc
+import Raft
+import Storage
+
+/// Validates and opens data directories and backups for read-only access.
+package enum ReadOnlyOpen {
+    /// Returns the data directory at `path`.
+    ///
+    /// - Throws: `inaccessible` if the directory is missing or unreadable; `rejected` if it is not an etclite data directory.
+    package static func directory(_ path: String) throws(RecoveryError) -> DataDirectory {
+        guard FileOperations.exists(path) else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
+        guard FileOperations.isDirectory(path) else { throw .inaccessible("\(path) is not a directory") }
+        let directory = DataDirectory(path: path)
+        for checkedPath in [path, directory.member] where FileOperations.exists(checkedPath) {
+            guard access(checkedPath, R_OK | X_OK) == 0 else {
+                throw .inaccessible(
+                    "cannot read \(checkedPath): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
+            }
+        }
+        guard FileOperations.kind(directory.log) != nil || FileOperations.kind(directory.stateDatabase) != nil else {
+            let hint = FileOperations.exists(directory.member + "/wal") ? ": it belongs to etcd" : ": it has no member/log.db"
+            throw .rejected("\(path) is not an etclite data directory\(hint)")
+        }
+        for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {
+            guard access(file, R_OK) == 0 else {
+                throw .inaccessible("cannot read \(file): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
+            }
+        }
+        return directory
+    }
+
+    /// Opens both databases of a data directory.
+    ///
+    /// On a running member of a cluster, only the state database shows that an entry was committed, and it lags by up to a
+    /// second. This function waits until it covers the entries that were in the log when first opened, so that no write
+    /// acknowledged earlier is omitted.
+    static func reader(_ path: String) throws(RecoveryError) -> DirectoryReader {
+        let directory = try directory(path)
+        return try mappingStorageErrors { () throws(StorageError) in
+            var reader = try DirectoryReader(directory)
+            let lastIndex = reader.tail.position.index
+            for _ in 0..<maxPolls where reader.committed < lastIndex && directory.lockHolder != .unlocked {
+                usleep(pollMicroseconds)
+                reader = try DirectoryReader(directory)
+            }
+            return reader
+        }
+    }
+
+    /// Limits the wait to three seconds, because a member without a quorum never catches up.
+    private static let maxPolls = 30
+    private static let pollMicroseconds: UInt32 = 100_000
+
+    /// Rejects a directory on which a server is running. Used by commands whose output keeps the member's identity.
+    ///
+    /// The copy would lack the votes and acknowledgements that the member sends after the directory was read.
+    static func requireStopped(_ directory: DataDirectory) throws(StorageError) {
+        guard case .process = directory.lockHolder else { return }
+        throw .rejected(
+            "a server is running on \(directory.path), and a copy with the same identity would lack the writes it acknowledges meanwhile; "
+                + "stop the server first, or make a backup instead")
+    }
+
+    /// Throws unless `path` is a readable file that starts with the SQLite header.
+    static func validateBackupFile(_ path: String) throws(RecoveryError) {
+        if FileOperations.isDirectory(path) {
+            let isMemberDirectory = ["wal", "snap"].contains { FileOperations.exists("\(path)/\($0)") }
+            throw .rejected("\(path) is neither a backup nor an etcd data directory" + (isMemberDirectory ? "; it looks like the member subdirectory of one, so use its parent directory" : ""))
+        }
+        // Without O_NONBLOCK, opening a FIFO would block until it has a writer.
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        guard descriptor >= 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
+        defer { close(descriptor) }
+        let magic = Array("SQLite format 3\0".utf8)
+        var header = [UInt8](repeating: 0, count: magic.count)
+        let count = pread(descriptor, &header, magic.count, 0)
+        // If the read fails, this is not a regular file. That is reported later, when the database is opened.
+        guard count < 0 || count == magic.count && header == magic else {
+            throw .rejected("\(path) is neither an etclite backup (an SQLite file) nor an etcd snapshot")
+        }
+    }
+}

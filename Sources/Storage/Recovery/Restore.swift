@@ -1,0 +1,127 @@
+import V2Store
+import Raft
+import Storage
+import Codec
+
+/// Creates a data directory from a backup. The result is a member of a new cluster that has the keys of the old one.
+package struct Restore: Sendable {
+    /// The member name. If nil, the name in the etcd data directory being imported, or else "default".
+    package var name: String?
+    /// The peer URLs. If nil, those in the etcd data directory being imported, or else `http://localhost:2380`.
+    package var peerURLs: [String]?
+    /// The peer URLs of the other members, by name. Every member must be restored from the same backup, with the same token and
+    /// member list.
+    package var otherMembers: [String: [String]]
+    /// Seeds the member and cluster IDs: the same backup, token and URLs give the same IDs. Two clusters restored from one backup
+    /// must use different tokens.
+    package var token: String
+    /// Added to the v2 index and the v3 revision, for a backup that is older than what clients of the lost cluster have seen.
+    package var indexBump: UInt64
+    /// Accepts an etcd snapshot without verifying its SHA-256 digest.
+    package var skipsDigest = false
+    /// True if the operator specified the members of the new cluster. Required to import the directory of a multi-member etcd
+    /// cluster.
+    package var isMembershipExplicit = false
+
+    /// Returns a token that gives IDs that no other cluster has.
+    package static func randomToken() -> String { String(UInt64.random(in: 0...UInt64.max), radix: 16) }
+
+    package init(name: String?, peerURLs: [String]?, otherMembers: [String: [String]] = [:], token: String, indexBump: UInt64 = 0) {
+        self.name = name
+        self.peerURLs = peerURLs
+        self.otherMembers = otherMembers
+        self.token = token
+        self.indexBump = indexBump
+    }
+
+    package struct Report: Sendable {
+        package let directory: String
+        package let backup: BackupManifest
+        package let identity: Identity
+        /// The v2 index of the new directory, including the bump.
+        package let keysIndex: UInt64
+        /// Warnings for the operator.
+        package var notices: [String] = []
+    }
+
+    /// - Parameter source: An etclite backup, an etcd snapshot, or an etcd data directory.
+    package func run(_ source: String, into path: String) throws(RecoveryError) -> Report {
+        guard EtcdImport.isEtcdData(source) else { return try restore(source, into: path) }
+        // Importing can take a long time, so check the destination first.
+        try DirectoryBuilder.requireAvailable(path)
+        return try PrivateDirectory.with(nextTo: path) { (workDirectory) throws(RecoveryError) in
+            let backup = workDirectory + "/backup.db"
+            let outcome = try mappingStorageErrors { () throws(StorageError) in
+                try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
+            }
+            guard outcome.memberCount <= 1 || isMembershipExplicit else {
+                throw .rejected(
+                    "\(source) belongs to an etcd cluster of \(outcome.memberCount) members; importing each member's directory "
+                        + "would create separate clusters. To get one cluster, copy this directory to every member and run this "
+                        + "on each: ETCDCTL_API=3 etclitectl snapshot restore COPY --data-dir NEW --name NAME "
+                        + "--initial-advertise-peer-urls URL --initial-cluster NAME=URL,... For a single-member cluster, run: "
+                        + "etcliteutl restore \(source) --data-dir \(path) --single-member")
+            }
+            var member = self
+            member.name = name ?? outcome.name
+            member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
+            var report = try member.restore(backup, into: path)
+            report.notices = outcome.notices
+            if outcome.memberCount > 1, !otherMembers.isEmpty {
+                report.notices.append("restore the other members from a copy of this same directory, not from their own")
+            }
+            return report
+        }
+    }
+
+    private func restore(_ file: String, into path: String) throws(RecoveryError) -> Report {
+        try ReadOnlyOpen.validateBackupFile(file)
+        let (name, peerURLs) = (name ?? "default", peerURLs ?? ["http://localhost:2380"])
+        let source = try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
+        let members = otherMembers.merging([name: peerURLs]) { $1 }.map { name, peerURLs in
+            Member(id: MemberID(digest(of: source, peerURLs).high), name: name, peerURLs: peerURLs.sorted())
+        }
+        let identity = try identity(from: source, members, peerURLs)
+        let manifest = try DirectoryBuilder.build(
+            path,
+            { (directory: DataDirectory) throws(StorageError) in
+                let manifest = try BackupFile.restore(
+                    file, into: directory,
+                    as: BackupFile.RestoreOptions(identity: identity, members: members, indexesSkipped: indexBump))
+                guard manifest == source else { throw .rejected("\(file) changed during the restore") }
+                return manifest
+            }, beforeRename: { Failpoint.hit("restore.before-rename") })
+        return Report(
+            directory: path, backup: manifest, identity: identity, keysIndex: manifest.keysIndex + indexBump)
+    }
+
+    private func identity(from source: BackupManifest, _ members: [Member], _ peerURLs: [String]) throws(RecoveryError) -> Identity {
+        let origin =
+            "restored from a backup of member \(source.member) of cluster \(source.cluster) at index \(source.applied.index)"
+        let memberID = MemberID(digest(of: source, peerURLs).high)
+        let cluster = MemberID(digest(of: source, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
+        let newIDs = members.map(\.id) + [cluster]
+        guard Set(newIDs).count == newIDs.count, Set(newIDs).isDisjoint(with: [source.member, source.cluster, .none]) else {
+            throw .rejected("this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token")
+        }
+        return Identity(member: memberID, cluster: cluster, origin: origin)
+    }
+
+    /// Returns a digest of everything that determines the initial state: the source, its contents, the index bump and the token.
+    ///
+    /// Restored members start with an empty log at the same index, so Raft assumes that their states are equal. Members whose
+    /// states differ must therefore get different cluster IDs, so that they reject each other.
+    private func digest(of source: BackupManifest, _ members: [String]) -> StateHash {
+        let state = [
+            "\(source.cluster)", "\(source.member)", source.stateHash, "\(source.stateChecksum)", "\(source.applied.term)",
+            "\(source.revision)", "\(indexBump)",
+        ]
+        var digest = StateHash()
+        digest.add(
+            TreePath(clean: Array(state.joined(separator: "/").utf8)),
+            TreeNode(
+                isDirectory: false, value: Array((members.sorted() + [token]).joined(separator: "\n").utf8),
+                created: source.applied.index.value, modified: source.keysIndex))
+        return digest
+    }
+}

@@ -1,0 +1,60 @@
+/// The purpose of a connection, which determines how it is opened. All pragmas set at opening are here, each with its reason.
+package enum ConnectionProfile: Sendable {
+    /// The only connection that writes and checkpoints `log.db`. A commit is durable when it returns.
+    case durableWriter
+    /// The only connection that writes and checkpoints the state database. Commits need no fsync, because the Raft log has all
+    /// changes.
+    case stateWriter
+    /// Read-only, concurrent with a writer. It cannot checkpoint, not even on close.
+    case reader
+    /// Read-only, for copying a whole file with `VACUUM INTO`, which `query_only` would forbid.
+    case copier
+    /// Read-only, for a file that has no writer and no WAL: a backup, or a directory on read-only media.
+    case immutable
+    /// For a new, private file: no journal and no fsync. The caller syncs the file when it is complete.
+    case scratch
+
+    var opensReadOnly: Bool { self == .reader || self == .copier || self == .immutable }
+
+    /// Takes effect only on a file without tables; later it requires a `VACUUM`.
+    static let incrementalVacuumPragma = "PRAGMA auto_vacuum=INCREMENTAL"
+
+    /// The pragmas to run, in order, when the connection is opened.
+    var pragmas: [String] {
+        // Check every cell that a query touches for corruption, and do not let an untrusted schema call functions.
+        let common = ["PRAGMA cell_size_check=ON", "PRAGMA trusted_schema=OFF", "PRAGMA temp_store=MEMORY", "PRAGMA mmap_size=0"]
+        switch self {
+        case .durableWriter:
+            // Checkpoints are run manually between commits; an automatic one would delay a client's commit.
+            // FULL syncs the WAL at each commit (sqlite.org/pragma.html#pragma_synchronous).
+            // Some builds default to SECURE_DELETE, with which log compaction would write every page that it frees.
+            // No size limit: a WAL that keeps its size is overwritten in place, which makes its fsync a third cheaper.
+            // Pages are small because each commit writes its last page in full, as does compaction for each page that it frees.
+            // The size must be set before the first table is created.
+            return common + [
+                "PRAGMA page_size=1024", "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL", "PRAGMA synchronous=FULL", "PRAGMA wal_autocheckpoint=0",
+                "PRAGMA journal_size_limit=-1", "PRAGMA cache_size=-2000",
+            ]
+        case .stateWriter:
+            // NORMAL syncs only at checkpoints. A WAL that a long reader made grow is truncated when it restarts.
+            // Incremental vacuum, set before the first table is created, releases free pages a few at a time. The log does not
+            // use it: nearly all its commits allocate or free pages, and would have to write the pointer map too.
+            // A transaction that spills pages early rewrites all later frame headers, so up to 24 MB of pages stay in memory
+            // until the commit.
+            // The cache holds the pages of a whole write buffer, which would otherwise be freed and reallocated for each flush.
+            // It is emptied when the member is idle.
+            return common + [
+                ConnectionProfile.incrementalVacuumPragma, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL", "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
+                "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-18000", "PRAGMA cache_spill=6144",
+            ]
+        case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]
+        case .copier: return common
+        case .immutable: return common + ["PRAGMA query_only=ON"]
+        case .scratch:
+            return common + ["PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA cache_size=-16000"]
+        }
+    }
+
+    /// The wait for another connection's lock. Only a forgotten `sqlite3` shell can hold one; the owner of a writer retries.
+    var busyTimeoutMilliseconds: Int32 { self == .durableWriter || self == .stateWriter ? 1000 : 5000 }
+}

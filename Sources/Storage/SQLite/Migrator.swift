@@ -1,0 +1,77 @@
+/// One numbered schema migration.
+package struct Migration: Sendable {
+    package let number: Int
+    package let title: String
+    package let sql: String
+    /// Updates existing rows in ways that SQL cannot compute. Runs after `sql`, in the same transaction.
+    package let backfill: (@Sendable (Connection) throws(SQLiteError) -> Void)?
+
+    package init(
+        number: Int, title: String, sql: String, backfill: (@Sendable (Connection) throws(SQLiteError) -> Void)? = nil
+    ) {
+        self.number = number
+        self.title = title
+        self.sql = sql
+        self.backfill = backfill
+    }
+}
+
+/// Migrates a database to the latest schema, and rejects one whose schema is newer than this program.
+package enum Migrator {
+    package enum MigrationError: Error, CustomStringConvertible {
+        case sqlite(SQLiteError)
+        /// The file was written by a newer version.
+        case newer(file: String, found: Int, known: Int)
+
+        package var description: String {
+            switch self {
+            case .sqlite(let error): return error.description
+            case .newer(let file, let found, let known):
+                return "\(file): its schema is number \(found), but this version supports only up to \(known); "
+                    + "use the version that wrote it, or a newer one"
+            }
+        }
+    }
+
+    /// The number of the latest applied migration; 0 for an empty file.
+    package static func version(of connection: Connection) throws(SQLiteError) -> Int {
+        let exists = try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'schema_migrations'") ?? 0
+        guard exists > 0 else { return 0 }
+        return Int(try connection.integer("SELECT max(number) FROM schema_migrations") ?? 0)
+    }
+
+    /// Returns the file's schema version, or throws if it is newer than the last migration in `catalogue`.
+    @discardableResult
+    package static func requireKnown(_ connection: Connection, _ catalogue: [Migration]) throws(MigrationError) -> Int {
+        let found: Int
+        do { found = try version(of: connection) } catch { throw .sqlite(error) }
+        let known = catalogue.last?.number ?? 0
+        guard found <= known else { throw .newer(file: connection.path, found: found, known: known) }
+        return found
+    }
+
+    /// Applies the pending migrations, each in a transaction that also records it. Returns their numbers.
+    package static func migrate(_ connection: Connection, _ catalogue: [Migration]) throws(MigrationError) -> [Int] {
+        let found = try requireKnown(connection, catalogue)
+        var applied: [Int] = []
+        do {
+            for migration in catalogue where migration.number > found {
+                try connection.transaction { () throws(SQLiteError) in
+                    try connection.execute(
+                        """
+                        CREATE TABLE IF NOT EXISTS schema_migrations(
+                            number INTEGER PRIMARY KEY, title TEXT NOT NULL, applied TEXT NOT NULL) STRICT
+                        """)
+                    try connection.execute(migration.sql)
+                    try migration.backfill?(connection)
+                    let record = try connection.prepare("INSERT INTO schema_migrations VALUES (?, ?, datetime('now'))")
+                    try record.bind(1, Int64(migration.number))
+                    try record.bind(2, text: migration.title)
+                    try record.run()
+                }
+                applied.append(migration.number)
+            }
+        } catch { throw .sqlite(error) }
+        return applied
+    }
+}

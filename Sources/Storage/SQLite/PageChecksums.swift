@@ -1,0 +1,27 @@
+import CVFS
+import Glibc
+
+/// The checksums at the end of each page of the state database, and the seal that protects them; see `vfs.h`.
+extension Connection {
+    /// True when the database has page checksums, and other programs can still write pages without them.
+    package var needsSeal: Bool { etclite_page_checksum_needs_seal(handle) != 0 }
+
+    /// Makes the database read-only for other programs, and adds checksums to the pages in its WAL. The WAL must be empty.
+    package func seal() throws(SQLiteError) {
+        let version = try integer("PRAGMA user_version") ?? 0
+        etclite_page_checksum_seal(handle)
+        // Rewrites page 1, which carries the seal.
+        try execute("PRAGMA user_version=\(version)")
+    }
+
+    /// Copies the database as this connection sees it into a new file, without its free pages.
+    package func copy(to path: String) throws(SQLiteError) {
+        let statement = try prepare("VACUUM INTO ?")
+        try statement.bind(1, text: path)
+        try statement.run()
+        guard etclite_page_checksum_stamp(path) == 0 else {
+            throw SQLiteError(
+                extendedCode: 10, message: "cannot write the page checksums", file: path, systemError: errno)
+        }
+    }
+}

@@ -1,0 +1,64 @@
+import CSQLite
+
+/// An error from SQLite, with the file and statement involved. For the codes, see sqlite.org/rescode.html.
+package struct SQLiteError: Error, CustomStringConvertible, Sendable {
+    /// The primary result code (`SQLITE_FULL`, `SQLITE_CORRUPT`, …).
+    package let code: Int32
+    /// The extended result code (`SQLITE_IOERR_FSYNC`, …).
+    package let extendedCode: Int32
+    /// SQLite's error message.
+    package let message: String
+    /// The database file.
+    package let file: String
+    /// The failed statement, if any.
+    package let sql: String?
+    /// The `errno` of the failed system call; 0 if there was none.
+    package let systemError: Int32
+
+    package init(
+        extendedCode: Int32, message: String, file: String, sql: String? = nil, systemError: Int32 = 0
+    ) {
+        self.code = extendedCode & 0xff
+        self.extendedCode = extendedCode
+        self.message = message
+        self.file = file
+        self.sql = sql
+        self.systemError = systemError
+    }
+
+    /// Whether the disk is full or the user's quota is exceeded. The transaction was rolled back, nothing is corrupt, and a retry
+    /// may succeed.
+    ///
+    /// False for an fsync that failed for lack of space: the kernel may have dropped the dirty pages, and a retry would not
+    /// notice.
+    package var isDiskFull: Bool {
+        code == SQLITE_FULL || isWALIndexOutOfSpace
+            || (code == SQLITE_IOERR && !isFailedSync && SQLiteError.isOutOfSpace(systemError: systemError))
+    }
+
+    /// `SQLITE_BUSY`: another program has a write transaction open on the file.
+    package var isLocked: Bool { code == SQLITE_BUSY }
+
+    /// `SQLITE_IOERR_SHMSIZE`: the WAL index (`-shm`) could not grow. SQLite does not keep the errno, but a full disk is the only
+    /// likely cause.
+    private var isWALIndexOutOfSpace: Bool { extendedCode == 4874 }
+
+    /// Matches `ENOSPC`, `EDQUOT`, and `EFBIG` (the process's file size limit, `ulimit -f`).
+    package static func isOutOfSpace(systemError: Int32) -> Bool { [28, 122, 27].contains(systemError) }
+
+    /// `SQLITE_IOERR_FSYNC` or `SQLITE_IOERR_DIR_FSYNC`.
+    private var isFailedSync: Bool { extendedCode == 1034 || extendedCode == 1290 }
+
+    /// Whether the file is corrupt or not a database.
+    package var isCorruption: Bool { code == SQLITE_CORRUPT || code == SQLITE_NOTADB || extendedCode == SQLITE_IOERR_DATA_CODE }
+
+    package var description: String {
+        var text = "\(file): \(message) (SQLite \(extendedCode)"
+        if systemError != 0 { text += ", errno \(systemError)" }
+        text += ")"
+        // The error code alone would not tell an operator how serious this is.
+        if isFailedSync { text += ": the disk has failed to store what was written" }
+        if let sql { text += " in: \(sql)" }
+        return text
+    }
+}

@@ -1,0 +1,98 @@
+import Raft
+import SQLite
+import Codec
+
+extension BackupFile {
+    /// The identity and membership of a restored directory.
+    package struct RestoreOptions: Sendable {
+        package var identity: Identity
+        /// All members of the new cluster. Each restores its own directory from the same backup.
+        package var members: [Member]
+        /// Added to the v2 index and the revision, to put them above any value that clients of the old cluster may have seen.
+        package var indexesSkipped: UInt64
+
+        package init(identity: Identity, members: [Member], indexesSkipped: UInt64 = 0) {
+            self.identity = identity
+            self.members = members
+            self.indexesSkipped = indexesSkipped
+        }
+    }
+
+    /// Creates a member's two databases from a verified backup, in a directory that has none yet.
+    ///
+    /// The keys, the v2 index, and the log's index and term continue from the backup. The event history is dropped, so that a
+    /// watcher of the old cluster gets an "index cleared" error instead of waiting forever.
+    package static func restore(
+        _ file: String, into directory: DataDirectory, as options: RestoreOptions
+    ) throws(StorageError) -> BackupManifest {
+        try FileOperations.requireFile(file, followLinks: true)
+        try FileOperations.copy(file, to: directory.stateDatabase)
+        // Verify the copy, because the original could be modified concurrently.
+        let manifest = try reportingErrors(file, inPlaceOf: directory.stateDatabase) { () throws(StorageError) in try verify(directory.stateDatabase) }
+        Failpoint.hit("restore.copied")
+        let (keysIndex, isTooHigh) = manifest.keysIndex.addingReportingOverflow(options.indexesSkipped)
+        // The index is stored in 63 bits and needs headroom to grow.
+        guard !isTooHigh, keysIndex < UInt64(Int64.max) / 2, manifest.applied.index.value < UInt64(Int64.max) / 2,
+            manifest.applied.term.value < UInt64(Int64.max) / 2
+        else { throw .rejected("\(file): the index would be too high to continue from (\(manifest.keysIndex))") }
+        guard (1..<Int64.max / 2).contains(manifest.revision) else {
+            throw .rejected("\(file): revision \(manifest.revision) is out of range; restore another backup")
+        }
+        // The data that the checksum covers changes here; the first flush recomputes it.
+        let checksum = manifest.schema < StateReader.checksumSchema ? "" : ", checksum = NULL"
+        try mapErrors { () throws(SQLiteError) in
+            let database = try Connection(directory.stateDatabase, as: .scratch)
+            defer { database.close() }
+            try database.transaction { () throws(SQLiteError) in
+                for table in ["events", "members"] { try database.execute("DELETE FROM \(table)") }
+                if manifest.schema >= ValueLog.schema { try ValueLog.deleteEventValues(database) }
+                try database.execute("DROP TABLE backup")
+                // No checksum covers the statistics of ANALYZE, and forged ones could turn lookups into scans.
+                for table in SchemaObject.statisticsTables { try database.execute("DROP TABLE IF EXISTS \(table.name)") }
+                try database.execute("UPDATE state SET keys_index = \(keysIndex)\(checksum)")
+                guard manifest.schema >= MVCCReader.schema else { return }
+                // As with the events, a request for earlier history is rejected as compacted.
+                let skipped = options.indexesSkipped
+                try database.execute(
+                    """
+                    UPDATE state SET revision = revision + \(skipped), change = change + \(skipped),
+                        compacted = revision + \(skipped)
+                    WHERE revision + \(skipped) > 1
+                    """)
+            }
+        }
+        try requireConsistentValues(in: directory.stateDatabase, from: file)
+        let store = try StateWriter(directory.stateDatabase, historyEvents: StateReader.defaultHistoryEvents)
+        var buffer = WriteBuffer()
+        buffer.members = options.members.sorted { $0.id < $1.id }
+        buffer.state = store.state
+        try store.write(buffer)
+        try store.close()
+        let start = ChainLink(position: manifest.applied, checksum: 0)
+        try LogStore.create(
+            directory.log, identity: options.identity,
+            hardState: HardState(term: manifest.applied.term, commit: manifest.applied.index),
+            start: manifest.applied == .origin ? .origin : start)
+        return manifest
+    }
+
+    /// The state hash covers the value that a read returns, but not a redundant second value, which `etcliteutl check` would
+    /// report.
+    private static func requireConsistentValues(in database: String, from file: String) throws(StorageError) {
+        let reader = try StateReader(path: database, as: .immutable)
+        defer { reader.close() }
+        if let problem = try ValueLog.findProblem(reader) {
+            throw .corrupted(file: file, location: "table change_values", reason: "\(problem); restore another backup")
+        }
+    }
+
+    private static func reportingErrors<Value>(
+        _ file: String, inPlaceOf copy: String, _ body: () throws(StorageError) -> Value
+    ) throws(StorageError) -> Value {
+        do { return try body() } catch .corrupted(let corruptFile, let location, let reason) {
+            throw .corrupted(file: corruptFile == copy ? file : corruptFile, location: location, reason: reason)
+        } catch .rejected(let text) {
+            throw .rejected(text.hasPrefix(copy) ? file + text.dropFirst(copy.count) : text)
+        }
+    }
+}

@@ -1,0 +1,33 @@
+import MVCC
+import SQLite
+
+/// Sequential access to the MVCC store of a verified backup, for exporting it.
+package struct BackupRevisions {
+    package let leases: [(id: Int64, seconds: Int64)]
+    package let latestRevision: Int64
+    /// The compaction revision; earlier revisions cannot be read.
+    package let compacted: Int64
+    private let rows: MVCCReader
+
+    /// - Throws: `rejected` if the backup predates the MVCC store.
+    package init(backup path: String) throws(StorageError) {
+        let reader = try StateReader(path: path, as: .immutable)
+        guard let rows = reader.mvcc else { throw .rejected("\(path) has no v3 keys: it was made by a version without the v3 API") }
+        self.rows = rows
+        let revisions = try reader.state().revisions
+        (latestRevision, compacted) = (revisions.current, revisions.compacted)
+        leases = try mapErrors { () throws(SQLiteError) in try rows.leases() }.map { ($0.key, $0.value) }
+    }
+
+    /// Visits every uncompacted change in order. For a deletion, only `key` and `modified` are meaningful.
+    package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void) throws(StorageError) {
+        var failure: StorageError?
+        try mapErrors { () throws(SQLiteError) in
+            try rows.changes(from: 0) { row, state in
+                do throws(StorageError) { try body(state(), row.version == 0) } catch { failure = error }
+                return failure == nil
+            }
+        }
+        if let failure { throw failure }
+    }
+}

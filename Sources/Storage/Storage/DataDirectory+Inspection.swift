@@ -1,0 +1,65 @@
+import Glibc
+import SQLite
+
+extension DataDirectory {
+    /// The holder of a data directory's lock.
+    package enum LockHolder: Equatable, Sendable {
+        case unlocked
+        /// A running server; the pid is nil if it cannot be read.
+        case process(Int?)
+        /// The system does not report locks.
+        case unknown
+    }
+
+    /// Reads `/proc/locks` instead of trying the lock, which could make a server fail that is starting at that moment.
+    package var lockHolder: LockHolder {
+        let path = member + "/lock"
+        var status = stat()
+        guard stat(path, &status) == 0 else { return .unlocked }
+        guard let list = FileOperations.readSystemFile("/proc/locks") else { return .unknown }
+        // `3: FLOCK  ADVISORY  WRITE 4409 fe:00:16220347 0 EOF`. The device is ignored, because overlay file systems report a
+        // different one.
+        let isHeld = list.split(separator: "\n").contains { line in
+            let fields = line.split(separator: " ")
+            return fields.contains("FLOCK") && fields.contains { $0.hasSuffix(":\(status.st_ino)") }
+        }
+        guard isHeld else { return .unlocked }
+        return .process(FileOperations.readSystemFile(path).flatMap { Int($0.prefix { $0.isNumber }) })
+    }
+
+    /// The profile for opening a file of this directory read-only.
+    ///
+    /// Reading a WAL requires its `-shm` file. Where that cannot be created, a database without a WAL can still be read.
+    func readingProfile(_ file: String) -> ConnectionProfile {
+        guard access(member, W_OK) != 0 else { return .reader }
+        return (FileOperations.size(file + "-wal") ?? 0) == 0 ? .immutable : .reader
+    }
+
+    /// Opens a file read-only, starts a read transaction, and verifies the schema.
+    func openReadOnly(_ file: String, _ catalogue: [Migration]) throws(StorageError) -> Connection {
+        if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
+        try FileOperations.requireFile(file, followLinks: false)
+        guard !FileReplacement.isPending(file) else {
+            throw .rejected("\(file) was being replaced by a copy when the server crashed; start the server once to finish the replacement")
+        }
+        let wal = file + "-wal"
+        if FileOperations.kind(wal) != nil { try FileOperations.requireFile(wal, followLinks: false) }
+        let connection: Connection
+        do {
+            connection = try Connection(file, as: readingProfile(file))
+            try connection.execute("BEGIN")
+            // The first read establishes the snapshot.
+            _ = try connection.integer("SELECT count(*) FROM sqlite_schema")
+        } catch {
+            // SQLITE_CANTOPEN
+            guard error.code == 14, access(member, W_OK) != 0 else { throw StorageError(error) }
+            throw .rejected("\(file) has a WAL, but \(member) is not writable; copy the directory to a writable location and inspect the copy")
+        }
+        try Schema.require(connection, catalogue)
+        if file == stateDatabase, lockHolder == .unlocked, CheckpointMarker(of: file).needsVerification(connection) {
+            let reader = try StateReader(connection)
+            try StateSummary(reader).require(reader.state(), file: file)
+        }
+        return connection
+    }
+}

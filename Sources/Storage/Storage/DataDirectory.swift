@@ -1,0 +1,124 @@
+import Glibc
+import SQLite
+
+/// A member's data directory: its paths and its lock.
+///
+///     <data-dir>/                 mode 0700 if created here; an existing mode is kept, as it may grant read access
+///     └── member/
+///         ├── lock                held while a server runs; contains the pid
+///         ├── log.db  (-wal)      the Raft log: identity, hard state, entries, compaction point
+///         ├── log.db.end          a lower bound of the log's end (`LogEndMarker`)
+///         ├── tree.db (-wal)      the state database: keys, events, members, applied position
+///         ├── tree.db-checkpoint  the progress of the last checkpoint (`CheckpointMarker`)
+///         ├── tree.db.incoming    a snapshot that is being installed
+///         ├── reserve             space for starting on a full disk (`BallastFile`)
+///         └── transfer/           unfinished copies; emptied at start-up
+package final class DataDirectory {
+    package let path: String
+    private var lockDescriptor: Int32 = -1
+    /// Whether the previous server was killed or crashed, which leaves its pid in the lock file.
+    package private(set) var endedUncleanly = false
+
+    package init(path: String) {
+        var trimmed = path
+        while trimmed.count > 1, trimmed.hasSuffix("/") { trimmed.removeLast() }
+        self.path = trimmed
+    }
+
+    deinit { unlock() }
+
+    package var member: String { path + "/member" }
+    package var log: String { member + "/log.db" }
+    package var stateDatabase: String { member + "/tree.db" }
+    package var transfer: String { member + "/transfer" }
+    package var lockFile: String { member + "/lock" }
+    var ballastFile: String { member + "/reserve" }
+
+    /// Whether the directory already has a member. The bootstrap flags are then ignored.
+    package var isInitialised: Bool { FileOperations.exists(log) }
+
+    /// Creates missing directories and takes the lock. Returns the names of unexpected files.
+    package func openForServing() throws(StorageError) -> [String] {
+        if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
+        try FileOperations.makeDirectories(path)
+        if FileOperations.exists(path + "/proxy"), FileOperations.exists(member) {
+            throw .rejected("invalid datadir. Both member and proxy directories exist.")
+        }
+        if FileOperations.exists(member + "/wal") || FileOperations.exists(member + "/snap") {
+            throw .rejected(
+                "\(path) belongs to etcd (member/wal or member/snap exists); give etclite its own directory with --data-dir")
+        }
+        try FileOperations.makeDirectories(member)
+        guard access(member, R_OK | W_OK | X_OK) == 0 else {
+            throw .rejected(
+                "cannot write to member directory: \(member): \(FileOperations.errorText(errno)); "
+                    + "grant this user read and write permission, or choose another --data-dir")
+        }
+        for file in [log, log + "-wal", stateDatabase, stateDatabase + "-wal"] where FileOperations.exists(file) {
+            guard access(file, R_OK | W_OK) == 0 else {
+                throw .rejected("cannot write to \(file): \(FileOperations.errorText(errno)); it must belong to the user that the server runs as")
+            }
+        }
+        try lock()
+        try FileOperations.makeDirectories(transfer)
+        for name in FileOperations.names(in: transfer) { try FileOperations.remove(transfer + "/" + name) }
+        return FileOperations.names(in: path).filter { !["member", "proxy", "fixtures", "lost+found"].contains($0) }
+    }
+
+    /// For read-only tools: throws unless the directory contains a readable member.
+    package func requireMember() throws(StorageError) {
+        guard FileOperations.isDirectory(path) else { throw .rejected("\(path): no such directory") }
+        for file in [log, stateDatabase] {
+            guard FileOperations.exists(file) else {
+                throw .rejected("\(path) is not an etclite data directory: \(file) is missing")
+            }
+            guard access(file, R_OK) == 0 else {
+                throw .rejected("cannot read \(file): \(FileOperations.errorText(errno)); run this command as the server's user")
+            }
+        }
+    }
+
+    private func lock() throws(StorageError) {
+        let descriptor = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else {
+            throw .rejected("cannot write to member directory: open \(lockFile): \(FileOperations.errorText(errno))")
+        }
+        guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
+            let code = errno
+            defer { close(descriptor) }
+            guard code == EWOULDBLOCK else {
+                throw .rejected("cannot lock \(lockFile): \(FileOperations.errorText(code))")
+            }
+            var text = [UInt8](repeating: 0, count: 32)
+            let count = max(read(descriptor, &text, text.count), 0)
+            let pid = String(decoding: text.prefix(count).prefix { $0 >= 0x30 && $0 <= 0x39 }, as: UTF8.self)
+            throw .rejected(
+                "data directory \(path) is in use by process \(pid.isEmpty ? "(unknown)" : pid); "
+                    + "stop it first, or choose another --data-dir")
+        }
+        var status = stat()
+        endedUncleanly = fstat(descriptor, &status) == 0 && status.st_size > 0
+        let text = Array("\(getpid())\n".utf8)
+        // Overwrite instead of truncating first. On a full disk the write could then fail, and the next start would mistake a
+        // crash for a clean shutdown.
+        var written = pwrite(descriptor, text, text.count, 0)
+        // After a clean shutdown the file is empty and needs a new block.
+        if written < text.count, BallastFile.release(in: self) { written = pwrite(descriptor, text, text.count, 0) }
+        guard written == text.count, ftruncate(descriptor, off_t(text.count)) == 0 else {
+            let code = written < 0 || written == text.count ? errno : ENOSPC
+            close(descriptor)
+            throw .rejected("cannot write to member directory: \(lockFile): \(FileOperations.errorText(code))")
+        }
+        lockDescriptor = descriptor
+    }
+
+    /// Releases the lock. The file stays, because removing it would race with the next holder. An empty file marks a clean
+    /// shutdown.
+    package func unlock(isClean: Bool = false) {
+        if lockDescriptor >= 0 {
+            if isClean { _ = ftruncate(lockDescriptor, 0) }
+            close(lockDescriptor)
+        }
+        lockDescriptor = -1
+    }
+}

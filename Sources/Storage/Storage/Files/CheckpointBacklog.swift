@@ -1,0 +1,39 @@
+import SQLite
+
+/// Schedules checkpoint attempts, and measures a WAL that cannot restart.
+///
+/// An attempt costs more the longer the WAL is, and fails while a reader blocks it. So the next attempt waits until the WAL has
+/// grown by at least a sixteenth.
+struct CheckpointBacklog {
+    private var nextAttemptFrames = 0
+    private var lastFrames = 0
+    /// The attempts since the WAL restarted.
+    private var attempts = 0
+    /// The frame count at which the last attempt was complete. The next commit restarts the WAL, unless a reader is active.
+    private var completeAt: Int?
+
+    mutating func isDue(_ frames: Int, every step: Int) -> Bool {
+        // The WAL has restarted.
+        if frames < lastFrames { (nextAttemptFrames, attempts) = (0, 0) }
+        lastFrames = frames
+        return frames >= max(nextAttemptFrames, step)
+    }
+
+    mutating func recordAttempt(at frames: Int, every step: Int, isComplete: Bool) {
+        if frames >= step { attempts += 1 }
+        completeAt = isComplete ? frames : nil
+        nextAttemptFrames = frames + max(step, frames / 16)
+    }
+
+    /// The size of a blocked WAL, or 0. Requires two attempts, because a single large transaction can make the WAL long before
+    /// the first.
+    func blockedBytes(_ frames: Int, frameBytes: Int) -> Int { attempts >= 2 && frames >= lastFrames && frames != completeAt ? frames * frameBytes : 0 }
+}
+
+extension Connection {
+    /// The number of bytes by which a complete checkpoint would extend the database file.
+    func checkpointGrowthBytes() throws(StorageError) -> Int {
+        let bytes = try mapErrors { () throws(SQLiteError) in Int(try integer("PRAGMA page_count") ?? 0) * (try pageBytes()) }
+        return max(0, bytes - (FileOperations.size(path) ?? 0))
+    }
+}

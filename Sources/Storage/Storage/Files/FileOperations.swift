@@ -1,0 +1,134 @@
+import Glibc
+import SQLite
+
+/// The file and directory system calls that the storage layer makes outside SQLite.
+package enum FileOperations {
+    package static func exists(_ path: String) -> Bool {
+        if let files = FileSystem.simulated { return files.stat(path) != nil }
+        return access(path, F_OK) == 0
+    }
+
+    /// The size in bytes; nil if `stat` fails.
+    package static func size(_ path: String) -> Int? {
+        if let files = FileSystem.simulated { return files.stat(path)?.size }
+        var status = stat()
+        return stat(path, &status) == 0 ? Int(status.st_size) : nil
+    }
+
+    /// Nil if `stat` fails.
+    static func inode(_ path: String) -> UInt64? {
+        var status = stat()
+        return stat(path, &status) == 0 ? UInt64(status.st_ino) : nil
+    }
+
+    /// Reads up to about 4 MiB of a text file, such as those in `/proc`.
+    static func readSystemFile(_ path: String) -> String? {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        guard descriptor >= 0 else { return nil }
+        defer { close(descriptor) }
+        var bytes: [UInt8] = []
+        var buffer = [UInt8](repeating: 0, count: 1 << 16)
+        while bytes.count < 1 << 22 {
+            let count = read(descriptor, &buffer, buffer.count)
+            guard count > 0 else { break }
+            bytes += buffer[..<count]
+        }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+
+    package static func isDirectory(_ path: String) -> Bool {
+        if let files = FileSystem.simulated { return files.stat(path)?.kind == .directory }
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+    }
+
+    /// Creates the directory and its missing parents with mode 0700.
+    package static func makeDirectories(_ path: String) throws(StorageError) {
+        if let files = FileSystem.simulated { return files.makeDirectory(path) }
+        var prefix = path.hasPrefix("/") ? "/" : ""
+        for part in path.split(separator: "/") {
+            prefix += (prefix.isEmpty || prefix.hasSuffix("/") ? "" : "/") + part
+            if mkdir(prefix, 0o700) != 0, errno != EEXIST {
+                throw .rejected("cannot access data directory: mkdir \(prefix): \(errorText(errno))")
+            }
+        }
+        guard isDirectory(path) else { throw .rejected("cannot access data directory: \(path) is not a directory") }
+    }
+
+    /// The bytes available to this user on the file system of `path`; nil if unknown.
+    package static func freeBytes(_ path: String) -> Int? {
+        if let files = FileSystem.simulated { return files.freeBytes(path) }
+        var status = statvfs()
+        guard statvfs(path, &status) == 0 else { return nil }
+        return Int(clamping: UInt64(status.f_bavail) * UInt64(status.f_frsize))
+    }
+
+    /// False if checkpointing the WAL might use up the remaining space, which is needed more urgently to create the `-shm` file
+    /// of a database being opened.
+    static func hasSpaceToCheckpoint(at path: String) -> Bool { freeBytes(path).map { $0 > (size(path + "-wal") ?? 0) + 1 << 20 } ?? true }
+
+    /// Gives a replacement file the owner and mode of the original, so that read access carries over. If that is not permitted,
+    /// the new file stays private to the server.
+    static func copyPermissions(from old: String, to new: String) {
+        var status = stat()
+        guard FileSystem.simulated == nil, stat(old, &status) == 0 else { return }
+        // Change the owner first, because `chown` clears mode bits.
+        _ = chown(new, status.st_uid, status.st_gid) == 0 || chown(new, uid_t.max, status.st_gid) == 0
+        _ = chmod(new, status.st_mode & 0o7777)
+    }
+
+    package static func names(in directory: String) -> [String] {
+        if let files = FileSystem.simulated { return files.names(directory) }
+        guard let handle = opendir(directory) else { return [] }
+        defer { closedir(handle) }
+        var names: [String] = []
+        while let entry = readdir(handle) {
+            let name = withUnsafePointer(to: &entry.pointee.d_name) {
+                $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+            }
+            if name != ".", name != ".." { names.append(name) }
+        }
+        return names.sorted()
+    }
+
+    package static func remove(_ path: String) throws(StorageError) {
+        if let files = FileSystem.simulated { return _ = files.remove(path) }
+        guard unlink(path) == 0 || errno == ENOENT else {
+            throw .failed("cannot remove \(path): \(errorText(errno))")
+        }
+    }
+
+    /// Renames, and makes the new name durable.
+    package static func rename(_ old: String, to new: String) throws(StorageError) {
+        let isDone = FileSystem.simulated?.rename(old, new) ?? (Glibc.rename(old, new) == 0)
+        guard isDone else { throw makeError("cannot rename \(old) to \(new)", errno) }
+        try synchronize(directoryOf(new))
+    }
+
+    /// Calls fsync on a file or directory. A failure is never retried.
+    package static func synchronize(_ path: String) throws(StorageError) {
+        if let files = FileSystem.simulated {
+            guard files.synchronize(path) else { throw .failed("fsync of \(path)") }
+            return
+        }
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw .failed("cannot open \(path): \(errorText(errno))") }
+        defer { close(descriptor) }
+        guard fsync(descriptor) == 0 else { throw .failed("fsync of \(path): \(errorText(errno))") }
+    }
+
+    /// Maps an errno to an error. Only a lack of space is transient.
+    static func makeError(_ operation: String, _ code: Int32) -> StorageError {
+        SQLiteError.isOutOfSpace(systemError: code) ? .diskFull(operation) : .failed("\(operation): \(errorText(code))")
+    }
+
+    package static func directoryOf(_ path: String) -> String {
+        guard let slash = path.lastIndex(of: "/") else { return "." }
+        return slash == path.startIndex ? "/" : String(path[..<slash])
+    }
+
+    package static func errorText(_ code: Int32) -> String {
+        // Thread-safe in glibc since 2.32. Lowercased to match the Go messages that etcd users know.
+        String(cString: strerror(code)).lowercased()
+    }
+}

@@ -1,0 +1,17 @@
+import SQLite
+
+/// An open read transaction on a database file, such as a forgotten `sqlite3` shell has. It pins the WAL until it is released.
+package final class ReadTransaction {
+    private let connection: Connection
+
+    package init(on path: String) throws(StorageError) {
+        connection = try mapErrors { () throws(SQLiteError) in
+            let connection = try Connection(path, as: .reader)
+            try connection.execute("BEGIN")
+            _ = try connection.integer("SELECT count(*) FROM sqlite_schema")
+            return connection
+        }
+    }
+
+    deinit { connection.close() }
+}

@@ -1,0 +1,31 @@
+/// Limits for the files that grow and shrink with the load, derived from the free space of the disk.
+///
+/// Each limit is a fraction of the current free space, so the limits fall as the files grow and their sum stays below the free
+/// space. This matters because reclaiming needs space first: a checkpoint extends the database file before the WAL can be reused,
+/// and the log can be compacted only after a checkpoint of the state database. With a gigabyte free, each file's fixed limits are
+/// the lower ones.
+package struct SpaceBudget: Equatable, Sendable {
+    /// Rounded down to a power of two, so that the limits change rarely.
+    private let freeBytes: Int
+
+    package static let unlimited = SpaceBudget(freeBytes: 1 << 50)
+    /// Free space that is always left for WAL indexes and for the commits that reclaim space.
+    package static let headroomBytes = 4 << 20
+
+    package init(freeBytes: Int) {
+        self.freeBytes = freeBytes > 0 ? 1 << (Int.bitWidth - 1 - freeBytes.leadingZeroBitCount) : 0
+    }
+
+    /// The budget of the disk that holds `path`; unlimited if the system does not report the free space.
+    package init(diskOf path: String) { self = FileOperations.freeBytes(path).map { SpaceBudget(freeBytes: $0) } ?? .unlimited }
+
+    /// A WAL is checkpointed at this size, and one transaction of the state database writes no more. The minimum leaves the log's
+    /// WAL enough allocated space for votes on a full disk.
+    package var walBytes: Int { max(freeBytes / 16, 512 << 10) }
+
+    /// The log is compacted at this size.
+    package var logBytes: Int { freeBytes / 4 }
+
+    /// Free pages of `log.db` beyond this size are returned to the file system even under load.
+    package var freePageBytes: Int { max(freeBytes / 2, 1 << 20) }
+}

@@ -1,0 +1,52 @@
+import Glibc
+
+/// Finds the processes that block a checkpoint, through `/proc/locks`, because SQLite does not report them. A WAL reader locks
+/// one of five bytes of the `-shm` file for the duration of its transaction (sqlite.org/walformat.html#wal_locks).
+package enum WALReaders {
+    package struct Holder: Equatable, Sendable, CustomStringConvertible {
+        package let pid: Int
+        /// The name that `ps` shows; empty if the process has exited or is not accessible.
+        package let name: String
+
+        package var description: String { name.isEmpty ? "process \(pid)" : "process \(pid) (\(name))" }
+    }
+
+    /// Bytes 120 to 127 are the write, checkpoint and recovery locks, then the five read locks.
+    private static let readerBytes = 123...127
+    private static let writerBytes = 120...120
+
+    /// The other processes that are reading or writing `database`. Omits those that the system does not report, such as processes
+    /// in another container.
+    package static func find(of database: String, writing: Bool = false) -> [Holder] {
+        guard let inode = FileOperations.inode(database + "-shm") else { return [] }
+        let ownPID = Int(getpid())
+        var pids: [Int] = []
+        for lock in locks() ?? [] where lock.inode == inode && lock.pid != ownPID && !pids.contains(lock.pid) {
+            if lock.bytes.overlaps(writing ? writerBytes : readerBytes) { pids.append(lock.pid) }
+        }
+        return pids.map { Holder(pid: $0, name: name(of: $0)) }
+    }
+
+    private struct Lock {
+        var pid: Int
+        var inode: UInt64
+        var bytes: ClosedRange<Int>
+    }
+
+    /// Parses `3: POSIX  ADVISORY  READ 4409 fe:00:16220347 124 124`. The device is ignored, because overlay file systems report
+    /// a different one.
+    private static func locks() -> [Lock]? {
+        guard let list = FileOperations.readSystemFile("/proc/locks") else { return nil }
+        return list.split(separator: "\n").compactMap { line in
+            let fields = line.split(separator: " ")
+            guard fields.count >= 8, fields[1] == "POSIX", let pid = Int(fields[4]), let number = fields[5].split(separator: ":").last,
+                let inode = UInt64(number), let first = Int(fields[6])
+            else { return nil }
+            return Lock(pid: pid, inode: inode, bytes: first...max(first, Int(fields[7]) ?? .max))
+        }
+    }
+
+    private static func name(of pid: Int) -> String {
+        String((FileOperations.readSystemFile("/proc/\(pid)/comm") ?? "").prefix { $0 != "\n" })
+    }
+}

@@ -1,0 +1,23 @@
+import Synchronization
+
+/// Cancels or throttles a long operation: one thread sets it, and the worker thread polls it.
+package final class CancellationToken: Sendable {
+    private let flag = Atomic<Bool>(false)
+    private let pause = Hook<Void>()
+
+    package init() {}
+
+    package var isCancelled: Bool { flag.load(ordering: .relaxed) }
+
+    package func cancel() { flag.store(true, ordering: .relaxed) }
+
+    /// Throttles the operation. The worker calls `pause` several times per millisecond, while it holds no lock. Nil ends the
+    /// throttling.
+    package func throttle(by pause: (@Sendable () -> Void)?) { self.pause.set { _ in pause?() } }
+
+    /// Calls the pause closure, then checks for cancellation. The caller must hold no lock.
+    func isCancelledAfterPause() -> Bool {
+        pause.call(())
+        return isCancelled
+    }
+}

@@ -1,0 +1,164 @@
+import Raft
+import SQLite
+
+/// Replaces the log and the state database with a verified snapshot. A crash at any point leaves either the old or the new state.
+///
+/// 1. `stage` durably renames the file to `tree.db.incoming`. After a crash it is discarded.
+/// 2. `LogStore.beginInstall` empties the log, sets it to continue after the snapshot, and records the pending swap in the
+///    `install` table, in one transaction. This is the commit point.
+/// 3. `swap` removes the old WAL and renames `tree.db.incoming` to `tree.db`. After a crash the next start repeats it.
+/// 4. `LogStore.finishInstall` deletes the record.
+///
+/// The caller must stop using the old state database before `swap`, or later writes would go to an orphaned WAL. A remaining
+/// reader keeps reading the old, unlinked file.
+package enum SnapshotInstall {
+    /// Stages `path` for `swap`. The file must be verified and on the same file system.
+    package static func stage(_ path: String, in directory: DataDirectory) throws(StorageError) {
+        let staged = directory.incomingStateDatabase
+        for suffix in SnapshotFile.suffixes { try FileOperations.remove(staged + suffix) }
+        try mapErrors { () throws(SQLiteError) in
+            let file = try Connection(path, as: .scratch)
+            defer { file.close() }
+            // The table is already gone if a full disk interrupted an earlier attempt.
+            try file.execute("DROP TABLE IF EXISTS snapshot")
+        }
+        FileOperations.copyPermissions(from: directory.stateDatabase, to: path)
+        try FileOperations.synchronize(path)
+        try FileOperations.rename(path, to: staged)
+        Failpoint.hit("install.staged")
+    }
+
+    /// Renames the staged file into place. Idempotent; the log must have recorded the pending swap.
+    package static func swap(in directory: DataDirectory) throws(StorageError) {
+        // Without a staged file the swap is already done, and the existing WAL belongs to the new file.
+        guard FileOperations.kind(directory.incomingStateDatabase) != nil else { return }
+        for suffix in ["-wal", "-shm", "-journal"] { try FileOperations.remove(directory.stateDatabase + suffix) }
+        // The removal must be durable before the rename: SQLite would apply the old WAL to the new file.
+        try FileOperations.synchronize(directory.member)
+        Failpoint.hit("install.old-removed")
+        try FileOperations.rename(directory.incomingStateDatabase, to: directory.stateDatabase)
+        Failpoint.hit("install.swapped")
+    }
+
+    /// Finishes an installation that a crash interrupted, or discards one that had not begun. Call it at start-up, before opening
+    /// the state database.
+    ///
+    /// - Returns: The position of the installed snapshot, if any.
+    package static func resume(in directory: DataDirectory, log: LogStore) throws(StorageError) -> LogPosition? {
+        guard let plan = try log.pendingInstallation() else {
+            for suffix in SnapshotFile.suffixes { try FileOperations.remove(directory.incomingStateDatabase + suffix) }
+            return nil
+        }
+        guard plan.position == log.compactionPoint.position else {
+            throw .corrupted(
+                file: directory.log, location: "table install",
+                reason: "a snapshot at entry \(plan.position.index) is being installed, but the log is compacted up to \(log.compactionPoint.position.index)")
+        }
+        try swap(in: directory)
+        try require(plan, in: directory)
+        try log.finishInstall()
+        return plan.position
+    }
+
+    /// Throws unless the state database is the snapshot that `plan` describes.
+    private static func require(_ plan: LogStore.Installation, in directory: DataDirectory) throws(StorageError) {
+        guard FileOperations.kind(directory.stateDatabase) != nil else {
+            throw .corrupted(file: directory.stateDatabase, location: "the file", reason: "it is missing, and so is the snapshot that should replace it")
+        }
+        let reader = try StateReader(path: directory.stateDatabase, as: .reader)
+        let state = try reader.state()
+        reader.close()
+        // If the swap was done earlier, the server may have applied more entries since.
+        let isOlder = state.applied.index < plan.position.index
+        let isDifferent = state.applied.index == plan.position.index && (state.applied != plan.position || state.hash.hex != plan.stateHash)
+        if isOlder || isDifferent {
+            throw .corrupted(
+                file: directory.stateDatabase, location: "table state",
+                reason: "it is at entry \(state.applied.index) and does not match the snapshot at entry \(plan.position.index) that was being installed")
+        }
+    }
+}
+
+extension DataDirectory {
+    /// The path of a staged snapshot that is about to replace the state database.
+    package var incomingStateDatabase: String { stateDatabase + ".incoming" }
+}
+
+extension LogStore {
+    /// The row in the `install` table.
+    package struct Installation: Equatable, Sendable {
+        package var position: LogPosition
+        package var stateHash: String
+    }
+
+    /// The installation that was begun but not finished, if any.
+    package func pendingInstallation() throws(StorageError) -> Installation? { try LogContents(connection).pendingInstallation() }
+
+    /// Deletes all entries, continues the log after the snapshot, and records the pending swap, in one durable transaction.
+    ///
+    /// No entry that other members rely on is lost: the Raft core installs only a committed snapshot whose position is not in its
+    /// log.
+    package func beginInstall(_ manifest: SnapshotManifest) throws(StorageError) {
+        let link = manifest.link
+        guard link.position.index > committed else {
+            throw .corrupted(
+                file: connection.path, location: "table snapshots",
+                reason: "cannot install a snapshot at entry \(link.position.index): entries up to \(committed) are already committed")
+        }
+        var state = hardState
+        state.term = max(state.term, link.position.term)
+        // A vote is valid only in its term.
+        if state.term != hardState.term { state.vote = .none }
+        state.commit = link.position.index
+        try lowerEndMarker(to: link.position.index)
+        do {
+            try connection.transaction { () throws(SQLiteError) in
+                try connection.execute("DELETE FROM log")
+                try connection.execute("DELETE FROM snapshots")
+                try LogStore.recordCompactionPoint(link, connection)
+                try save(state)
+                let row = try connection.prepare("INSERT OR REPLACE INTO install VALUES (1, ?, ?, ?, datetime('now'))")
+                try row.bind(1, Int64(bitPattern: link.position.index.value))
+                try row.bind(2, Int64(bitPattern: link.position.term.value))
+                try row.bind(3, text: manifest.stateHash)
+                try row.run()
+                Failpoint.hit("install.before-commit")
+            }
+        } catch {
+            connection.rollBack()
+            throw StorageError(error)
+        }
+        Failpoint.hit("install.log-reset")
+        (compactionPoint, tail, hardState) = (link, link, state)
+        advanceCommitIndex(link.position.index)
+        try advanceEndMarker()
+    }
+
+    /// Clears the record of the pending swap.
+    package func finishInstall() throws(StorageError) {
+        do {
+            try connection.transaction { () throws(SQLiteError) in try connection.execute("DELETE FROM install") }
+        } catch {
+            connection.rollBack()
+            throw StorageError(error)
+        }
+        Failpoint.hit("install.finished")
+    }
+}
+
+extension LogContents {
+    func pendingInstallation() throws(StorageError) -> LogStore.Installation? {
+        // A log opened by an offline tool may predate the table.
+        guard try mapErrors({ () throws(SQLiteError) in
+            try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'install'")
+        }) == 1 else { return nil }
+        let row = try mapErrors { () throws(SQLiteError) in try connection.prepare("SELECT \"index\", term, state_hash FROM install") }
+        defer { row.reset() }
+        guard try mapErrors({ () throws(SQLiteError) in try row.step() }) else { return nil }
+        guard row.integer(0) >= 0, row.integer(1) >= 0 else {
+            throw .corrupted(file: connection.path, location: "table install", reason: "a number is out of range")
+        }
+        return LogStore.Installation(
+            position: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))), stateHash: row.text(2))
+    }
+}

@@ -1,0 +1,87 @@
+import V2Store
+import Raft
+import SQLite
+
+/// Creates a standalone copy of the state database, even while a server runs on the directory.
+package enum StateCopy {
+    /// Copies a consistent view of the state database from within the running server.
+    static func make(ofRunning database: String, to path: String, lock: StateFileLock, isSynced: Bool = true, cancellation: CancellationToken) throws(StorageError) {
+        try lock.withLock { () throws(StorageError) in
+            let source = try mapErrors { () throws(SQLiteError) in try Connection(database, as: .copier) }
+            defer { source.close() }
+            source.interrupt { cancellation.isCancelled }
+            try requireFreeSpace(for: source, in: String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
+            try FileOperations.createPrivateFile(path)
+            try mapErrors { () throws(SQLiteError) in
+                if !isSynced { try source.execute("PRAGMA synchronous=OFF") }
+                try source.copy(to: path)
+            }
+        }
+    }
+
+    /// Fails early, because a copy that cannot finish would use up the space that concurrent writers need.
+    private static func requireFreeSpace(for source: Connection, in directory: String) throws(StorageError) {
+        guard let free = FileOperations.freeBytes(directory) else { return }
+        let needed = try mapErrors { () throws(SQLiteError) in
+            let pages = (try source.integer("PRAGMA page_count") ?? 0) - (try source.integer("PRAGMA freelist_count") ?? 0)
+            let bytes = Int(pages) * (try source.pageBytes())
+            // The log and the state database's WAL grow while the copy is made and sent.
+            return bytes + min(max(bytes / 4, minHeadroomBytes), 256 << 20)
+        }
+        if free < needed { throw .diskFull("a copy of \(source.path) needs \(needed >> 20) MB in \(directory), but only \(free >> 20) MB are free") }
+    }
+
+    private static let minHeadroomBytes = 8 << 20
+
+    /// Copies a consistent view of a directory's state database, for an offline tool.
+    package static func make(of directory: DataDirectory, to path: String) throws(StorageError) {
+        try FileOperations.requireFile(directory.stateDatabase, followLinks: false)
+        let source = directory.readingProfile(directory.stateDatabase)
+        if source == .immutable {
+            try FileOperations.copy(directory.stateDatabase, to: path)
+        } else {
+            try FileOperations.createPrivateFile(path)
+            try mapErrors { () throws(SQLiteError) in
+                let connection = try Connection(directory.stateDatabase, as: .copier)
+                defer { connection.close() }
+                try connection.copy(to: path)
+            }
+        }
+        let copy = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
+        defer { copy.close() }
+        try Schema.require(copy, Schema.state)
+    }
+
+    /// Applies `log` up to `target` to the copy at `path`, then verifies it by recomputing the state hash.
+    ///
+    /// - Parameter log: Nil applies nothing.
+    /// - Returns: The resulting metadata. It may be ahead of `target` if a server kept writing during the copy.
+    package static func catchUp(
+        _ path: String, with log: LogContents?, upTo target: Index, historyEvents: Int, progress: ProgressReport?
+    ) throws(StorageError) -> StateMetadata {
+        let store = try StateWriter(path, historyEvents: historyEvents)
+        let reader = try store.reader()
+        if let log, store.state.applied.index < target {
+            try LogReplay.run(log, StateMachine(reader: reader, historyEvents: historyEvents), into: store, upTo: target, progress: progress)
+        }
+        let summary = try StateSummary(reader) { progress?("verifying the state database", UInt64($0), nil) }
+        try summary.require(store.state, file: path)
+        let state = store.state
+        try store.closeAsFile()
+        return state
+    }
+}
+
+extension StateSummary {
+    /// Throws if a node is orphaned or the hash differs from the one in `state`.
+    package func require(_ state: StateMetadata, file: String) throws(StorageError) {
+        if let orphan = orphans.first {
+            throw .corrupted(file: file, location: "table nodes, \(orphan.text)", reason: "its parent is missing or not a directory")
+        }
+        guard hash == state.hash else {
+            throw .corrupted(
+                file: file, location: "table state, state_hash",
+                reason: "the stored hash is \(state.hash.hex), but the nodes and keys hash to \(hash.hex)")
+        }
+    }
+}

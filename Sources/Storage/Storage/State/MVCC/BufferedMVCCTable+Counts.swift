@@ -1,0 +1,65 @@
+import MVCC
+import SQLite
+
+/// Counting live keys at the current revision.
+extension BufferedMVCCTable {
+    func countLatest(_ range: KeyRange) throws(StorageError) -> Int64 {
+        guard range.end != .single else { return try state(of: range.start, at: nil, withValue: false) == nil ? 0 : 1 }
+        let start = KeyBytes(range.start)
+        if !countIndex.isBoundary(start) {
+            let probeCount = try storedCount(range, upTo: countIndex.keysPerBucket + 1)
+            if probeCount <= countIndex.keysPerBucket { return probeCount + (try bufferedDelta(range)) }
+        }
+        let end: KeyBytes? = if case .before(let end) = range.end { KeyBytes(end) } else { nil }
+        countIndex.split(at: start)
+        if let end { countIndex.split(at: end) }
+        var index = countIndex.bucketIndex(of: start)
+        var count: Int64 = 0
+        while bucketBudget >= 0, index < countIndex.buckets.count, end.map({ countIndex.buckets[index].start < $0 }) ?? true {
+            count += try countBucket(index, from: start, to: end)
+            index += 1
+        }
+        return count
+    }
+
+    /// Counts the keys of the bucket at `index` that lie between `start` and `end`.
+    private func countBucket(_ index: Int, from start: KeyBytes, to end: KeyBytes?) throws(StorageError) -> Int64 {
+        let bucket = countIndex.buckets[index]
+        let bucketEnd = index + 1 < countIndex.buckets.count ? countIndex.buckets[index + 1].start : nil
+        let isPartial = bucket.start < start || end.map { end in bucketEnd.map { end < $0 } ?? true } ?? false
+        if !isPartial, let keys = bucket.keys { return keys }
+        let subrange = KeyRange(max(bucket.start, start).bytes, [bucketEnd, end].compactMap { $0 }.min().map { .before($0.bytes) } ?? .open)
+        if isPartial { return try storedCount(subrange) + bufferedDelta(subrange) }
+        bucketBudget -= 1
+        let next = try mapErrors { () throws(SQLiteError) in try rows?.key(atOffset: countIndex.keysPerBucket, in: subrange) }
+        let counted = next.map { KeyRange(subrange.start, .before($0)) } ?? subrange
+        let keys = try (next == nil ? storedCount(counted) : countIndex.keysPerBucket) + bufferedDelta(counted)
+        countIndex.set(index, keys: keys, end: next.map { KeyBytes($0) })
+        return keys
+    }
+
+    /// The number of keys in the state database.
+    private func storedCount(_ range: KeyRange, upTo max: Int64 = .max) throws(StorageError) -> Int64 {
+        try mapErrors { () throws(SQLiteError) in try rows?.count(range, upTo: max) ?? 0 }
+    }
+
+    /// The net change that the write buffers make to the count.
+    private func bufferedDelta(_ range: KeyRange) throws(StorageError) -> Int64 {
+        // The frozen buffer may be committed before this thread is notified.
+        let isFrozenFlushed = try frozen.map { (frozen) throws(StorageError) in
+            try mapErrors { () throws(SQLiteError) in try rows?.lastChange() ?? 0 } >= frozen.end - 1
+        } ?? true
+        let (frozenKeys, activeKeys) = touchedKeys()
+        let start = KeyBytes(range.start)
+        var count: Int64 = 0
+        for (keys, isActive) in isFrozenFlushed ? [(activeKeys, true)] : [(frozenKeys, false), (activeKeys, true)] {
+            var position = keys.start(at: start)
+            while let element = keys.element(at: position), range.contains(element.key.bytes) {
+                keys.advance(&position)
+                if isActive, !isFrozenFlushed, frozenKeys.contains(element.key) { continue }
+                count += (try lookUp(element.key).state == nil ? 0 : 1) - (element.existed ? 1 : 0)
+            }
+        }
+        return count
+    }
+}

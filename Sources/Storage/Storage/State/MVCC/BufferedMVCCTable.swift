@@ -1,0 +1,280 @@
+import V2Store
+import MVCC
+import SQLite
+
+/// The MVCC table: recent changes in write buffers, everything else in the state database.
+///
+/// Buffers and cache generations work as in `BufferedNodeTable`, but a buffer holds every change, not only the last one of each
+/// key, because all of them stay in the history. Changes are numbered consecutively across the buffers and the database, so the
+/// number locates a change. The changes of one key form a chain (`previous`) that leads from memory into the database.
+///
+/// Range reads merge the buffered keys with the stored ones. The database may or may not contain the frozen buffer yet, so the
+/// state in memory takes precedence.
+///
+/// A class, like `BufferedNodeTable`. Confined to one thread.
+package final class BufferedMVCCTable: MVCCTable {
+    package typealias Failure = StorageError
+
+    private(set) var active: MVCCWriteBuffer
+    private(set) var frozen: MVCCWriteBuffer?
+    /// The change to the hash of all live keys since this table was created.
+    private(set) var hash = StateHash()
+    /// The time and client of the entry being applied, which are recorded in the history.
+    var time: Int64 = 0
+    var client: [UInt8] = []
+
+    let reader: StateReader
+    let rows: MVCCReader?
+    private var existenceFilter = KeyExistenceFilter()
+    private var young = KeyCache()
+    private var old = KeyCache()
+    /// The sequence number of the active buffer.
+    private var bufferNumber: UInt64 = 1
+    /// The approximate bytes read from the database into the young generation.
+    private var bytesRead = 0
+    /// The last lookup, even if it did not fit in the cache: usually that key is changed next.
+    private var lastRead: LastRead?
+    private var leaseTTLs: [Int64: Int64]
+    /// `StateChecksum.sum(of:)` over all leases, kept incrementally.
+    private(set) var leasesSum: UInt64
+    private(set) var leaseCheckpoint: LeaseCheckpoint
+    /// The last result of `lastChange(upTo:)`, cached because lists at old revisions are paginated.
+    var lastBound: (revision: Int64, change: Int64)?
+    var pageCounts = PageCountCache()
+    var countIndex = RangeCountIndex()
+    /// The number of keys that the current request may still scan. Negative means exhausted, and the result is incomplete.
+    var keyBudget = Int.max
+    /// The number of buckets that the request may still count. Negative means that buckets, or keys at an old revision, remain;
+    /// the progress is saved.
+    var bucketBudget = Int.max
+    /// Interrupted counts at old revisions, resumed when the request is retried.
+    var partialCounts: [PartialCount] = []
+    /// The revision of the last change.
+    private(set) var latestRevision: Int64
+
+    private struct LastRead {
+        let key: KeyCache.Key
+        let cached: CachedKey
+    }
+
+    /// The limit for each cache generation.
+    private static let maxBytesRead = 2 << 20
+
+    init(reader: StateReader, _ counters: MVCCCounters) throws(StorageError) {
+        self.reader = reader
+        latestRevision = counters.current
+        rows = reader.mvcc
+        active = MVCCWriteBuffer(first: counters.change + 1)
+        leaseCheckpoint = try mapErrors { () throws(SQLiteError) in try reader.mvcc?.leaseCheckpoint() ?? LeaseCheckpoint() }
+        leaseTTLs = try mapErrors { () throws(SQLiteError) in try reader.mvcc?.leases() ?? [:] }
+        leasesSum = StateChecksum.sum(of: leaseTTLs)
+    }
+
+    /// The number of the last change.
+    var change: Int64 { active.end - 1 }
+
+    // MARK: Single keys
+
+    package func state(of key: [UInt8], at revision: Int64?, withValue: Bool) throws(StorageError) -> KeyValue? {
+        let key = KeyBytes(key)
+        guard let revision, revision < latestRevision else { return try latestState(key, withValue: withValue) }
+        return try reader.withSnapshot { () throws(StorageError) in
+            try state(of: key, try lookUp(key), upTo: try lastChange(upTo: revision), withValue: withValue)
+        }
+    }
+
+    private func latestState(_ key: KeyBytes, withValue: Bool) throws(StorageError) -> KeyValue? {
+        var cached = try lookUp(key)
+        guard var state = cached.state else { return nil }
+        guard withValue else {
+            state.value = []
+            return state
+        }
+        if cached.hasValue { return state }
+        state.value = try value(of: cached.change)
+        if state.value.count < BufferedMVCCTable.maxBytesRead / 16 {
+            (cached.state, cached.hasValue) = (state, true)
+            lastRead = nil
+            cache(cached, at: KeyCache.Key(key))
+        }
+        return state
+    }
+
+    private func value(of change: Int64) throws(StorageError) -> [UInt8] {
+        if let change = bufferedChange(change) { return change.value }
+        return try mapErrors { () throws(SQLiteError) in try rows?.value(of: change) ?? [] }
+    }
+
+    /// The latest state of a key, from the cache or the database. A long stored value is not loaded.
+    func lookUp(_ key: KeyBytes) throws(StorageError) -> CachedKey { try read(key).cached }
+
+    private func read(_ key: KeyBytes) throws(StorageError) -> LastRead {
+        if let lastRead, lastRead.key.bytes == key { return lastRead }
+        let key = KeyCache.Key(key)
+        let read = LastRead(key: key, cached: try fetch(key))
+        lastRead = read
+        return read
+    }
+
+    /// Caches the result if it took a database lookup.
+    private func fetch(_ key: KeyCache.Key) throws(StorageError) -> CachedKey {
+        if let cached = findCached(key) { return cached }
+        let absent = CachedKey(state: nil, change: MVCCChange.unknown)
+        guard existenceFilter.mayContain(key.bytes.bytes) else { return absent }
+        let cached = try readStoredKey(key.bytes) ?? absent
+        cache(cached, at: key)
+        return cached
+    }
+
+    private func readStoredKey(_ key: KeyBytes) throws(StorageError) -> CachedKey? {
+        guard let rows else { return nil }
+        if let cached = try mapErrors({ () throws(SQLiteError) in try rows.newest(key) }) { return cached }
+        try existenceFilter.recordMiss { last, count throws(StorageError) in
+            try mapErrors { () throws(SQLiteError) in try rows.keys(after: last, count: count) }
+        }
+        return nil
+    }
+
+    // MARK: Changes
+
+    package func put(_ state: KeyValue, over _: KeyValue?) throws(StorageError) {
+        let key = KeyBytes(state.key)
+        let before = try read(key)
+        let sum = StateHash.sum(of: state.value)
+        removeFromHash(of: before.cached)
+        hash.add(
+            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease, valueSum: sum)
+        let change = MVCCChange(
+            key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease, previous: before.cached.change,
+            time: time, client: client, value: state.value, valueSum: sum, isNew: !before.cached.exists)
+        append(change, over: before, CachedKey(state: state, valueSum: sum, change: active.end, bufferNumber: bufferNumber))
+    }
+
+    package func delete(_ old: KeyValue, at revision: Int64) throws(StorageError) {
+        let key = KeyBytes(old.key)
+        let before = try read(key)
+        removeFromHash(of: before.cached)
+        let change = MVCCChange(
+            key: key, revision: revision, created: 0, version: 0, lease: 0, previous: before.cached.change, time: time, client: client, value: [],
+            valueSum: 0)
+        append(change, over: before, CachedKey(state: nil, change: active.end, bufferNumber: bufferNumber))
+    }
+
+    private func append(_ change: consuming MVCCChange, over read: LastRead, _ cached: consuming CachedKey) {
+        let (existed, exists) = (read.cached.exists, cached.exists)
+        if !existed, exists { existenceFilter.insert(change.key.bytes) }
+        if read.cached.bufferNumber != bufferNumber { active.touch(change.key, existed: existed) }
+        if existed != exists { countIndex.recordChange(change.key, exists: exists) }
+        latestRevision = change.revision
+        active.append(change)
+        young.set(cached, at: read.key)
+        lastRead = nil
+    }
+
+    private func removeFromHash(of cached: CachedKey) {
+        guard let state = cached.state else { return }
+        hash.remove(
+            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+            valueSum: cached.valueSum)
+    }
+
+    /// Nothing to do here: the store rejects reads of compacted revisions, and `MVCCWriter.sweep` deletes the rows later.
+    package func compact(to _: Int64) {}
+
+    // MARK: Leases
+
+    /// Ordered by id.
+    var leases: [(id: Int64, seconds: Int64)] { leaseTTLs.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
+
+    package func grantedTTL(ofLease id: Int64) -> Int64? { leaseTTLs[id] }
+
+    package func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]] {
+        var keys = Set<KeyBytes>()
+        for buffer in [frozen, active] { for key in buffer?.leased[id] ?? [] { keys.insert(key) } }
+        let stored = try mapErrors { () throws(SQLiteError) in try rows?.keys(ofLease: id) ?? [] }
+        keys.formUnion(stored)
+        var found: [KeyBytes] = []
+        // A key that is not cached has not changed since the last flush.
+        for key in keys { if let cached = findCached(KeyCache.Key(key)) { if cached.state?.lease == id { found.append(key) } } else { found.append(key) } }
+        return found.sorted().map(\.bytes)
+    }
+
+    package func grant(lease id: Int64, seconds: Int64) {
+        if let old = leaseTTLs.updateValue(seconds, forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
+        leasesSum &+= StateChecksum.sum(of: [id: seconds])
+        active.set(lease: id, seconds: seconds)
+    }
+
+    package func remove(lease id: Int64) {
+        if let old = leaseTTLs.removeValue(forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
+        active.set(lease: id, seconds: nil)
+        if leaseCheckpoint.deadlines[id] != nil { recordCheckpoint(LeaseCheckpoint(deadlines: [id: LeaseCheckpoint.reset])) }
+    }
+
+    package func recordCheckpoint(_ change: LeaseCheckpoint) {
+        leaseCheckpoint.apply(change)
+        active.record(change)
+    }
+
+    // MARK: Write buffers
+
+    /// Freezes the active buffer and returns it for flushing. The previous flush must be complete.
+    func freeze() -> MVCCWriteBuffer {
+        frozen = active
+        var buffer = active
+        buffer.retiredCache = old
+        // Reserve slightly more than last time, because growing near the end would copy everything.
+        let expected = min(buffer.changes.count, 1 << 15) / 8 * 9
+        (old, young, bytesRead) = (young, KeyCache(expected: expected), 0)
+        active = MVCCWriteBuffer(first: buffer.end, expected: expected)
+        bufferNumber += 1
+        return buffer
+    }
+
+    /// Drops the frozen buffer after its commit. Returns it so that another thread can free it.
+    func dropFrozen() -> MVCCWriteBuffer? {
+        defer { frozen = nil }
+        return frozen
+    }
+
+    /// As in `BufferedNodeTable`.
+    func resetFilterIfFull() { existenceFilter.resetIfFull() }
+
+    /// As in `BufferedNodeTable`.
+    var cachedCount: Int { young.count + old.count }
+
+    func dropCache() -> [KeyCache] {
+        defer { (young, old, bytesRead, lastRead) = (KeyCache(), KeyCache(), 0, nil) }
+        // Also release the capacity that was reserved for the burst to continue.
+        active = MVCCWriteBuffer(first: active.first)
+        return [young, old]
+    }
+
+    func bufferedChange(_ change: Int64) -> MVCCChange? { active[change] ?? frozen?[change] }
+
+    /// The keys changed in each write buffer.
+    func touchedKeys() -> (frozen: SortedKeys, current: SortedKeys) { (frozen?.touchedKeys() ?? SortedKeys(), active.touchedKeys()) }
+
+    // MARK: Cache
+
+    /// Every key that a write buffer has changed is in the cache.
+    private func findCached(_ key: KeyCache.Key) -> CachedKey? {
+        if let cached = young.find(key) { return cached }
+        guard let cached = old.find(key) else { return nil }
+        young.set(cached, at: key)
+        return cached
+    }
+
+    private func cache(_ cached: CachedKey, at key: KeyCache.Key) {
+        let bytes = 200 + 2 * key.bytes.bytes.count + (cached.state?.value.count ?? 0)
+        if cached.bufferNumber == 0 {
+            if bytesRead + bytes > BufferedMVCCTable.maxBytesRead {
+                // Only entries that the database also has may be evicted.
+                guard active.isEmpty, frozen == nil else { return }
+                (old, young, bytesRead) = (young, KeyCache(), 0)
+            }
+            bytesRead += bytes
+        }
+        young.set(cached, at: key)
+    }
+}

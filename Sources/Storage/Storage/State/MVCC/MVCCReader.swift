@@ -1,0 +1,266 @@
+import V2Store
+import MVCC
+import SQLite
+
+/// Reads the committed MVCC tables.
+final class MVCCReader {
+    /// The number of the migration that creates them.
+    static let schema = 9
+
+    private let connection: Connection
+    private let selectNewest: Statement
+    private let selectKeysAfter: Statement
+    private let selectDeletion: Statement
+    private let selectValue: Statement
+    private let selectPointers: Statement
+    private let selectChange: Statement
+    private let selectLastUpTo: Statement
+    private let selectLeaseKeys: Statement
+    private let selectChangesFrom: Statement
+    private let selectLastChange: Statement
+
+    init(_ connection: Connection) throws(SQLiteError) {
+        self.connection = connection
+        selectNewest = try connection.prepare("SELECT change, revision, created, version, lease, sum, value FROM newest WHERE key = ?")
+        selectKeysAfter = try connection.prepare("SELECT key FROM newest WHERE key > ? ORDER BY key LIMIT ?")
+        selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
+        selectValue = try connection.prepare("SELECT value FROM revisions WHERE change = ?")
+        selectPointers = try connection.prepare("SELECT previous, jump FROM revisions WHERE change = ?")
+        selectChange = try connection.prepare("SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
+        selectLastUpTo = try connection.prepare("SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
+        selectLeaseKeys = try connection.prepare("SELECT key FROM newest WHERE lease = ? AND lease <> 0 ORDER BY key")
+        selectLastChange = try connection.prepare("SELECT change FROM state")
+        selectChangesFrom = try connection.prepare(
+            "SELECT change, revision, key, created, version, lease, previous, length(value), value FROM revisions WHERE change >= ? ORDER BY change")
+    }
+
+    /// The latest state of a live key, without its value if that is long.
+    func newest(_ key: KeyBytes) throws(SQLiteError) -> CachedKey? {
+        try selectNewest.bind(1, blob: key.bytes)
+        defer { selectNewest.reset() }
+        return try selectNewest.step() ? MVCCReader.cachedKey(selectNewest, 0, key: key.bytes) : nil
+    }
+
+    /// Decodes the columns change, revision, created, version, lease, sum and value, starting at column `first`.
+    private static func cachedKey(_ row: Statement, _ first: Int32, key: [UInt8]) -> CachedKey {
+        let value = row.bytes(first + 6)
+        let sum = row.optionalInteger(first + 5)
+        let state = KeyValue(
+            key: key, value: value, created: row.integer(first + 2), modified: row.integer(first + 1), version: row.integer(first + 3),
+            lease: row.integer(first + 4))
+        return CachedKey(
+            state: state, hasValue: sum == nil, valueSum: sum.map { UInt64(bitPattern: $0) } ?? StateHash.sum(of: value), change: row.integer(first))
+    }
+
+    /// Up to `count` live keys after `key`, in order.
+    func keys(after key: [UInt8], count: Int) throws(SQLiteError) -> [[UInt8]] {
+        try selectKeysAfter.bind(1, blob: key)
+        try selectKeysAfter.bind(2, Int64(count))
+        defer { selectKeysAfter.reset() }
+        var keys: [[UInt8]] = []
+        while try selectKeysAfter.step() { keys.append(selectKeysAfter.bytes(0)) }
+        return keys
+    }
+
+    /// The change that deleted a key; nil if the key is live, never existed, or its deletion was compacted.
+    func deletion(of key: KeyBytes) throws(SQLiteError) -> Int64? {
+        try selectDeletion.bind(1, blob: key.bytes)
+        defer { selectDeletion.reset() }
+        return try selectDeletion.step() ? selectDeletion.integer(0) : nil
+    }
+
+    func value(of change: Int64) throws(SQLiteError) -> [UInt8] {
+        try selectValue.bind(1, change)
+        defer { selectValue.reset() }
+        guard try selectValue.step() else {
+            throw SQLiteError(extendedCode: 11, message: "change \(change) is missing", file: connection.path, sql: "table revisions")
+        }
+        return selectValue.bytes(0)
+    }
+
+    /// Nil if the change is not stored: not flushed yet, or compacted.
+    func pointers(of change: Int64) throws(SQLiteError) -> (previous: Int64, jump: Int64)? {
+        try selectPointers.bind(1, change)
+        defer { selectPointers.reset() }
+        return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1)) : nil
+    }
+
+    /// The key's state after a change; nil for a deletion or a change that is not stored.
+    func state(after change: Int64, key: [UInt8], withValue: Bool) throws(SQLiteError) -> KeyValue? {
+        try selectChange.bind(1, change)
+        defer { selectChange.reset() }
+        guard try selectChange.step(), selectChange.integer(2) != 0 else { return nil }
+        return KeyValue(
+            key: key, value: withValue ? selectChange.bytes(4) : [], created: selectChange.integer(1), modified: selectChange.integer(0),
+            version: selectChange.integer(2), lease: selectChange.integer(3))
+    }
+
+    /// Binary search for a change number that separates the changes up to `revision` from the later ones.
+    ///
+    /// - Parameters:
+    ///   - low: A lower bound of the result.
+    ///   - high: An upper bound of the result.
+    func findLastChange(upTo revision: Int64, from low: Int64, to high: Int64) throws(SQLiteError) -> Int64 {
+        var (low, high) = (low, high)
+        defer { selectLastUpTo.reset() }
+        while low < high {
+            let middle = low + (high - low + 1) / 2
+            try selectLastUpTo.bind(1, middle)
+            let hasRow = try selectLastUpTo.step()
+            if hasRow, selectLastUpTo.integer(1) > revision { high = selectLastUpTo.integer(0) - 1 } else { low = middle }
+            selectLastUpTo.reset()
+        }
+        return low
+    }
+
+    /// The number of the last flushed change.
+    func lastChange() throws(SQLiteError) -> Int64 {
+        defer { selectLastChange.reset() }
+        return try selectLastChange.step() ? selectLastChange.integer(0) : 0
+    }
+
+    func keys(ofLease id: Int64) throws(SQLiteError) -> [KeyBytes] {
+        try selectLeaseKeys.bind(1, id)
+        var keys: [KeyBytes] = []
+        while try selectLeaseKeys.step() { keys.append(KeyBytes(selectLeaseKeys.bytes(0))) }
+        return keys
+    }
+
+    func leases() throws(SQLiteError) -> [Int64: Int64] {
+        let rows = try connection.prepare("SELECT id, seconds FROM leases")
+        var leases: [Int64: Int64] = [:]
+        while try rows.step() { leases[rows.integer(0)] = rows.integer(1) }
+        return leases
+    }
+
+    func leaseCheckpoint() throws(SQLiteError) -> LeaseCheckpoint { try LeaseCheckpointRows.read(connection) }
+
+    // MARK: Cursors
+
+    /// Iterates over the keys of a range in order. Call `next` until it returns nil, or call `stop`.
+    final class RangeCursor {
+        private let rows: Statement
+        private let withValues: Bool
+
+        fileprivate init(_ rows: Statement, withValues: Bool) {
+            self.rows = rows
+            self.withValues = withValues
+        }
+
+        /// The next key, with its value if requested. A deleted key, if included, has no state.
+        func next() throws(SQLiteError) -> (key: KeyBytes, known: CachedKey)? {
+            guard try rows.step() else { return nil }
+            let key = KeyBytes(rows.bytes(0))
+            if rows.integer(4) == 0 { return (key, CachedKey(state: nil, change: rows.integer(1))) }
+            let state = KeyValue(
+                key: key.bytes, value: withValues ? rows.bytes(6) : [], created: rows.integer(3), modified: rows.integer(2),
+                version: rows.integer(4), lease: rows.integer(5))
+            return (key, CachedKey(state: state, hasValue: withValues, change: rows.integer(1)))
+        }
+
+        func stop() { rows.reset() }
+    }
+
+    private struct CursorKind: Hashable {
+        let end: UInt8
+        let withValues: Bool
+        let withDeleted: Bool
+    }
+
+    private var cursorStatements: [CursorKind: Statement] = [:]
+
+    /// - Parameter withDeleted: Whether to include keys whose deletion is not compacted yet.
+    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool) throws(SQLiteError) -> RangeCursor {
+        let (condition, end) = MVCCReader.condition(range)
+        let kind = CursorKind(end: end == nil ? 0 : 1, withValues: withValues, withDeleted: withDeleted)
+        let statement: Statement
+        if let cached = cursorStatements[kind] {
+            statement = cached
+        } else {
+            let value =
+                withValues
+                ? "CASE WHEN sum IS NULL THEN value ELSE (SELECT long.value FROM revisions AS long WHERE long.change = newest.change) END" : "NULL"
+            let newest = "SELECT key, change, revision, created, version, lease, \(value) FROM newest WHERE \(condition)"
+            let deleted = " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(condition)"
+            statement = try connection.prepare(newest + (withDeleted ? deleted : "") + " ORDER BY key")
+            cursorStatements[kind] = statement
+        }
+        try statement.bind(1, blob: range.start)
+        if let end { try statement.bind(2, blob: end) }
+        return RangeCursor(statement, withValues: withValues)
+    }
+
+    private static func condition(_ range: KeyRange) -> (sql: String, end: [UInt8]?) {
+        switch range.end {
+        case .open: ("key >= ?1", nil)
+        case .before(let end): ("key >= ?1 AND key < ?2", end)
+        // The successor of a key is that key plus a zero byte.
+        case .single: ("key >= ?1 AND key < ?2", range.start + [0])
+        }
+    }
+
+    private var countStatements: [Bool: Statement] = [:]
+    private var offsetStatements: [Bool: Statement] = [:]
+
+    /// The number of live keys in a range, scanning at most `max`.
+    func count(_ range: KeyRange, upTo max: Int64 = .max) throws(SQLiteError) -> Int64 {
+        let statement = try statement(&countStatements, range) { "SELECT count(*) FROM (SELECT 1 FROM newest WHERE \($0) LIMIT ?3)" }
+        try statement.bind(3, max)
+        defer { statement.reset() }
+        return try statement.step() ? statement.integer(0) : 0
+    }
+
+    /// The key at a zero-based offset in the range; nil if the range has fewer keys.
+    func key(atOffset count: Int64, in range: KeyRange) throws(SQLiteError) -> [UInt8]? {
+        let statement = try statement(&offsetStatements, range) { "SELECT key FROM newest WHERE \($0) ORDER BY key LIMIT 1 OFFSET ?3" }
+        try statement.bind(3, count)
+        defer { statement.reset() }
+        return try statement.step() ? statement.bytes(0) : nil
+    }
+
+    /// A statement bound to `range`. It is prepared once for bounded ranges and once for open-ended ones.
+    private func statement(_ cache: inout [Bool: Statement], _ range: KeyRange, _ sql: (String) -> String) throws(SQLiteError) -> Statement {
+        let (condition, end) = MVCCReader.condition(range)
+        let statement: Statement
+        if let cached = cache[end == nil] {
+            statement = cached
+        } else {
+            statement = try connection.prepare(sql(condition))
+            cache[end == nil] = statement
+        }
+        try statement.bind(1, blob: range.start)
+        if let end { try statement.bind(2, blob: end) }
+        return statement
+    }
+
+    /// A change in the history, without its value.
+    struct Row {
+        let change: Int64
+        let revision: Int64
+        let version: Int64
+        let previous: Int64
+        let key: [UInt8]
+        let valueBytes: Int
+    }
+
+    /// Visits the changes from `first` on, in order, until `body` returns false. Its second argument loads the full state, and is
+    /// valid only during the call.
+    func changes(
+        from first: Int64, _ body: (Row, () -> KeyValue) throws(SQLiteError) -> Bool
+    ) throws(SQLiteError) {
+        let rows = selectChangesFrom
+        try rows.bind(1, first)
+        defer { rows.reset() }
+        while try rows.step() {
+            let key = rows.bytes(2)
+            let row = Row(
+                change: rows.integer(0), revision: rows.integer(1), version: rows.integer(4), previous: rows.integer(6), key: key,
+                valueBytes: Int(clamping: rows.integer(7)))
+            let shouldContinue = try body(row) {
+                KeyValue(
+                    key: key, value: rows.bytes(8), created: rows.integer(3), modified: rows.integer(1), version: rows.integer(4), lease: rows.integer(5))
+            }
+            if !shouldContinue { return }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+import MVCC
+
+/// A buffered row of the `revisions` table.
+struct MVCCChange: Sendable {
+    let key: KeyBytes
+    let revision: Int64
+    let created: Int64
+    /// 0 for a deletion.
+    let version: Int64
+    let lease: Int64
+    /// The number of the key's previous change, or `unknown`.
+    let previous: Int64
+    let time: Int64
+    let client: [UInt8]
+    let value: [UInt8]
+    /// `StateHash.sum(of: value)`.
+    let valueSum: UInt64
+    /// Whether the key did not exist before this change.
+    var isNew = false
+
+    /// The key did not exist, and only the database can tell whether it still has the key's deletion.
+    static let unknown: Int64 = -1
+
+    var state: KeyValue {
+        KeyValue(key: key.bytes, value: value, created: created, modified: revision, version: version, lease: lease)
+    }
+}
+
+/// The revision and change counters of the MVCC store.
+package struct MVCCCounters: Equatable, Sendable {
+    package var current: Int64 = 1
+    package var compacted: Int64 = 0
+    /// The number of the last change to any key.
+    package var change: Int64 = 0
+
+    package init() {}
+
+    package init(current: Int64, compacted: Int64, change: Int64) {
+        self.current = current
+        self.compacted = compacted
+        self.change = change
+    }
+
+    /// Whether the store has never been used.
+    var isInitial: Bool { self == MVCCCounters() }
+}
+
+/// MVCC changes that are applied but not yet flushed to the state database.
+struct MVCCWriteBuffer: Sendable {
+    /// The number of the first of `changes`; the others are consecutive.
+    let first: Int64
+    private(set) var changes: [MVCCChange] = []
+    /// Lease TTLs by id; nil for a revoked lease.
+    private(set) var leases: [Int64: Int64?] = [:]
+    /// The changes to lease checkpoints, merged into one.
+    private(set) var leaseCheckpoint = LeaseCheckpoint()
+    /// Keys that were attached to a lease; they may have been detached since.
+    private(set) var leased: [Int64: [KeyBytes]] = [:]
+    /// The approximate size in memory.
+    private(set) var bytes = 0
+    /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply thread.
+    var retiredCache = KeyCache()
+
+    /// Each changed key once, in the order of its first change. The first `indexed` are also in `sorted`, which is built lazily
+    /// because range reads are rarer than changes.
+    private var touched: [SortedKeys.Element] = []
+    private var indexed = 0
+    private var sorted = SortedKeys()
+
+    /// - Parameter expected: The number of changes to reserve capacity for.
+    init(first: Int64, expected: Int = 0) {
+        self.first = first
+        changes.reserveCapacity(expected)
+    }
+
+    var isEmpty: Bool { changes.isEmpty && leases.isEmpty && leaseCheckpoint == LeaseCheckpoint() }
+
+    /// The number of the next change.
+    var end: Int64 { first + Int64(changes.count) }
+
+    subscript(number: Int64) -> MVCCChange? { number >= first && number < end ? changes[Int(number - first)] : nil }
+
+    /// The last change at or before `revision`; nil if that precedes this buffer.
+    func lastChange(upTo revision: Int64) -> Int64? {
+        var (low, high) = (0, changes.count)
+        while low < high {
+            let middle = low + (high - low) / 2
+            if changes[middle].revision <= revision { low = middle + 1 } else { high = middle }
+        }
+        return low == 0 ? nil : first + Int64(low) - 1
+    }
+
+    mutating func append(_ change: consuming MVCCChange) {
+        bytes += 240 + change.key.bytes.count + change.value.count
+        if change.lease != 0, change.version != 0 { leased[change.lease, default: []].append(change.key) }
+        changes.append(change)
+    }
+
+    /// - Precondition: This buffer has not changed the key before.
+    mutating func touch(_ key: KeyBytes, existed: Bool) { touched.append(SortedKeys.Element(key: key, existed: existed)) }
+
+    mutating func set(lease id: Int64, seconds: Int64?) {
+        leases[id] = .some(seconds)
+        bytes += 64
+    }
+
+    mutating func record(_ change: LeaseCheckpoint) {
+        leaseCheckpoint.clock = max(leaseCheckpoint.clock, change.clock)
+        leaseCheckpoint.deadlines.merge(change.deadlines) { _, newer in newer }
+        bytes += 64 * change.deadlines.count
+    }
+
+    /// The changed keys, in order.
+    mutating func touchedKeys() -> SortedKeys {
+        for element in touched[indexed...] { sorted.insert(element) }
+        indexed = touched.count
+        return sorted
+    }
+
+    /// The last change of each key.
+    var lastChanges: LastChanges { LastChanges(count: changes.count) { changes[$0].key.bytes } }
+}
+
+/// The latest state of a key in the cache.
+struct CachedKey: Sendable {
+    /// Nil if the key does not exist.
+    var state: KeyValue?
+    /// False if the value is long and was not loaded into `state`.
+    var hasValue = true
+    var valueSum: UInt64 = 0
+    /// The key's last change, which may be a deletion; `MVCCChange.unknown` if the key does not exist and only the database can
+    /// tell.
+    var change: Int64
+    /// The number of the write buffer that last changed the key; 0 if it was only read.
+    var bufferNumber: UInt64 = 0
+
+    /// Comparing `state` with nil would copy it.
+    var exists: Bool { if case .some = state { true } else { false } }
+}

@@ -1,0 +1,260 @@
+import MVCC
+import SQLite
+
+/// Writes the MVCC tables within the transactions of `StateWriter`. Confined to its thread.
+final class MVCCWriter {
+    private let connection: Connection
+    private let insert: RowInserter
+    private let selectPointers: Statement
+    private let insertNewest: RowInserter
+    private let upsert: RowInserter
+    private let delete: Statement
+    private let selectDeletion: Statement
+    private let selectAnyDeleted: Statement
+    private let insertDeleted: Statement
+    private let deleteTombstone: Statement
+    private let putLease: Statement
+    private let deleteLease: Statement
+    private let checkpoints: LeaseCheckpointRows
+    private let selectChangesAfter: Statement
+    private let deleteChange: Statement
+    private let deleteCompactedTombstone: Statement
+    private let saveSwept: Statement
+
+    /// The pointers of the buffer being flushed, from its first change on, because their rows may be bound but not yet inserted.
+    private var bufferPointers: [(depth: Int64, jump: Int64)] = []
+    private var bufferStart: Int64 = 0
+    /// Whether the `deleted` table had any row when this flush began.
+    private var hasDeleted = true
+
+    private var swept: SweepProgress
+    /// As last committed.
+    private var leases: [Int64: Int64]
+    /// The leases' contribution to `StateChecksum`.
+    private(set) var leasesSum: UInt64
+
+    init(_ connection: Connection) throws(SQLiteError) {
+        self.connection = connection
+        insert = try RowInserter(connection, into: "revisions", columns: 12)
+        selectPointers = try connection.prepare("SELECT depth, jump FROM revisions WHERE change = ?")
+        insertNewest = try RowInserter(connection, into: "newest", columns: 8)
+        upsert = try RowInserter(
+            connection, into: "newest", columns: 8,
+            onConflict: """
+                ON CONFLICT(key) DO UPDATE SET change = excluded.change, revision = excluded.revision, created = excluded.created,
+                    version = excluded.version, lease = excluded.lease, sum = excluded.sum, value = excluded.value
+                """)
+        selectAnyDeleted = try connection.prepare("SELECT 1 FROM deleted LIMIT 1")
+        delete = try connection.prepare("DELETE FROM newest WHERE key = ?")
+        selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
+        insertDeleted = try connection.prepare("INSERT OR REPLACE INTO deleted VALUES (?, ?)")
+        deleteTombstone = try connection.prepare("DELETE FROM deleted WHERE key = ?")
+        putLease = try connection.prepare("INSERT OR REPLACE INTO leases VALUES (?, ?)")
+        deleteLease = try connection.prepare("DELETE FROM leases WHERE id = ?")
+        selectChangesAfter = try connection.prepare(
+            "SELECT change, revision, version, previous, CASE version WHEN 0 THEN key END FROM revisions WHERE change > ? ORDER BY change LIMIT ?")
+        deleteChange = try connection.prepare("DELETE FROM revisions WHERE change = ?")
+        deleteCompactedTombstone = try connection.prepare("DELETE FROM deleted WHERE key = ? AND change = ?")
+        saveSwept = try connection.prepare("UPDATE state SET swept_revision = ?, swept_change = ?")
+        let row = try connection.prepare("SELECT swept_revision, swept_change FROM state")
+        swept = try row.step() ? SweepProgress(revision: row.integer(0), change: row.integer(1)) : SweepProgress(revision: 0, change: 0)
+        row.reset()
+        leases = try MVCCReader(connection).leases()
+        checkpoints = try LeaseCheckpointRows(connection)
+        leasesSum = StateChecksum.sum(of: leases) &+ checkpoints.sum
+    }
+
+    // MARK: Flushing
+
+    func write(_ buffer: MVCCWriteBuffer) throws(SQLiteError) {
+        hasDeleted = try selectAnyDeleted.step()
+        selectAnyDeleted.reset()
+        bufferPointers = []
+        bufferStart = buffer.first
+        insert.expect(buffer.changes.count)
+        let changes = buffer.changes
+        for index in changes.indices { try write(changes[index], buffer.first + Int64(index)) }
+        bufferPointers = []
+        // As in `StateWriter.putNodes`.
+        let newest = buffer.lastChanges.indexes
+        insertNewest.expect(newest.count { changes[$0.last].version != 0 && changes[$0.first].isNew })
+        upsert.expect(newest.count { changes[$0.last].version != 0 && !changes[$0.first].isNew })
+        for indexes in newest {
+            let number = buffer.first + Int64(indexes.last)
+            if changes[indexes.last].version == 0 {
+                try putDeletion(of: changes[indexes.last].key, number)
+            } else {
+                try put(changes[indexes.last], number, by: changes[indexes.first].isNew ? insertNewest : upsert)
+            }
+        }
+        precondition(insert.isDone && insertNewest.isDone && upsert.isDone, "revisions: all changes must be written")
+        for (id, seconds) in buffer.leases {
+            let statement = seconds == nil ? deleteLease : putLease
+            try statement.bind(1, id)
+            if let seconds { try statement.bind(2, seconds) }
+            try statement.run()
+        }
+        try checkpoints.write(buffer.leaseCheckpoint)
+    }
+
+    /// The value of `leasesSum` after `buffer` is flushed.
+    func leasesSum(with buffer: MVCCWriteBuffer) -> UInt64 {
+        var sum = leasesSum &+ checkpoints.sumDifference(of: buffer.leaseCheckpoint)
+        for (id, seconds) in buffer.leases {
+            if let old = leases[id] { sum &-= StateChecksum.sum(of: [id: old]) }
+            if let seconds { sum &+= StateChecksum.sum(of: [id: seconds]) }
+        }
+        return sum
+    }
+
+    /// Records that the buffer is committed.
+    func didCommit(_ buffer: MVCCWriteBuffer) {
+        leasesSum = leasesSum(with: buffer)
+        checkpoints.didCommit(buffer.leaseCheckpoint)
+        for (id, seconds) in buffer.leases { leases[id] = seconds }
+    }
+
+    private func write(_ change: MVCCChange, _ number: Int64) throws(SQLiteError) {
+        var previous = change.previous
+        // The key is created; if it existed earlier, its chain continues from its deletion. An imported key (`StateImport`) may
+        // start at any version.
+        if change.version == 1 || previous == MVCCChange.unknown {
+            if previous == MVCCChange.unknown { previous = try deletion(of: change.key) }
+            if previous != 0 {
+                try deleteTombstone.bind(1, blob: change.key.bytes)
+                try deleteTombstone.run()
+            }
+        }
+        let (depth, jump) = try pointers(after: previous)
+        bufferPointers.append((depth, jump))
+        let (row, before) = insert.next()
+        try row.bind(before + 1, number)
+        try row.bind(before + 2, change.revision)
+        try row.bind(before + 3, blob: change.key.bytes)
+        try row.bind(before + 4, change.created)
+        try row.bind(before + 5, change.version)
+        try row.bind(before + 6, change.lease)
+        try row.bind(before + 7, previous)
+        try row.bind(before + 8, depth)
+        try row.bind(before + 9, jump)
+        try row.bind(before + 10, change.time)
+        try row.bind(before + 11, text: change.client)
+        try row.bind(before + 12, blob: change.value)
+        try insert.insert()
+    }
+
+    private func put(_ change: MVCCChange, _ number: Int64, by inserter: RowInserter) throws(SQLiteError) {
+        let isLong = ValueLog.isLong(change.value)
+        let (row, before) = inserter.next()
+        try row.bind(before + 1, blob: change.key.bytes)
+        try row.bind(before + 2, number)
+        try row.bind(before + 3, change.revision)
+        try row.bind(before + 4, change.created)
+        try row.bind(before + 5, change.version)
+        try row.bind(before + 6, change.lease)
+        try row.bind(before + 7, isLong ? Int64(bitPattern: change.valueSum) : nil)
+        try row.bind(before + 8, blob: isLong ? [] : change.value)
+        try inserter.insert()
+    }
+
+    private func putDeletion(of key: KeyBytes, _ number: Int64) throws(SQLiteError) {
+        try delete.bind(1, blob: key.bytes)
+        try delete.run()
+        try insertDeleted.bind(1, blob: key.bytes)
+        try insertDeleted.bind(2, number)
+        try insertDeleted.run()
+    }
+
+    private func deletion(of key: KeyBytes) throws(SQLiteError) -> Int64 {
+        guard hasDeleted else { return 0 }
+        try selectDeletion.bind(1, blob: key.bytes)
+        defer { selectDeletion.reset() }
+        return try selectDeletion.step() ? selectDeletion.integer(0) : 0
+    }
+
+    /// The depth and jump pointer of the change that follows `previous`. If the two preceding jumps are equally long, the new one
+    /// spans both (Myers, An applicative random-access stack, 1983). The chain ends where it was compacted.
+    private func pointers(after previous: Int64) throws(SQLiteError) -> (depth: Int64, jump: Int64) {
+        guard previous != 0, let before = try pointers(of: previous) else { return (1, 0) }
+        let depth = before.depth + 1
+        if MVCCWriter.jumpDepth(depth) == before.depth { return (depth, previous) }
+        return (depth, before.jump == 0 ? 0 : try pointers(of: before.jump)?.jump ?? 0)
+    }
+
+    private func pointers(of change: Int64) throws(SQLiteError) -> (depth: Int64, jump: Int64)? {
+        if change >= bufferStart, change - bufferStart < bufferPointers.count { return bufferPointers[Int(change - bufferStart)] }
+        try selectPointers.bind(1, change)
+        defer { selectPointers.reset() }
+        return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1)) : nil
+    }
+
+    /// The depth that a change at `depth` jumps to. Written as a sum of numbers 2ⁿ-1, largest first, the depth's last term is the
+    /// jump length.
+    static func jumpDepth(_ depth: Int64) -> Int64 {
+        var rest = depth
+        while rest > 0 {
+            // The largest 2ⁿ-1 that is not above `rest`.
+            let part = (Int64(1) << (63 - (rest + 1).leadingZeroBitCount)) - 1
+            if rest == part { return depth - part }
+            rest -= part
+        }
+        return 0
+    }
+
+    // MARK: Compaction
+
+    /// The progress of deleting compacted rows.
+    struct SweepProgress {
+        /// The latest compaction revision that is completely swept.
+        fileprivate(set) var revision: Int64
+        /// The last change that is swept for a later compaction.
+        fileprivate(set) var change: Int64
+        /// The further progress through the changes of the compaction revision itself: that revision, and the last change.
+        fileprivate var reached: (compacted: Int64, change: Int64) = (0, 0)
+
+        fileprivate init(revision: Int64, change: Int64) {
+            self.revision = revision
+            self.change = change
+        }
+    }
+
+    func isSwept(_ compacted: Int64) -> Bool { swept.revision >= compacted }
+
+    /// Deletes rows that compaction at `compacted` has made invisible: states superseded at or before that revision, and earlier
+    /// deletions. A deletion at that revision stays until the next compaction, for watches that start there.
+    ///
+    /// - Parameter maxChanges: The number of changes to scan.
+    /// - Returns: The progress to pass to `didSweep` after the commit.
+    func sweep(_ compacted: Int64, maxChanges: Int) throws(SQLiteError) -> SweepProgress {
+        var rows: [(change: Int64, revision: Int64, version: Int64, previous: Int64, key: [UInt8])] = []
+        try selectChangesAfter.bind(1, swept.reached.compacted == compacted ? max(swept.reached.change, swept.change) : swept.change)
+        try selectChangesAfter.bind(2, Int64(maxChanges))
+        while try selectChangesAfter.step() {
+            rows.append((selectChangesAfter.integer(0), selectChangesAfter.integer(1), selectChangesAfter.integer(2), selectChangesAfter.integer(3), selectChangesAfter.bytes(4)))
+        }
+        var next = swept
+        for row in rows where row.revision <= compacted {
+            if row.previous != 0 { try remove(row.previous) }
+            next.reached = (compacted, row.change)
+            guard row.revision < compacted else { continue }
+            next.change = row.change
+            guard row.version == 0 else { continue }
+            try remove(row.change)
+            try deleteCompactedTombstone.bind(1, blob: row.key)
+            try deleteCompactedTombstone.bind(2, row.change)
+            try deleteCompactedTombstone.run()
+        }
+        if rows.count < maxChanges || (rows.last?.revision ?? 0) > compacted { next.revision = compacted }
+        try saveSwept.bind(1, next.revision)
+        try saveSwept.bind(2, next.change)
+        try saveSwept.run()
+        return next
+    }
+
+    func didSweep(_ swept: SweepProgress) { self.swept = swept }
+
+    private func remove(_ change: Int64) throws(SQLiteError) {
+        try deleteChange.bind(1, change)
+        try deleteChange.run()
+    }
+}

@@ -1,0 +1,60 @@
+/// A sorted set of keys, stored in small chunks so that an insert moves only one chunk.
+struct SortedKeys: Sendable {
+    /// A key, and whether it existed before the write buffer changed it.
+    struct Element: Sendable {
+        let key: KeyBytes
+        let existed: Bool
+    }
+
+    /// Invariant: no chunk is empty, and keys are sorted within and across chunks.
+    private var chunks: [[Element]] = []
+
+    private static let maxChunkSize = 256
+
+    struct Position {
+        fileprivate var chunk: Int
+        fileprivate var offset: Int
+    }
+
+    /// - Precondition: The key is not in the set.
+    mutating func insert(_ element: Element) {
+        guard !chunks.isEmpty else { return chunks.append([element]) }
+        let position = start(at: element.key)
+        let chunk = min(position.chunk, chunks.count - 1)
+        let offset = position.chunk == chunk ? position.offset : chunks[chunk].count
+        chunks[chunk].insert(element, at: offset)
+        guard chunks[chunk].count > SortedKeys.maxChunkSize else { return }
+        // For ascending inserts, as from logs and lists, the left chunk stays nearly full.
+        let splitOffset = offset == chunks[chunk].count - 1 ? SortedKeys.maxChunkSize : SortedKeys.maxChunkSize / 2
+        let rest = Array(chunks[chunk][splitOffset...])
+        chunks[chunk].removeSubrange(splitOffset...)
+        chunks.insert(rest, at: chunk + 1)
+    }
+
+    /// The position of the first key at or after `key`.
+    func start(at key: KeyBytes) -> Position {
+        var (low, high) = (0, chunks.count)
+        while low < high {
+            let middle = low + (high - low) / 2
+            if let last = chunks[middle].last, last.key < key { low = middle + 1 } else { high = middle }
+        }
+        guard low < chunks.count else { return Position(chunk: low, offset: 0) }
+        let chunk = chunks[low]
+        var (first, end) = (0, chunk.count)
+        while first < end {
+            let middle = first + (end - first) / 2
+            if chunk[middle].key < key { first = middle + 1 } else { end = middle }
+        }
+        return Position(chunk: low, offset: first)
+    }
+
+    func contains(_ key: KeyBytes) -> Bool { element(at: start(at: key))?.key == key }
+
+    /// Nil at the end.
+    func element(at position: Position) -> Element? { position.chunk < chunks.count ? chunks[position.chunk][position.offset] : nil }
+
+    func advance(_ position: inout Position) {
+        position.offset += 1
+        if position.offset == chunks[position.chunk].count { position = Position(chunk: position.chunk + 1, offset: 0) }
+    }
+}

@@ -1,0 +1,409 @@
+import Auth
+import V2Store
+import Raft
+import MVCC
+import Codec
+
+/// The result of applying one entry.
+package enum AppliedOutcome: Sendable {
+    /// An empty entry, or one that changed nothing a client could see.
+    case nothing
+    case event(Event)
+    case rejected(V2StoreError, index: UInt64)
+    case expired([Event])
+    case membership(MembershipChange)
+    /// The change was rejected, identically on every member.
+    case membershipRejected(MembershipChange, MembershipError)
+    case access(V2AuthOutcome)
+    case accessRejected(V2AuthError)
+    /// An MVCC command: its response, its events, and the store's revision afterwards.
+    case revisions(Result<MVCCOutcome, MVCCError>, events: [MVCCEvent], revision: Int64)
+    case rangeAccess(Result<V3AuthOutcome, V3AuthError>)
+    /// The user no longer had permission when the entry was applied.
+    case denied
+}
+
+/// The replicated state machine. Applies log entries to the v2 store, the MVCC store, auth and membership, for the server, the
+/// offline tools and the simulator. The same entries produce the same state, byte for byte; the only clock is the entry's
+/// timestamp.
+///
+/// Confined to one thread.
+package final class StateMachine {
+    package private(set) var tree: KeyTree<BufferedNodeTable>
+    package private(set) var applied: LogPosition
+    /// Ordered by id, including removed members.
+    package private(set) var members: [Member] { didSet { sampler.invalidateMembersSum() } }
+    package private(set) var clusterVersion: String
+    package private(set) var access: V2AuthStore
+    package var watched = WatchedPaths()
+    /// Whether an MVCC watcher wants the previous value of each changed key.
+    package var wantsPrevious = false
+    /// The upper 16 bits of this member's request ids. Ranges in other members' transactions are not evaluated, because no client
+    /// here awaits them. Nil evaluates all.
+    package var localRequestPrefix: UInt64?
+    private var mvccStore: MVCCStore<BufferedMVCCTable>
+    private var time: Int64
+    private var sampler = DigestSampler()
+    private let reader: StateReader
+    /// The retained v2 events, on disk or in the write buffers.
+    package private(set) var history: HistoryWindow
+    private var frozenUpTo: LogPosition
+    /// The position up to which the state database has all changes.
+    package private(set) var flushed: LogPosition
+    /// A lower bound of the next v2 expiration; nil if no node has a TTL.
+    package private(set) var earliestExpiration: Int64?
+
+    /// Starts from the state that `reader` shows.
+    ///
+    /// - Parameter maxHashedSubtreeNodes: When a larger subtree is removed, its stored nodes stay in `state.hash` until the
+    ///   flush, so that the removal is fast on this thread. Nil keeps the hash exact at all times.
+    package init(
+        reader: StateReader, historyEvents: Int, historyBytes: Int = HistoryWindow.defaultMaxBytes, maxHashedSubtreeNodes: Int? = nil
+    ) throws(StorageError) {
+        let state = try reader.state()
+        let table = BufferedNodeTable(reader: reader, hash: state.hash, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
+        mvccStore = MVCCStore(
+            table: try BufferedMVCCTable(reader: reader, state.revisions), current: state.revisions.current,
+            compacted: state.revisions.compacted)
+        tree = KeyTree(table: table, index: state.keysIndex)
+        applied = state.applied
+        frozenUpTo = state.applied
+        flushed = state.applied
+        time = state.time
+        clusterVersion = state.clusterVersion
+        members = try reader.members()
+        access = try reader.access()
+        history = try reader.history(maxEvents: historyEvents, maxBytes: historyBytes, keysIndex: state.keysIndex)
+        earliestExpiration = try reader.earliestExpiration()
+        self.reader = reader
+    }
+
+    package var state: StateMetadata {
+        var hash = tree.table.hash
+        hash.add(mvccStore.table.hash)
+        var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
+        state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
+        return state
+    }
+
+    /// Applies the entry that follows `applied`.
+    package func apply(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+        precondition(entry.index == applied.index.next, "apply: entries must be consecutive")
+        let outcome: AppliedOutcome
+        switch EntryKind(rawValue: entry.payload.kind) {
+        case .empty:
+            let rejection = AlarmRejection.rejection(of: entry.payload)
+            outcome = rejection.map { .revisions(.failure($0), events: [], revision: mvccStore.current) } ?? .nothing
+        case .keys: outcome = try applyKeys(entry)
+        case .membership: outcome = try applyMembership(entry)
+        case .access: outcome = try applyAccess(entry)
+        case .revisions: outcome = try applyRevisions(entry)
+        case .rangeAccess: outcome = try applyRangeAccess(entry)
+        case nil:
+            throw .rejected("log index \(entry.index) has entry kind \(entry.payload.kind), which this version does not support")
+        }
+        applied = entry.position
+        if entry.payload.time != 0 { time = entry.payload.time }
+        if DigestSampler.isSampled(entry.index), let digest = currentDigest() { sampler.record(digest) }
+        return outcome
+    }
+
+    /// Recent digests of the state in ascending order, for comparison with other members. The cost does not depend on the data.
+    package func digests() -> [StateDigest] {
+        let current = currentDigest()
+        return sampler.digests(with: current)
+    }
+
+    /// Nil while the hash still includes removed nodes, because how long that lasts depends on this member's disk.
+    private func currentDigest() -> StateDigest? {
+        guard !isHashStale else { return nil }
+        var digest = StateDigest(position: applied)
+        (digest.revision, digest.compacted, digest.keysIndex) = (mvccStore.current, mvccStore.compacted, tree.index)
+        digest.keys = tree.table.hash
+        digest.keys.add(mvccStore.table.hash)
+        digest.leases = mvccStore.table.leasesSum
+        sampler.complete(&digest, access: access, members: members)
+        return digest
+    }
+
+    private func applyKeys(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+        guard let command = CommandCodec.decode(entry.payload) else {
+            throw .rejected("log index \(entry.index) is a keys entry in a format that this version does not support")
+        }
+        // No member proposes such a path, and the `nodes` table cannot represent it.
+        guard command.path.isRoot || command.path.bytes.first == UInt8(ascii: "/") else {
+            throw .rejected("log index \(entry.index) is a keys entry whose path does not begin with a slash")
+        }
+        guard isAllowed(command, entry.payload) else { return .denied }
+        if command.operation == .expire {
+            let events = try tree.expire(at: entry.payload.time, watched: watched)
+            for event in events { recordEvent(event) }
+            tree.table.markExpired(upTo: entry.payload.time)
+            earliestExpiration = try tree.table.earliestExpiration()
+            return .expired(events)
+        }
+        switch try tree.apply(command, at: entry.payload.time, watched: watched) {
+        case .success(let event):
+            recordEvent(event)
+            if let expiration = event.node.expiration {
+                earliestExpiration = min(earliestExpiration ?? expiration, expiration)
+            }
+            return .event(event)
+        case .failure(let rejection): return .rejected(rejection, index: tree.index)
+        }
+    }
+
+    private func applyRevisions(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+        guard let command = MVCCCodec.decode(entry.payload) else {
+            throw .rejected("log index \(entry.index) is a revisions entry in a format that this version does not support")
+        }
+        guard try isAllowed(command, entry.payload) else { return .denied }
+        mvccStore.table.time = entry.payload.time
+        mvccStore.table.client = entry.payload.client
+        let isLocal = localRequestPrefix.map { $0 == entry.payload.request >> 48 } ?? true
+        let applied = try mvccStore.apply(command, wantsPrevious: wantsPrevious, wantsRanges: isLocal)
+        return .revisions(applied.outcome, events: applied.events, revision: mvccStore.current)
+    }
+
+    private func applyMembership(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+        guard let change = MembershipCodec.decode(entry.payload) else {
+            throw .rejected("log index \(entry.index) is a membership entry in a format that this version does not support")
+        }
+        if let rejection = MembershipRules.rejection(of: change, in: members) { return .membershipRejected(change, rejection) }
+        // The leader voided the entry, for a reason of its own or, by mistake, based on a different membership. Either way Raft
+        // has not counted the change on any member, so it must not take effect.
+        guard !MembershipCodec.isVoid(entry.payload) else {
+            return .membershipRejected(change, MembershipRules.canonicalURLConflict(change, in: members) ?? .notNow)
+        }
+        members = MembershipRules.applying(change, to: members)
+        if case .clusterVersion(let version) = change { clusterVersion = version }
+        tree.table.setMembers(members)
+        // Alarms are not part of the v2 store.
+        if case .alarm = change { return .membership(change) }
+        // etcd keeps its membership in the v2 store, so the change consumes an index and a slot in the history.
+        let index = tree.skipIndex()
+        recordEvent(
+            Event(
+                .cluster, index: index, path: .root,
+                node: TreeNode(isDirectory: true, created: index, modified: index), previous: nil, time: entry.payload.time))
+        return .membership(change)
+    }
+
+    private func recordEvent(_ event: Event) {
+        history.append(event.historyBytes)
+        tree.table.append(event, oldest: history.oldest)
+    }
+
+    private func applyAccess(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+        guard let command = V2AuthCodec.decode(entry.payload) else {
+            throw .rejected("log index \(entry.index) is an access entry in a format that this version does not support")
+        }
+        let client = Requester(entry.payload.client)
+        // Check again at apply time, where all members agree: the permission may have been revoked since the proposal.
+        guard access.isRoot(client.user) else { return .denied }
+        let before = access
+        switch access.apply(command) {
+        case .success(let outcome):
+            if access != before { bufferAuthChange() }
+            return .access(outcome)
+        case .failure(let rejection): return .accessRejected(rejection)
+        }
+    }
+
+    private func bufferAuthChange() {
+        tree.table.setAccess(access)
+        sampler.invalidateAuthSum()
+    }
+
+    private func applyRangeAccess(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+        guard let command = V3AuthCodec.decode(entry.payload) else {
+            throw .rejected("log index \(entry.index) is a rangeAccess entry in a format that this version does not support")
+        }
+        // A client that is logging in is not authenticated yet.
+        if case .logIn = command { return .rangeAccess(access.v3.apply(command)) }
+        guard access.v3.isRoot(Requester(entry.payload.client).user) else { return .denied }
+        let before = access.v3
+        let result = access.v3.apply(command)
+        if access.v3 != before { bufferAuthChange() }
+        return .rangeAccess(result)
+    }
+
+    private func isAllowed(_ command: MVCCCommand, _ payload: EntryPayload) throws(StorageError) -> Bool {
+        // An entry without a client is internal.
+        guard access.v3.isEnabled, !payload.client.isEmpty else { return true }
+        return try access.v3.allows(Requester(payload.client).user, command) { (lease) throws(StorageError) in try keys(ofLease: lease) }
+    }
+
+    /// Rechecks the permission. The handler checked it before proposing, but possibly against older auth state.
+    ///
+    /// The entry does not record whether the key had a trailing slash, which patterns distinguish, so either form is accepted.
+    private func isAllowed(_ command: Command, _ payload: EntryPayload) -> Bool {
+        // An entry without a client is internal.
+        guard access.isEnabled, !payload.client.isEmpty else { return true }
+        let user = Requester(payload.client).user
+        return access.allows(user, .write, command.path.bytes, recursive: command.isRecursive)
+            || access.allows(user, .write, command.path.bytes + [UInt8(ascii: "/")], recursive: command.isRecursive)
+    }
+
+
+    // MARK: Write buffers
+
+    /// Whether `state.hash` still includes removed nodes.
+    package var isHashStale: Bool { tree.table.isHashStale }
+    /// Whether entries were applied since the last freeze.
+    package var hasChanges: Bool { applied != frozenUpTo }
+    package var isFlushing: Bool { tree.table.hasFrozen }
+    package var bufferedChanges: Int { tree.table.active.count + mvccStore.table.active.changes.count }
+    /// The approximate size of the changes that are applied but not yet committed to the state database.
+    package var unflushedBytes: Int { bufferedBytes + (tree.table.frozen?.bytes ?? 0) + (mvccStore.table.frozen?.bytes ?? 0) }
+    package var bufferedBytes: Int { tree.table.active.bytes + mvccStore.table.active.bytes }
+
+    /// Freezes the active write buffer and returns it for flushing; nil if it is empty or the previous flush is still running.
+    package func freeze() -> WriteBuffer? {
+        guard hasChanges, var buffer = tree.table.freeze(state) else { return nil }
+        buffer.revisions = mvccStore.table.freeze()
+        frozenUpTo = applied
+        return buffer
+    }
+
+    /// Records that the frozen buffer is committed. Returns it so that another thread can free it, which takes milliseconds.
+    ///
+    /// - Parameter removedHash: The result of `StateWriter.write`.
+    package func completeFlush(removedHash: StateHash = StateHash()) -> WriteBuffer? {
+        flushed = frozenUpTo
+        var buffer = tree.table.dropFrozen(removedHash: removedHash)
+        buffer?.revisions = mvccStore.table.dropFrozen()
+        return buffer
+    }
+
+    /// Drops the key caches once a burst of changes has been flushed, and returns them to be freed. Nil if they are small or new
+    /// changes are pending.
+    package func dropCachesAfterBurst() -> (any Sendable)? {
+        guard !hasChanges, !isFlushing else { return nil }
+        tree.table.resetFilterIfFull()
+        mvccStore.table.resetFilterIfFull()
+        guard tree.table.cachedCount + mvccStore.table.cachedCount > Self.minBurstKeys else { return nil }
+        let (nodes, keys) = (tree.table.dropCache(), mvccStore.table.dropCache())
+        return (nodes, keys)
+    }
+
+    private static let minBurstKeys = 1024
+
+    /// Flushes the active write buffer on the calling thread.
+    package func flush(to store: StateWriter) throws(StorageError) {
+        guard let buffer = freeze() else { return }
+        try reader.endRead()
+        _ = completeFlush(removedHash: try store.write(buffer))
+    }
+
+    // MARK: MVCC store
+
+    /// The current revision and the compaction revision.
+    package var revisions: (current: Int64, compacted: Int64) { (mvccStore.current, mvccStore.compacted) }
+
+    /// Evaluates a range or a read-only transaction.
+    ///
+    /// Returns nil if that would scan more than `maxKeys` keys, or the response would exceed `maxBytes`.
+    package func read(
+        _ operation: Operation, maxKeys: Int = .max, maxBytes: Int = .max
+    ) throws(StorageError) -> Result<OperationResult, MVCCError>? {
+        let table = mvccStore.table
+        (table.keyBudget, isCountInProgress) = (maxKeys, false)
+        // A single range can be retried and resumes its count. The ranges of a transaction must all be evaluated in one call.
+        if case .range = operation, maxKeys < .max { table.bucketBudget = maxKeys / Int(table.countIndex.keysPerBucket) * Self.countSpeedup }
+        defer { (table.keyBudget, table.bucketBudget) = (.max, .max) }
+        let result = try reader.withSnapshot { () throws(StorageError) in try mvccStore.read(operation, maxBytes: maxBytes) }
+        isCountInProgress = table.bucketBudget < 0
+        return table.keyBudget < 0 || isCountInProgress ? nil : result
+    }
+
+    /// Whether the last `read` returned nil because it had too many keys to count. Its progress is saved, and it can be retried
+    /// at once.
+    package private(set) var isCountInProgress = false
+    /// The factor by which counting is faster than reading each key.
+    private static let countSpeedup = 8
+
+    /// Reads one chunk of a long range.
+    package func states(in range: KeyRange, at revision: Int64, limit: RangeLimit, withValues: Bool) throws(StorageError) -> [KeyValue] {
+        try mvccStore.table.states(in: range, at: revision, limit: limit, withValues: withValues)
+    }
+
+    /// Counts one chunk of a long range. `next` is the key to resume from, or nil at the end.
+    package func count(in range: KeyRange, at revision: Int64, maxKeys: Int) throws(StorageError) -> (count: Int64, next: [UInt8]?) {
+        try mvccStore.table.countChunk(of: range, at: revision, maxKeys: maxKeys)
+    }
+
+    /// The number of live keys.
+    package func keyCount() throws(StorageError) -> Int64 { try mvccStore.table.count(in: KeyRange([], .open), at: nil) }
+
+    /// Ordered by id.
+    package var leases: [(id: Int64, seconds: Int64)] { mvccStore.table.leases }
+
+    package var leaseCheckpoint: LeaseCheckpoint { mvccStore.table.leaseCheckpoint }
+
+    /// The TTL of a lease; nil if it does not exist.
+    package func seconds(ofLease id: Int64) -> Int64? { mvccStore.table.grantedTTL(ofLease: id) }
+
+    /// The keys attached to a lease, in byte order.
+    package func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]] { try mvccStore.table.keys(ofLease: id) }
+
+    /// The events in `ranges`, in order, for unsynced watchers. A revision is never split across calls.
+    ///
+    /// - Parameters:
+    ///   - revision: The first revision. It must not be below the compaction revision, whose own changes are still returned.
+    ///   - upTo: The last revision. It must not be above the current one.
+    ///   - maxChanges: A soft limit on the changes scanned, whether or not they match.
+    ///   - maxBytes: A soft limit on the size of the result, exceeded by at most one revision.
+    /// - Returns: The events, and the revision to resume from, which is `upTo + 1` at the end.
+    package func changes(
+        from revision: Int64, upTo: Int64, maxChanges: Int, maxBytes: Int, wantsPrevious: Bool, in ranges: [KeyRange]
+    ) throws(StorageError) -> (events: [MVCCEvent], next: Int64) {
+        try mvccStore.table.changes(
+            BufferedMVCCTable.HistoryRequest(
+                first: revision, last: upTo, ranges: ranges, wantsPrevious: wantsPrevious, compacted: mvccStore.compacted, maxChanges: maxChanges,
+                maxBytes: maxBytes))
+    }
+
+    // MARK: v2 event history
+
+    package enum HistoryLookup: Sendable {
+        /// The first matching event at or after the requested index.
+        case event(Event)
+        /// No retained event matches; the watcher must wait.
+        case nothing
+        case cleared(oldest: UInt64)
+    }
+
+    /// Finds the first retained event at or after `since` that matches a watch on `path`, as in etcd.
+    package func searchHistory(of path: TreePath, recursive: Bool, since: UInt64) throws(StorageError) -> HistoryLookup {
+        // Without a limit, the result is never nil.
+        try searchHistory(of: path, recursive: recursive, since: since, maxEvents: .max) ?? .nothing
+    }
+
+    /// The same search, limited to `maxEvents` stored events. Nil if it reaches the limit without a result.
+    package func searchHistory(of path: TreePath, recursive: Bool, since: UInt64, maxEvents: Int) throws(StorageError) -> HistoryLookup? {
+        guard since <= tree.index else { return .nothing }
+        guard since >= history.oldest else { return .cleared(oldest: history.oldest) }
+        var found: Event?
+        func visit(_ event: Event) -> Bool {
+            guard event.matchesHistory(path: path, recursive: recursive) else { return true }
+            found = event
+            return false
+        }
+        let table = tree.table
+        let firstBufferedIndex = table.frozen?.events.first?.index ?? table.active.events.first?.index ?? tree.index + 1
+        if since < firstBufferedIndex {
+            var remaining = maxEvents
+            try reader.events(from: since) { event in
+                guard event.index < firstBufferedIndex, remaining > 0 else { return false }
+                remaining -= 1
+                return visit(event)
+            }
+            if found == nil, remaining == 0 { return nil }
+        }
+        for events in [table.frozen?.events ?? [], table.active.events] where found == nil {
+            for event in events where event.index >= since { if !visit(event) { break } }
+        }
+        return found.map { .event($0) } ?? .nothing
+    }
+}

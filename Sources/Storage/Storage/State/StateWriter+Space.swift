@@ -1,0 +1,97 @@
+import SQLite
+
+/// Returns unused space to the file system in small steps.
+///
+/// Freed pages go to the freelist and are reused. With `auto_vacuum=INCREMENTAL`, a step moves pages from the end of the file
+/// into free slots, and a checkpoint then truncates the file (sqlite.org/pragma.html#pragma_incremental_vacuum).
+extension StateWriter {
+    /// A file created without incremental vacuum is rebuilt on opening, up to this size, which takes a few seconds.
+    static let maxConversionBytes = 1 << 30
+
+    /// Under load, free pages are kept for reuse until they exceed both half of the file and this size.
+    private static let spareBytesUnderLoad = 16 << 20
+    /// When idle, the larger of a sixteenth of the file and this size may stay free.
+    private static var spareBytesWhenIdle: Int { FileSystem.simulated == nil ? 1 << 20 : 8 * 4096 }
+    /// A step must be short. On a full disk it must also fit in the existing WAL file, together with the pages that refer to the
+    /// moved ones.
+    private var stepPages: Int { min(256, budget.walBytes / 4096 / 8) }
+
+    static func enableIncrementalVacuum(_ connection: Connection) throws(SQLiteError) {
+        guard try connection.integer("PRAGMA auto_vacuum") != 2,
+            try connection.integer("PRAGMA page_count") ?? 0 <= maxConversionBytes / 4096
+        else { return }
+        do {
+            try connection.execute("PRAGMA auto_vacuum=INCREMENTAL")
+            // One transaction: a crash leaves the file unchanged, and the next start retries.
+            try connection.execute("VACUUM")
+        } catch {
+            // VACUUM temporarily needs twice the space. Without it, the file only cannot shrink.
+            guard error.isDiskFull else { throw error }
+        }
+    }
+
+    /// Runs one incremental vacuum step in its own transaction. Returns false if too few pages are free.
+    package func vacuumStep(isIdle: Bool) throws(StorageError) -> Bool {
+        try mapErrors { () throws(SQLiteError) in
+            guard let total = try connection.integer("PRAGMA page_count"), let free = try connection.integer("PRAGMA freelist_count") else {
+                return false
+            }
+            (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
+            let spare = isIdle ? max(Int(total) / 16, StateWriter.spareBytesWhenIdle / 4096) : max(Int(total) / 2, StateWriter.spareBytesUnderLoad / 4096)
+            guard Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
+            Failpoint.hit("tree.give-back")
+            try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages)))")
+            return true
+        }
+    }
+
+    /// Stops writes early while a reader blocks the checkpoint. If the disk filled up, the growing WAL could never be
+    /// checkpointed, and no space could ever be reclaimed.
+    func requireSpaceForBlockedCheckpoint() throws(StorageError) {
+        guard blockedWALBytes > 0, let free = FileOperations.freeBytes(connection.path) else { return }
+        // The log's next checkpoint may need as much space as its WAL.
+        let log = FileOperations.size(FileOperations.directoryOf(connection.path) + "/log.db-wal") ?? 0
+        // The next transaction takes its size twice: in the WAL, and in the database file.
+        let transaction = 2 * min(budget.walBytes, 16 << 20)
+        guard try free < checkpointGrowthBytes() + log + transaction + SpaceBudget.headroomBytes else { return }
+        throw .diskFull("\(connection.path): a reader blocks the WAL checkpoint and the disk is nearly full")
+    }
+
+    /// The number of bytes by which a complete checkpoint would extend the database file.
+    package func checkpointGrowthBytes() throws(StorageError) -> Int { try connection.checkpointGrowthBytes() }
+
+    /// Sizes checkpoints and the WAL file by the free space.
+    package func setBudget(_ new: SpaceBudget) throws(StorageError) {
+        guard new != budget else { return }
+        budget = new
+        try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA journal_size_limit=\(maxWALFileBytes)") }
+    }
+
+    private var maxWALFileBytes: Int { min(2 * budget.walBytes, 64 << 20) }
+
+    /// Whether free pages are waiting to be returned to the file system, which takes space in the WAL.
+    package var needsVacuum: Bool { bytesFree > max(bytes / 16, StateWriter.spareBytesWhenIdle) }
+
+    package var isWALFileTooLong: Bool { (FileOperations.size(connection.path + "-wal") ?? 0) > maxWALFileBytes }
+
+    /// Calls `truncateWAL`, unless the checkpoint cannot fit on the disk and would only use up the remaining space. Returns true
+    /// on success.
+    package func reclaimSpace() throws(StorageError) -> Bool {
+        if let free = FileOperations.freeBytes(connection.path), try free < checkpointGrowthBytes() { return false }
+        do { return try truncateWAL() } catch .diskFull { return false } catch { throw error }
+    }
+
+    /// See `LogStore.rescueWAL`. `durable` does not advance, because the database file may be the one that was removed.
+    package func rescueWAL() throws(StorageError) {
+        do { _ = try checkpoint(.passive) } catch { guard error.writeStall != nil else { throw error } }
+    }
+
+    /// Checkpoints, and truncates the WAL and the database file. Returns false if a reader blocks that.
+    package func truncateWAL() throws(StorageError) -> Bool {
+        let result = try checkpoint(.truncate, timeoutMilliseconds: 50)
+        guard result.isComplete else { return false }
+        recordCheckpoint(result)
+        try StateWriter.seal(connection)
+        return true
+    }
+}

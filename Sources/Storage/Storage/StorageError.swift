@@ -1,0 +1,72 @@
+import SQLite
+
+/// The reason why the data directory cannot be used, permanently or for now.
+package enum StorageError: Error, CustomStringConvertible, Sendable {
+    /// The operation cannot proceed as things are; the text gives the reason or the remedy.
+    case rejected(String)
+    /// The disk is full. Nothing is corrupt, and a retry may succeed.
+    case diskFull(String)
+    /// Another program has a write transaction open on this file. A retry may succeed.
+    case locked(file: String)
+    /// The file was removed, moved or replaced while in use. It may be put back.
+    case removed(file: String)
+    /// Corruption or a violated invariant: the file, the location in it, and the problem.
+    case corrupted(file: String, location: String, reason: String)
+    /// SQLite or the system failed in a way that is not retried.
+    case failed(String)
+
+    package init(_ error: SQLiteError) {
+        if error.isDiskFull {
+            self = .diskFull(error.description)
+        } else if error.isLocked {
+            self = .locked(file: error.file)
+        } else if error.isCorruption {
+            self = .corrupted(file: error.file, location: error.sql ?? "the file", reason: error.message)
+        } else {
+            self = .failed(error.description)
+        }
+    }
+
+    package init(_ error: Migrator.MigrationError) {
+        switch error {
+        case .sqlite(let error): self.init(error)
+        case .newer: self = .rejected(error.description)
+        }
+    }
+
+    /// The cause of a transient error, after which the writer retries; nil for a permanent error.
+    package var writeStall: WriteStall? {
+        switch self {
+        case .diskFull: .diskFull
+        case .locked: .locked
+        case .removed: .removed
+        case .rejected, .corrupted, .failed: nil
+        }
+    }
+
+    /// The remedy for a state database that fails verification.
+    static let corruptionRemedy =
+        "restore a backup, rebuild it with etcliteutl replay, or remove this member from its cluster and add it again"
+
+    /// The remedy for a corrupt log or log WAL.
+    static let corruptLogRemedy = "etcliteutl backup --tree-only saves the keys without the log, but may miss the latest changes"
+
+    package var description: String {
+        switch self {
+        case .rejected(let text): text
+        case .diskFull(let text): "no space left on the device: \(text)"
+        case .locked(let file): "another program has a write transaction open on \(file); end it, and try again"
+        case .removed(let file): "\(file) was removed while it was in use"
+        case .corrupted(let file, let location, let reason): "\(file) is damaged at \(location): \(reason)"
+        case .failed(let text): text
+        }
+    }
+}
+
+/// The reason why a member temporarily cannot write to its files, although their contents are intact.
+package enum WriteStall: Sendable { case diskFull, locked, removed }
+
+/// Runs `body` and converts SQLite errors to storage errors.
+func mapErrors<Value>(_ body: () throws(SQLiteError) -> Value) throws(StorageError) -> Value {
+    do { return try body() } catch { throw StorageError(error) }
+}

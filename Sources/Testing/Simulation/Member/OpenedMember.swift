@@ -1,0 +1,36 @@
+import Raft
+import ReplicaCore
+import Storage
+import Codec
+
+/// The stores of a member's data directory, opened in the same steps as in `ReplicaService.open`.
+struct OpenedMember {
+    let directory: DataDirectory
+    let log: LogStore
+    let stateWriter: StateWriter
+    let stateReader: StateReader
+    let stateMachine: StateMachine
+    let termRuns: TermRuns
+
+    init(_ directory: DataDirectory) throws(StorageError) {
+        self.directory = directory
+        try FileOperations.makeDirectories(directory.transfer)
+        for name in FileOperations.names(in: directory.transfer) { try FileOperations.remove(directory.transfer + "/" + name) }
+        try FileReplacement.resumeLog(in: directory)
+        log = try LogStore(directory.log)
+        try FileReplacement.resumeState(in: directory, log: log)
+        _ = try SnapshotInstall.resume(in: directory, log: log)
+        guard FileOperations.exists(directory.stateDatabase) || log.compactionPoint == .origin else {
+            throw .corrupted(file: directory.stateDatabase, location: "the file", reason: "it is missing, and the log has been compacted")
+        }
+        let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
+        if wal.isCorrupted {
+            try StateWriter.verify(directory.stateDatabase)
+        }
+        stateWriter = try StateWriter(directory.stateDatabase, historyEvents: World.historyEvents, wal: wal)
+        try Verification.quickCheck(log: log, stateWriter: stateWriter)
+        stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
+        stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents)
+        termRuns = try log.termRuns()
+    }
+}

@@ -1,0 +1,102 @@
+import Raft
+import MVCC
+import Storage
+import Codec
+
+/// The MVCC part of the workload: half of the clients' keys, background writes to many keys at once, and watchers.
+extension World {
+    static let watchers = 3
+
+    /// Whether the key is in the MVCC store, as every second one is.
+    static func isMVCCKey(_ key: String) -> Bool { (key.utf8.last ?? 0) % 2 == 0 }
+
+    /// A compare-and-swap becomes a transaction, so transactions are part of the linearizability check.
+    func mvccCommand(_ action: KeyOperation.Action, _ key: String) -> MVCCCommand? {
+        let range = KeyRange(Array(key.utf8))
+        func put(_ value: String) -> Operation { .put(PutRequest(key: range.start, value: Workload.bytes(of: value))) }
+        switch action {
+        case .read: return nil
+        case .set(let value): return .operation(put(value))
+        case .compareAndSwap(let previous, let value):
+            let compare = Compare(range, .equal, .value(Workload.bytes(of: previous)))
+            return .operation(.txn(Txn(compares: [compare], success: [put(value)], failure: [.range(RangeRequest(range))])))
+        case .delete: return .operation(.delete(DeleteRequest(range)))
+        }
+    }
+
+    /// Returns the outcome as a client sees it, or nil if the result is not that of a client's write.
+    static func outcome(of result: Result<MVCCOutcome, MVCCError>) -> KeyOperation.Outcome? {
+        guard case .success(.operation(let result)) = result else { return nil }
+        switch result {
+        case .range: return nil
+        case .put: return .done
+        case .deleted(let count, _): return count > 0 ? .done : .refused
+        case .txn(let succeeded, _): return succeeded ? .done : .refused
+        }
+    }
+
+    func readMVCC(_ key: String, on member: SimulatedMember) throws(StorageError) -> KeyOperation.Outcome {
+        guard case .success(.range(let found))? = try member.stateMachine.read(.range(RangeRequest(KeyRange(Array(key.utf8))))) else { return .unknown }
+        return .value(found.keyValues.first.map { Workload.name(of: $0.value) })
+    }
+
+    // MARK: Multi-key commands
+
+    /// Proposes a command that no client waits for. All members must compute the same result.
+    func proposeRandomMVCCCommand(_ request: UInt64, on member: SimulatedMember) throws(StorageError) {
+        let payload = MVCCCodec.encode(drawCommand(), time: wallClock(of: member.id), client: [], request: request)
+        try member.handle(.proposed([payload]))
+    }
+
+    private func drawKey() -> [UInt8] { Array("x\(random.below(8))".utf8) }
+
+    private func drawPut(_ key: [UInt8]) -> Operation {
+        var request = PutRequest(key: key, value: [UInt8](repeating: UInt8(ascii: "y"), count: random.below(settings.maxValueBytes)))
+        if random.happens(30) { request.lease = Int64(1 + random.below(3)) }
+        request.wantsPrevious = random.happens(30)
+        return .put(request)
+    }
+
+    private func drawCommand() -> MVCCCommand {
+        let lease = Int64(1 + random.below(3))
+        switch random.below(10) {
+        case 0: return .grant(lease: lease, seconds: 60)
+        case 1: return .revoke(leases: [lease, 2], isExpiry: true)
+        case 2: return .compact(revision: checks.revisions.current - Int64(random.below(60)))
+        case 3: return .operation(.delete(DeleteRequest(KeyRange(drawKey(), .before(drawKey())))))
+        case 4: return .operation(drawPut(drawKey()))
+        default:
+            let (one, other) = (drawKey(), drawKey())
+            let compare = Compare(KeyRange(one), random.pick([.greater, .less]), .modified(checks.revisions.current - Int64(random.below(20))))
+            var inner = Txn(compares: [Compare(KeyRange(other), .equal, .version(0))])
+            inner.success = [.range(RangeRequest(KeyRange(one, .open)))]
+            if one != other { inner.failure = [drawPut(other)] }
+            return .operation(
+                .txn(Txn(compares: [compare], success: [drawPut(one), .txn(inner)], failure: [.delete(DeleteRequest(KeyRange(one, .before(other))))])))
+        }
+    }
+
+    // MARK: Watching
+
+    /// Lets an unsynced watcher request its next events from a random member.
+    func watch(_ number: Int) {
+        defer { schedule(after: isQuiet ? 60_000_000 : random.skewed(10_000...5_000_000), .watch(number)) }
+        let members = runningMembers.filter { $0.pausedUntil <= now }
+        guard !members.isEmpty else { return }
+        step(random.pick(members).process) { (member: SimulatedMember) throws(StorageError) in
+            let (current, compacted) = member.stateMachine.revisions
+            let next = watchersNext[number]
+            // This member may lag behind the one that served the previous request.
+            guard next <= current else { return }
+            if next < compacted { count("watches of a compacted revision") }
+            let first = max(next, compacted)
+            let range = number == 0 ? KeyRange([], .open) : KeyRange(Array("x\(number)".utf8), .before(Array("x6".utf8)))
+            let withPrevious = random.happens(50)
+            let found = try member.stateMachine.changes(
+                from: first, upTo: current, maxChanges: 1 + random.below(50), maxBytes: 1 + random.below(5000), wantsPrevious: withPrevious, in: [range])
+            checks.checkWatchEvents(found.events, from: first, next: found.next, in: range, withPrevious: withPrevious, compacted: compacted, by: member.id)
+            watchersNext[number] = found.next
+            count("MVCC history queries")
+        }
+    }
+}

@@ -1,0 +1,111 @@
+import Raft
+import ReplicaCore
+import Storage
+import Codec
+
+/// The simulated operator, which adds, removes and replaces members one at a time through the leader.
+extension World {
+    /// The members after the latest change applied on any member. A leader may be deposed or lag in applying, and an operator who
+    /// trusted it could discard one host too many.
+    private var members: [Member] { newestMembership.members }
+
+    /// Whether a majority of voters stays intact without this member, given the other operations in progress.
+    func mayLose(_ id: MemberID) -> Bool {
+        let voters = MembershipRules.configuration(of: members).voters
+        let unreliable = hosts.count { voters.contains($0.id) && ($0.isGone || $0.isSuspect) && $0.id != id }
+        return faults.isOperatorIdle && voters.contains(id) && voters.count >= 3 && unreliable + 1 <= (voters.count - 1) / 2
+    }
+
+    func changeMembership() -> MemberID? {
+        guard faults.isOperatorIdle, leader != nil else { return nil }
+        let voters = MembershipRules.configuration(of: members).voters
+        guard hosts.count < 15 else { return nil }
+        if voters.count > 2, faults.random.happens(50), !hosts.contains(where: \.isSuspect) {
+            let id = faults.random.pick(voters)
+            faults.toRemove.append(id)
+            return id
+        }
+        // A new member counts before it runs: if one more member were lost, the cluster might never regain a majority.
+        let unreliable = hosts.count { voters.contains($0.id) && $0.isSuspect }
+        guard voters.count < 7, unreliable == 0 || unreliable + 1 <= voters.count / 2 else { return nil }
+        let id = addHost()
+        faults.toAdd.append(id)
+        return id
+    }
+
+    func administer() {
+        schedule(after: 1_000_000, .administer)
+        checkProgress()
+        let known = members
+        func isMember(_ id: MemberID) -> Bool { known.contains { $0.id == id && !$0.isRemoved } }
+        // An added member already counts. If another member is lost meanwhile, there may be no majority until the new one runs.
+        if let id = faults.toAdd.first(where: { isMember($0) && isNew($0) }) {
+            hosts[hostIndex(of: id)].isStarting = true
+            return join(id)
+        }
+        if let id = faults.toReplace.first ?? faults.toRemove.first {
+            guard isMember(id) else { return handleRemoved(id) }
+            return propose(.remove(id))
+        }
+        guard let id = faults.toAdd.first else { return promote(known) }
+        guard let member = known.first(where: { $0.id == id }) else {
+            return propose(.add(World.member(id, isLearner: faults.random.happens(50))))
+        }
+        if !member.isLearner { faults.toAdd.removeFirst() } else { promote(known) }
+    }
+
+    private func isNew(_ id: MemberID) -> Bool {
+        let host = hosts[hostIndex(of: id)]
+        return host.incarnation == 0 && host.member == nil && !host.isStarting
+    }
+
+    private func handleRemoved(_ id: MemberID) {
+        let host = hosts[hostIndex(of: id)]
+        if let position = faults.toReplace.firstIndex(of: id) {
+            faults.toReplace.remove(at: position)
+            faults.toAdd.append(addHost())
+        }
+        faults.toRemove.removeAll { $0 == id }
+        if let position = faults.toReturn.firstIndex(of: id) {
+            faults.toReturn.remove(at: position)
+            hosts[self.hostIndex(of: id)].isGone = false
+            restart(id, after: faults.random.within(1_000...20_000_000))
+        } else if host.member != nil {
+            // The operator stops it if it has not learned of its removal by then.
+            schedule(after: faults.random.within(1_000_000...30_000_000), .heal(.membership, id))
+        }
+        traceEvent("\(id) is no longer a member")
+    }
+
+    private func promote(_ members: [Member]) {
+        guard let learner = members.first(where: { $0.isLearner && !$0.isRemoved }), let leader,
+            let member = hosts[hostIndex(of: learner.id)].member,
+            member.stateMachine.applied.index.value + 50 > leader.machine.core.committed.value
+        else { return }
+        propose(.add(World.member(learner.id)))
+    }
+
+    private func propose(_ change: MembershipChange) {
+        guard let leader, leader.pausedUntil <= now else { return }
+        traceEvent("operator: \(change)")
+        count("membership proposals")
+        lastRequest += 1
+        let payload = MembershipCodec.encode(change, time: wallClock(of: leader.id), request: lastRequest)
+        step(leader.process) { (member: SimulatedMember) throws(StorageError) in try member.handle(.proposed([payload])) }
+    }
+
+    /// Called when a member has applied a membership change.
+    func handleMembershipChange(_ change: MembershipChange, at index: Index, on member: SimulatedMember) {
+        if index > newestMembership.index { newestMembership = (index, member.stateMachine.members) }
+        guard case .remove(let id) = change, id == member.id else { return }
+        // A member that applies its own removal stops shortly afterwards. Its queued messages may still be sent.
+        schedule(after: faults.random.within(1_000...500_000), .heal(.membership, id))
+    }
+
+    /// Stops a removed member. Its host is not used again.
+    func retire(_ id: MemberID) {
+        terminate(id)
+        hosts[hostIndex(of: id)].isGone = true
+        count("members retired")
+    }
+}

@@ -1,0 +1,223 @@
+import Raft
+import ReplicaCore
+import Storage
+import Codec
+
+/// The result of one run.
+package struct Outcome: Sendable {
+    package var violation: Violation?
+    package var digest: String
+    package var microseconds: UInt64
+    /// The part of `microseconds` that was spent in quiet periods.
+    package var quiet: UInt64
+    package var faults: [FaultKind: Int]
+    package var counts: [String: Int]
+    package var completed: Int
+    package var unknown: Int
+    package var applied: UInt64
+    /// The microseconds from each silent leader failure with healthy followers to the next applied write.
+    package var failoverTimes: [UInt64] = []
+    /// A summary of the settings drawn from the seed.
+    package var settings = ""
+}
+
+extension World {
+    /// Runs one seed: a safety phase in which faults are injected and no property may be violated, then a calm phase without
+    /// faults in which the cluster must recover.
+    package static func run(
+        seed: UInt64, settings: SimulationSettings? = nil, tracesMessages: Bool = false, trace: ((String) -> Void)? = nil
+    ) -> Outcome {
+        let world = World(seed: seed, settings: settings)
+        world.trace = trace
+        world.tracesMessages = tracesMessages
+        var files = SimulatedDisk.files
+        files.logFrames = world.settings.logFrames
+        return FileSystem.$simulated.withValue(files) { world.run() }
+    }
+
+    private func run() -> Outcome {
+        bootstrap()
+        for client in workload.clients.indices { schedule(after: random.below(2_000_000), .client(client)) }
+        for watcher in watchersNext.indices { schedule(after: random.below(5_000_000), .watch(watcher)) }
+        schedule(after: settings.faultPause.upperBound, .fault)
+        schedule(after: 1_000_000, .administer)
+        if settings.quiet != nil { schedule(after: faults.random.within(settings.busy), .quiet(.begin)) }
+        while checks.isPassing, now < settings.safetyPhase { advance() }
+        if checks.isPassing { beginCalmPhase() }
+        let end = settings.safetyPhase + settings.livenessPhase
+        var hasRecovered = false
+        var nextCheck = now + 1_000_000
+        while checks.isPassing, !hasRecovered, now < end {
+            advance()
+            guard now >= nextCheck else { continue }
+            nextCheck = now + 500_000
+            hasRecovered = isFullyRecovered()
+        }
+        if checks.isPassing, !hasRecovered { checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)") }
+        if checks.isPassing { checks.checkFinalState() }
+        if checks.isPassing {
+            // Operations that are still pending may have taken effect and been observed by other clients.
+            for client in workload.clients.indices { workload.end(client, .unknown, at: now) }
+            checkHistories()
+        }
+        for host in hosts { checks.addToDigest(disk.calls(host.volume)) }
+        checks.addToDigest(now)
+        let outcome = Outcome(
+            violation: checks.violation, digest: checks.digest.hex, microseconds: now, quiet: min(quietTime, now), faults: faults.counts, counts: counts,
+            completed: workload.succeeded, unknown: workload.unknown, applied: checks.applied.value,
+            failoverTimes: failoverTimes, settings: settings.text)
+        for slot in hosts.indices { hosts[slot].member = nil }
+        return outcome
+    }
+
+    private func advance() {
+        guard let event = time.advance() else { return checks.report("simulation", "the event queue is empty") }
+        execute(event)
+    }
+
+    // MARK: Events
+
+    private func execute(_ event: SimulationEvent) {
+        switch event {
+        case .deliver(let message, let from):
+            messagesInFlight -= 1
+            deliver(message, from: from, event)
+        case .wake(let process, let due): inProcess(process, event) { (member) throws(StorageError) in try member.wake(due: due) }
+        case .logStep(let process): inProcess(process, event) { (member) throws(StorageError) in try member.logStep() }
+        case .applyStep(let process): inProcess(process, event) { (member) throws(StorageError) in try member.applyStep() }
+        case .flushStep(let process): inProcess(process, event) { (member) throws(StorageError) in try member.flushStep() }
+        case .compareState(let process):
+            inProcess(process, event) { (member) throws(StorageError) in try member.compareState() }
+        case .makeSnapshot(let process, let peer):
+            inProcess(process, event) { (member) throws(StorageError) in try member.makeSnapshot(to: peer) }
+        case .notify(let process, let replicaEvent): inProcess(process, event) { (member) throws(StorageError) in try member.handle(replicaEvent) }
+        case .snapshotArrives(let transfer): deliverSnapshot(transfer, event)
+        case .client(let number): client(number)
+        case .clientTimeout(let number, let operation): handleClientTimeout(number, operation)
+        case .watch(let number): watch(number)
+        case .start(let id): start(id)
+        case .fault: injectNextFault()
+        case .heal(let kind, let id): heal(kind, id)
+        case .checkFullLeader(let id, let faults, let moment): checkFullLeader(id, faultsBefore: faults, moment)
+        case .administer: administer()
+        case .quiet(let moment): advanceQuietPeriod(moment)
+        }
+    }
+
+    /// Runs a step of a process, or defers the event until the process is no longer paused.
+    private func inProcess(
+        _ process: MemberProcess, _ event: SimulationEvent, _ body: (SimulatedMember) throws(StorageError) -> Void
+    ) {
+        guard let member = running(process) else { return }
+        guard member.pausedUntil <= now else { return schedule(at: member.pausedUntil, event) }
+        step(process, body)
+    }
+
+    private func deliver(_ message: PeerMessage, from: MemberID, _ event: SimulationEvent) {
+        guard let member = hosts[hostIndex(of: message.to)].member, !network.isBlocked(from: from, to: message.to) else { return }
+        checks.addToDigest(8, now, message.to.value)
+        if tracesMessages { traceEvent("\(from) > \(message.to): \(World.summary(message))") }
+        if member.pausedUntil > now { messagesInFlight += 1 }
+        inProcess(member.process, event) { (member) throws(StorageError) in try member.handle(.received(message)) }
+    }
+
+    private static func summary(_ message: PeerMessage) -> String {
+        switch message {
+        case .raft(let message, _):
+            if case .append(let previous, let entries, let commit) = message.body {
+                return "term \(message.term) append after \(previous.index)/\(previous.term), \(entries.count) entries, commit \(commit)"
+            }
+            return "term \(message.term) \(message.body)"
+        case .stateReport(_, _, let report): return "state report, \(report.status), \(report.digests.count) digests"
+        case .forward(_, _, let term, let number, let payloads): return "term \(term) forward \(number), \(payloads.count) payloads"
+        case .forwarded(_, _, let term, let number): return "term \(term) forwarded \(number)"
+        case .outcomeRequest, .outcome, .leaseRequest, .leaseResponse: return "runtime message"
+        }
+    }
+
+    private func deliverSnapshot(_ transfer: SnapshotTransfer, _ event: SimulationEvent) {
+        var wasReceived = false
+        if let member = hosts[hostIndex(of: transfer.to)].member {
+            guard member.pausedUntil <= now else { return schedule(at: member.pausedUntil, event) }
+            let isInterrupted =
+                network.isBlocked(from: transfer.from.member, to: transfer.to) || (faults.interruptsSnapshots && faults.random.happens(70))
+            if isInterrupted { count("snapshots interrupted") }
+            step(member.process) { (member: SimulatedMember) throws(StorageError) in
+                wasReceived = try member.receive(transfer, isInterrupted: isInterrupted)
+            }
+        }
+        let succeeded = wasReceived && !network.isBlocked(from: transfer.to, to: transfer.from.member)
+        schedule(
+            after: random.within(100...50_000),
+            .notify(transfer.from, .snapshotSent(transfer.to, transfer.position, succeeded: succeeded)))
+    }
+
+    // MARK: Calm phase
+
+    /// Ends all faults and restarts every member that can run.
+    private func beginCalmPhase() {
+        isCalm = true
+        traceEvent("calm")
+        network.heal()
+        network.extraLossPercent = 0
+        network.isCalm = true
+        faults.interruptsSnapshots = false
+        endElectionStormCheck()
+        for slot in hosts.indices {
+            let host = hosts[slot]
+            disk.setFull(host.volume, false)
+            disk.crash(host.volume, afterCalls: 0, seed: 0)
+            disk.fail(host.volume, .sync, afterCalls: 0)
+            hosts[slot].isSlow = false
+            hosts[slot].isFull = false
+            host.member?.pausedUntil = now
+            if host.member == nil, host.incarnation > 0 { restart(host.id, after: 1_000) }
+        }
+    }
+
+    /// Whether there is a leader, the operator is idle, every voter has applied the whole log, and clients have been served in
+    /// the calm phase.
+    private func isFullyRecovered() -> Bool {
+        guard let leader, faults.isOperatorIdle, !workload.clients.contains(where: { $0.pending != nil && !$0.isStopped }) else {
+            stopClients()
+            return false
+        }
+        stopClients()
+        guard servedInCalm >= 10 else { return false }
+        let core = leader.machine.core
+        for voter in core.configuration.voters {
+            guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index else { return false }
+        }
+        return true
+    }
+
+    /// Stops the clients once enough operations have completed, so that the cluster becomes idle.
+    private func stopClients() {
+        guard servedInCalm >= 10 else { return }
+        for client in workload.clients.indices { workload.clients[client].isStopped = true }
+    }
+
+    var state: String {
+        let leading = leader.map { "\($0.id) leads in term \($0.machine.core.term) with \($0.machine.core.configuration.voters)" } ?? "no leader"
+        let members = hosts.map { host in
+            guard let member = host.member else { return "\(host.id) \(host.isGone ? "gone" : "down")" }
+            let core = member.machine.core
+            return "\(host.id) \(core.role) term \(core.term) last \(core.last.index) committed \(core.committed) applied "
+                + "\(member.stateMachine.applied.index)"
+        }
+        return "\(leading); served \(servedInCalm); operator \(faults.toReplace) \(faults.toRemove) \(faults.toAdd); "
+            + members.joined(separator: "; ")
+    }
+
+    private func checkHistories() {
+        for (key, history) in workload.allHistories {
+            switch Linearizability.check(history) {
+            case .legal: break
+            case .undecided: count("histories too wide to check")
+            case .illegal:
+                let lines = history.map { "\($0.called)-\($0.returned) client \($0.client): \($0.action) \($0.outcome)" }
+                return checks.report("linearizability", "key \(key)\n" + lines.joined(separator: "\n"))
+            }
+        }
+    }
+}

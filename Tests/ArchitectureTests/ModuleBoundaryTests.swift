@@ -1,0 +1,96 @@
+import Testing
+
+/// The allowed imports (docs/architecture/overview.md). A new import is a design decision: change the table with it.
+private enum Boundaries {
+    static let system: Set<String> = ["Glibc", "Musl", "Synchronization"]
+    static let network: Set<String> = ["NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers", "Logging"]
+
+    /// Modules that may not even import the C library.
+    static let pure: [String: Set<String>] = [
+        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "MVCC": [], "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"], "ReplicaCore": ["Raft", "V2Store", "Codec"],
+    ]
+
+    static let modules: [String: Set<String>] = pure.merging(
+        [
+            "CCRC32C": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
+            "Storage": ["SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "ReplicaRuntime": ["ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Codec"], "TLS": [], "HTTPTransport": ["TLS"], "GRPCTransport": ["HTTPTransport"], "Discovery": ["HTTPTransport", "Codec"], "Proxy": ["HTTPTransport", "TLS"],
+            "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
+            "ClientAPI": ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth"],
+            "Server": ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual"],
+            "CSimulatedDisk": ["CSQLite"],
+            "Simulation": ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
+            "Recovery": ["Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"], "Ctl": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "V2Store", "Manual"], "Manual": [],
+            "ProcessStart": [], "etclite": ["Server", "ProcessStart"], "etclitectl": ["Ctl", "ProcessStart"],
+        ]
+    ) { first, _ in first }
+
+    /// Imports from outside the package.
+    static let outside: [String: Set<String>] = [
+        "ReplicaCore": ["DequeModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
+        "Storage": system, "Recovery": system.union(["Foundation"]), "EtcdFormats": system.union(["Foundation", "SwiftProtobuf", "Crypto"]), "SQLite": system, "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule"]),
+        "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "Foundation"]),
+        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["Foundation"]), "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
+        "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
+        "ClientAPI": network.union(system).union(["Crypto", "CryptoExtras", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket"]), "Server": network.union(system).union(["Yams", "Foundation", "Dispatch"]), "ProcessStart": system,
+        "Ctl": network.union(system).union(["Foundation"]), "etclite": system.union(["Foundation"]),
+        "etclitectl": system.union(["Foundation"]),
+    ]
+}
+
+@Suite("Module boundaries")
+struct ModuleBoundaryTests {
+    @Test("Each module is in the table and imports only what the table allows", arguments: SourceTree.modules)
+    func moduleImportsOnlyWhatIsAllowed(module: String) throws {
+        let own = try #require(Boundaries.modules[module], "the module \(module) is not in the table")
+        let allowed = own.union(Boundaries.outside[module] ?? [])
+        let files = SourceTree.files(ofModule: module)
+        for file in files {
+            for imported in try SourceTree.imports(of: file) { #expect(allowed.contains(imported), "\(file) imports \(imported)") }
+        }
+    }
+
+    @Test("Only the storage modules import SQLite")
+    func onlyStorageModulesImportSQLite() throws {
+        for module in SourceTree.modules where !["SQLite", "Storage", "Recovery", "CVFS"].contains(module) {
+            for file in SourceTree.files(ofModule: module) {
+                let imports = try SourceTree.imports(of: file)
+                #expect(!imports.contains("SQLite") && !imports.contains("CSQLite"), "\(file)")
+                if module == "ClientAPI" || module == "HTTPTransport" { #expect(!imports.contains("Storage"), "\(file)") }
+            }
+        }
+        for file in SourceTree.files(in: "tools") { #expect(try !SourceTree.imports(of: file).contains("SQLite"), "\(file)") }
+        for file in SourceTree.files(in: "Sources") where !file.hasPrefix("Sources/Storage/SQLite/") {
+            #expect(try !SourceTree.imports(of: file).contains("CSQLite"), "\(file)")
+        }
+    }
+
+    @Test("Pure modules use no clock, thread, randomness, task or output", arguments: ["Raft", "V2Store", "Auth", "MVCC", "Codec", "ReplicaCore"])
+    func pureModuleIsDeterministic(module: String) throws {
+        let files = SourceTree.files(ofModule: module)
+        #expect(!files.isEmpty)
+        let banned = [
+            /\basync\b/, /\bawait\b/, /\bTask\b/, /\.random\(/, /\bshuffled?\(/, /RandomNumberGenerator/, /\bClock\b/,
+            /ContinuousClock/,
+            /\bDate\b/, /\bprint\(/, /\bDispatch/, /\bMutex\b/, /hashValue/, /@unchecked/, /nonisolated\(unsafe\)/,
+        ]
+        for file in files {
+            let code = try SourceTree.code(file)
+            for word in banned {
+                if let match = code.firstMatch(of: word) { Issue.record("\(file): \(match.output)") }
+            }
+        }
+    }
+
+    @Test("Nothing is public: the package is an application")
+    func nothingIsPublic() throws {
+        for file in SourceTree.files(in: "Sources") {
+            if try SourceTree.code(file).firstMatch(
+                of: /(?m)^\s*(public|open) (func|struct|class|enum|protocol|let|var|init|static|final)/) != nil
+            {
+                Issue.record("\(file)")
+            }
+        }
+    }
+}

@@ -1,0 +1,201 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// A full disk affects only its own member, not the cluster.
+@Suite("Clusters: full disks", .blocking)
+struct ClusterFullDiskTests {
+    private static let diskFullMessage = "no space left on the device: writes are refused"
+
+    /// Starts a three-member cluster in which the members named in `small` each have a small file system.
+    private func cluster(_ small: [String], megabytes: Int, in testDir: TestDirectory) throws -> (LocalCluster, [String: SmallDisk])? {
+        var disks: [String: SmallDisk] = [:]
+        for name in small {
+            guard let disk = try SmallDisk(testDir("disk-" + name), megabytes: megabytes) else {
+                print("not tested: full disks in a cluster (mounting a small file system is not allowed here)")
+                return nil
+            }
+            disks[name] = disk
+        }
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, directories: disks.mapValues { $0.path + "/data" })
+        try cluster.start()
+        return (cluster, disks)
+    }
+
+    /// Restarts the current leader until `member` is elected.
+    private func makeLeader(_ member: LocalCluster.Member, of cluster: LocalCluster) throws {
+        for _ in 1...12 where try cluster.leader() !== member {
+            let leader = try cluster.leader()
+            try leader.stop()
+            try leader.start()
+        }
+        #expect(try cluster.leader() === member)
+    }
+
+    private func term(_ member: LocalCluster.Member) throws -> UInt64 {
+        try UInt64(member.client(timeoutSeconds: 5).get("/").headers["x-raft-term"] ?? "") ?? 0
+    }
+
+    private func isHealthy(_ member: LocalCluster.Member) throws -> Bool {
+        try member.client(timeoutSeconds: 5).request("GET", "/health").status == 200
+    }
+
+    /// A member with a full disk cannot append to its log. It forwards writes to the leader and relays the results, so clients
+    /// see no difference.
+    private func expectForwarded(by full: LocalCluster.Member, to others: [LocalCluster.Member]) throws {
+        let client = full.client()
+        let created = try client.put("/full", "1")
+        #expect(created.status == 201 && created.text.contains(#""action":"set","node":{"key":"/full","value":"1""#), "\(created.text)")
+        let made = try client.put("/full", "2").decodeBody()
+        #expect(made.node?.value == "2" && made.prevNode?.value == "1", "\(made)")
+        for other in others { #expect(try eventually(within: 10) { try other.client().get("/full").decodeBody().node?.value == "2" }) }
+        let swap = try client.put("/full", "3", ["prevValue": "1"]).decodeBody()
+        #expect(swap.errorCode == 101 && swap.cause == "[1 != 2]", "\(swap)")
+        #expect(try client.put("/full", "3", ["prevExist": "false"]).decodeBody().errorCode == 105)
+        #expect(try client.put("/full/below", "3").decodeBody().errorCode == 104)
+        #expect(try client.request("DELETE", "/v2/keys/not-there").decodeBody().errorCode == 100)
+        let removed = try client.request("DELETE", "/v2/keys/full").decodeBody()
+        #expect(removed.action == "delete" && removed.prevNode?.value == "2", "\(removed)")
+        #expect(try eventually(within: 10) { try others[0].client().get("/full").status == 404 })
+        // Send more writes than may be pending at once, to check that completed ones are released.
+        for number in 0..<200 {
+            let put = try client.put("/forwarded", "\(number)")
+            #expect(put.isSuccess, "\(put.text)")
+        }
+    }
+
+    /// A member with a full disk cannot serve v3 clients, and returns the error that makes them fail over immediately.
+    private func expectV3Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member], in testDir: TestDirectory) throws {
+        let url = { (member: LocalCluster.Member) in "http://127.0.0.1:\(member.port)" }
+        let all = ([full] + others).map(url).joined(separator: ",")
+        let clients = Program.isInstalled("etcdctl") ? [Program.client, "etcdctl"] : [Program.client]
+        for program in clients {
+            func run(_ endpoints: String, _ arguments: String...) throws -> Run {
+                try Run(program, ["--endpoints", endpoints, "--command-timeout", "20s"] + arguments, environment: ["ETCDCTL_API": "3"])
+            }
+            // Repeat, so that some runs try the full member first.
+            for number in 0..<6 {
+                let put = try run(all, "put", "/v3", "\(number)")
+                #expect(put.succeeded && put.text.contains("OK"), "\(program): \(put.text)")
+                let found = try run(all, "get", "/v3", "--print-value-only")
+                #expect(found.text.contains("\(number)\n"), "\(program): \(found.text)")
+            }
+            #expect(try run(url(full), "get", "/v3", "--consistency", "s").succeeded)
+        }
+        let client = full.client(timeoutSeconds: 15)
+        let put = try client.request("POST", "/v3/kv/put", json: #"{"key":"YQ==","value":"YQ=="}"#)
+        #expect(put.status == 503 && put.text.contains("there is no connection available"), "\(put.text)")
+        let start = monotonicSeconds
+        let read = try client.request("POST", "/v3/kv/range", json: #"{"key":"YQ=="}"#)
+        #expect(read.status == 503 && monotonicSeconds - start < 4, "\(read.text) after \(monotonicSeconds - start) s")
+        let quorum = try client.get("/full", "quorum=true").decodeBody()
+        #expect(quorum.errorCode == nil || quorum.cause == "etcdserver: this member cannot write to its disk; use another member", "\(quorum)")
+        // A watch on the full member is closed and resumes on another one, instead of staying silent.
+        let watch = try Child(
+            Program.client, ["--endpoints", all, "watch", "/v3-watched"], environment: ["ETCDCTL_API": "3"], output: testDir("watch.out"))
+        let writer = V3JSONClient(port: others[0].port)
+        #expect(
+            try eventually(within: 20) {
+                _ = try writer.put("/v3-watched", "heard")
+                return watch.text.contains("heard")
+            }, "\(watch.text)")
+    }
+
+    @Test("When the leader's disk is full, another member takes over, TTLs still expire, memory stays bounded, and the member recovers")
+    func leaderWithFullDiskStepsDownAndRecovers() throws {
+        let testDir = try TestDirectory()
+        guard let (cluster, disks) = try cluster(["c"], megabytes: 400, in: testDir) else { return }
+        let full = try cluster["c"]
+        let others = [try cluster["a"], try cluster["b"]]
+        try makeLeader(full, of: cluster)
+        let disk = try #require(disks["c"])
+        let ledger = Ledger()
+        let load = Load(
+            on: others.map(\.port), ledger,
+            .init(writers: 4, keysPerWriter: 20, maxValueBytes: 20_000, isPersistent: true, timeoutSeconds: 10))
+        #expect(eventually(within: 25) { ledger.acknowledged > 100 })
+        #expect(try others[0].client().put("/short", "1", ["ttl": "12"]).isSuccess)
+        #expect(try disk.fill("filler", within: 60) { full.log.contains(Self.diskFullMessage) }, "\(full.log.suffix(500))")
+        #expect(eventually(within: 20) { others.contains { $0.isLeader } }, "\(full.log.suffix(1000))")
+        #expect(!full.isLeader)
+        let termBefore = try term(others[0])
+        let before = ledger.acknowledged
+        #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress with a full disk")
+        try expectForwarded(by: full, to: others)
+        try expectV3Failover(by: full, to: others, in: testDir)
+        #expect(try !isHealthy(full) && isHealthy(others[0]) && isHealthy(others[1]))
+        let backup = try full.client().request("GET", "/etclite/backup")
+        #expect(backup.status == 503 && backup.text.contains("no space left"), "\(backup.status) \(backup.text)")
+        #expect(try eventually(within: 40) { try others[1].client().get("/short").status == 404 }, "the key did not expire")
+
+        // The full member must not buffer the entries that it cannot store.
+        let memory = try #require(full.child).bytes(of: .resident)
+        let value = String(repeating: "v", count: 500_000)
+        for number in 0..<100 { #expect(try others[number % 2].client().put("/large", value).isSuccess) }
+        let grown = try #require(full.child).bytes(of: .resident) - memory
+        #expect(grown < 50 << 20, "grew by \(grown) bytes from \(memory)")
+        #expect(try !full.isLeader && term(others[0]) == termBefore, "leadership changed again")
+        #expect(full.log.components(separatedBy: "leadership transfer").count <= 3, "too many log lines: \(full.log)")
+        #expect(full.log.components(separatedBy: "\n").count < 200, "too many log lines: \(full.log)")
+
+        // After a kill, the member either starts on the full disk or logs why it cannot.
+        full.kill()
+        try full.spawn()
+        sleep(5)
+        print("restart on a disk that is still full: \(full.isRunning ? "running" : "failed to start")")
+        #expect(full.isRunning || full.log.contains("no space left"), "\(full.log.suffix(500))")
+        Files.remove(disk.path + "/filler")
+        if !full.isRunning { try full.spawn() }
+        #expect(
+            eventually(within: 60) { (try? full.client(timeoutSeconds: 5).put("/room", "1").isSuccess) == true }, "\(full.log.suffix(500))")
+        #expect(try eventually(within: 20) { try isHealthy(full) })
+        try load.stop()
+        try cluster.stopAndExpectNoViolations(ledger)
+    }
+
+    @Test("When all disks are full, reads continue, elections do not repeat, shutdown is prompt, and writes resume once a quorum has space")
+    func clusterWithAllDisksFullServesReadsAndRecovers() throws {
+        let testDir = try TestDirectory()
+        guard let (cluster, disks) = try cluster(["a", "b", "c"], megabytes: 160, in: testDir) else { return }
+        let members = cluster.members
+        let ledger = Ledger()
+        let load = Load(
+            on: cluster.ports, ledger,
+            .init(writers: 4, keysPerWriter: 20, maxValueBytes: 20_000, isPersistent: true, timeoutSeconds: 5))
+        #expect(eventually(within: 25) { ledger.acknowledged > 100 })
+        // Large values use up the space preallocated for the logs before flushes to `tree.db` detect the full disk.
+        let burst = Load(on: cluster.ports, ledger, .init(writers: 8, firstWriter: 10, keysPerWriter: 1, maxValueBytes: 1_000_000, postEvery: 0, round: 1))
+        // Members reclaim their own space first, so the disks are refilled. A member notices a full disk only when it writes, and
+        // once a majority cannot write, the last one may never be sent another entry.
+        let isMajorityStalled = try eventually(within: 90) {
+            for disk in disks.values { try disk.fill("filler") }
+            return members.count { $0.log.contains(Self.diskFullMessage) } >= 2
+        }
+        #expect(isMajorityStalled, "\(members.map { $0.log.suffix(300) })")
+        try burst.stop()
+        for member in members { #expect(try member.client().get("/").status == 200) }
+        // Stop the leader. No member can take over, and none may keep campaigning.
+        let stopped = try #require(members.first { $0.isLeader } ?? members.first)
+        let stopRequestedAt = monotonicSeconds
+        try stopped.stop()
+        print("all disks full: the leader stopped in \(monotonicSeconds - stopRequestedAt) s")
+        let others = members.filter { $0 !== stopped }
+        sleep(4)
+        let before = try others.map { try term($0) }.max() ?? 0
+        sleep(20)
+        let after = try others.map { try term($0) }.max() ?? 0
+        #expect(after <= before + 2, "from term \(before) to \(after) in 20 s")
+        for member in others { #expect(try member.client().get("/").status == 200) }
+        for member in others {
+            sleep(1)
+            Files.remove(try #require(disks[member.name]).path + "/filler")
+        }
+        let served = ledger.acknowledged
+        #expect(eventually(within: 60) { ledger.acknowledged > served + 50 }, "no progress although two of three members have space")
+        Files.remove(try #require(disks[stopped.name]).path + "/filler")
+        try stopped.start()
+        #expect(try eventually(within: 60) { try stopped.client().put("/room", "1").isSuccess })
+        try load.stop()
+        try cluster.stopAndExpectNoViolations(ledger)
+    }
+}

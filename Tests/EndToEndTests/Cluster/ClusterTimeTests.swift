@@ -1,0 +1,128 @@
+import Foundation
+import Testing
+
+/// TTLs follow the cluster's time, not the clock of any one member.
+@Suite("Clusters: time", .blocking)
+struct ClusterTimeTests {
+    @Test("A leader change neither shortens nor restarts a TTL")
+    func leaderChangeNeitherShortensNorRestartsTTL() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        try cluster.start()
+        let leader = try cluster.leader()
+        let other = try #require(cluster.followers(of: leader).first)
+        let sentAt = monotonicSeconds
+        #expect(try other.client().put("/short", "1", ["ttl": "9"]).isSuccess)
+        #expect(try other.client().put("/long", "1", ["ttl": "600"]).isSuccess)
+        let acknowledgedAt = monotonicSeconds
+        usleep(5_500_000)
+        leader.kill()
+        #expect(try other.client().put("/after", "1").isSuccess)
+        #expect(try other.client().get("/short").status == 200 || monotonicSeconds > sentAt + 9, "the key expired early")
+        var lastSeenAt = monotonicSeconds
+        while try other.client().get("/short").status == 200, monotonicSeconds < acknowledgedAt + 30 {
+            lastSeenAt = monotonicSeconds
+            usleep(20_000)
+        }
+        #expect(monotonicSeconds > sentAt + 9, "the key expired early")
+        // A restarted TTL would take at least 14.5 s in total.
+        #expect(lastSeenAt < acknowledgedAt + 13.5, "the key expired \(lastSeenAt - acknowledgedAt) s after it was set")
+        let remaining = try other.client().get("/long").decodeBody().node?.ttl ?? 0
+        #expect((500...595).contains(remaining), "\(remaining)")
+        try leader.start()
+        #expect(try eventually { try leader.client().get("/short").status == 404 })
+        #expect(try cluster.stopAndFindViolations() == [])
+    }
+
+    /// Offsets `clock_gettime(CLOCK_REALTIME)` by the number of seconds in the file named by `TEST_CLOCK`.
+    private static let shim = """
+        #define _GNU_SOURCE
+        #include <dlfcn.h>
+        #include <stdio.h>
+        #include <stdlib.h>
+        #include <time.h>
+
+        int clock_gettime(clockid_t clock, struct timespec *time) {
+            static int (*real)(clockid_t, struct timespec *);
+            if (!real) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
+            int result = real(clock, time);
+            const char *path = getenv("TEST_CLOCK");
+            FILE *file = clock == CLOCK_REALTIME && path ? fopen(path, "r") : NULL;
+            if (file) {
+                long seconds = 0;
+                if (fscanf(file, "%ld", &seconds) == 1) time->tv_sec += seconds;
+                fclose(file);
+            }
+            return result;
+        }
+        """
+
+    @Test("TTLs are unaffected when one member's wall clock is stepped by an hour", arguments: [3600, -3600])
+    func wallClockStepDoesNotAffectTTLs(seconds: Int) throws {
+        guard Program.isInstalled("clang") else {
+            print("not tested: a stepped clock (clang is not installed)")
+            return
+        }
+        let testDir = try TestDirectory()
+        try Files.write(Array(Self.shim.utf8), to: testDir("shim.c"))
+        let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("shim.so"), testDir("shim.c"), "-ldl"])
+        try #require(compiled.succeeded, "\(compiled.text)")
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        let skewed = try cluster["a"]
+        skewed.environment = ["LD_PRELOAD": testDir("shim.so"), "TEST_CLOCK": testDir("clock")]
+        try Files.write(Array("0".utf8), to: testDir("clock"))
+        try cluster.start()
+        let others = cluster.followers(of: skewed)
+        let sentAt = monotonicSeconds
+        for member in cluster.members { #expect(try member.client().put("/ttl/\(member.name)", "1", ["ttl": "300"]).isSuccess) }
+        func expectAlive(_ context: String) throws {
+            for member in cluster.running {
+                let nodes = try member.client().get("/ttl", "recursive=true&quorum=true").decodeBody().node?.nodes ?? []
+                let remaining = nodes.compactMap(\.ttl)
+                let age = Int(monotonicSeconds - sentAt)
+                #expect(nodes.count == 3, "\(context): \(nodes)")
+                #expect(remaining.allSatisfy { (300 - age - 5...301).contains($0) }, "\(context), \(age) s later at \(member.name): \(remaining)")
+            }
+        }
+        try expectAlive("at first")
+
+        // Step the clock while the member is running, whichever member is the leader.
+        try Files.write(Array("\(seconds)".utf8), to: testDir("clock"))
+        #expect(try skewed.client().put("/stepped", "1").isSuccess)
+        try expectAlive("stepped")
+
+        // Restart the member with the skewed clock and make it the leader.
+        skewed.kill()
+        #expect(try others[0].client().put("/without", "1").isSuccess)
+        try skewed.start()
+        try makeLeader(skewed, of: cluster)
+        #expect(try skewed.client().put("/led", "1").isSuccess)
+        usleep(700_000)
+        try expectAlive("with the skewed member as leader")
+        // Move leadership to another member again.
+        skewed.kill()
+        #expect(try others[0].client().put("/back", "1").isSuccess)
+        try skewed.start()
+        usleep(700_000)
+        try expectAlive("with another leader again")
+        #expect(try others[0].client().put("/brief", "1", ["ttl": "1"]).isSuccess)
+        #expect(try eventually(within: 15) { try skewed.client().get("/brief").status == 404 })
+        #expect(try cluster.stopAndFindViolations() == [])
+    }
+
+    private func makeLeader(_ target: LocalCluster.Member, of cluster: LocalCluster) throws {
+        for number in 1...5 {
+            let leader = try cluster.leader()
+            if leader === target { return }
+            // A leader transfers leadership to the most up-to-date follower, so make the third member miss an entry.
+            let third = cluster.members.first { $0 !== leader && $0 !== target }
+            third?.child?.send(SIGSTOP)
+            defer { third?.child?.send(SIGCONT) }
+            #expect(try leader.client().put("/handover", "\(number)").isSuccess)
+            try leader.stop()
+            third?.child?.send(SIGCONT)
+            try leader.start()
+        }
+        throw Failure("\(target.name) did not become leader")
+    }
+}

@@ -1,0 +1,75 @@
+import Foundation
+import Testing
+
+/// The cause reported for a request that times out. The follower that receives the request has a leader and receives its messages
+/// throughout.
+@Suite("Clusters: causes of error 300", .blocking)
+struct ClusterTimeoutTests {
+    private static let connectionLost = "etcdserver: request timed out, possibly due to connection lost"
+    private static let leaderLost = "etcdserver: request timed out, possibly due to previous leader failure"
+
+    private func expect(_ cause: String, _ requests: ConcurrentRequests) throws {
+        for (context, response) in try requests.awaitResponses(within: 40) {
+            #expect(response.status == 500, "\(context): \(response.text)")
+            guard context != "member" else {
+                #expect(response.text.contains(cause), "\(context): \(response.text)")
+                continue
+            }
+            let body = try response.decodeBody()
+            #expect(body.errorCode == 300 && body.message == "Raft Internal Error" && body.cause == cause, "\(context): \(response.text)")
+            #expect(response.index == 0)
+        }
+    }
+
+    @Test("A follower that receives from the leader but cannot send to it reports a lost connection")
+    func unreachableLeaderIsReportedAsConnectionLost() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"], usesFaultNetwork: true)
+        let network = try #require(cluster.network)
+        try cluster.start()
+        let leader = try cluster.leader()
+        let follower = cluster.followers(of: leader)[0]
+        #expect(try follower.client().put("/before", "1").isSuccess)
+        network.set(.cut, from: follower.name, to: leader.name)
+
+        let requests = ConcurrentRequests()
+        requests.start("write", follower.port) { try $0.put("/lost", "1") }
+        requests.start("quorum read", follower.port) { try $0.get("/before", "quorum=true") }
+        requests.start("member", follower.port) { try $0.request("POST", "/v2/members", json: "{\"peerURLs\":[\"http://127.0.0.1:1\"]}") }
+        try expect(Self.connectionLost, requests)
+        #expect(leader.isLeader, "the leader must not change")
+        #expect(try follower.client().request("GET", "/v2/members/leader").status == 200)
+
+        network.heal()
+        #expect(try follower.client().put("/after", "1").isSuccess)
+        #expect(try cluster.stopAndFindViolations() == [])
+    }
+
+    @Test("If the leader changes soon after a request that reaches neither leader, the cause is a previous leader failure")
+    func leaderChangeIsReportedAsPreviousLeaderFailure() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, usesFaultNetwork: true)
+        let network = try #require(cluster.network)
+        try cluster.start()
+        let leader = try cluster.leader()
+        let others = cluster.followers(of: leader)
+        let (follower, third) = (others[0], others[1])
+        #expect(try follower.client().put("/before", "1").isSuccess)
+        // The follower receives from both peers but cannot send to either.
+        for other in [leader, third] { network.set(.stall, from: follower.name, to: other.name) }
+        // The follower cannot acknowledge this entry, so leadership will be transferred to the third member.
+        #expect(try leader.client().put("/meanwhile", "1").isSuccess)
+        let requests = ConcurrentRequests()
+        requests.start("write", follower.port) { try $0.put("/lost", "1") }
+        requests.start("quorum read", follower.port) { try $0.get("/before", "quorum=true") }
+        usleep(200_000)
+        try leader.stop()
+        try leader.start()
+        #expect(third.isLeader)
+        try expect(Self.leaderLost, requests)
+
+        network.heal()
+        #expect(try eventually(within: 20) { try follower.client().put("/after", "1").isSuccess })
+        #expect(try cluster.stopAndFindViolations() == [])
+    }
+}

@@ -1,0 +1,75 @@
+import Foundation
+
+/// An error that aborts a test.
+struct Failure: Error, CustomStringConvertible {
+    let description: String
+
+    init(_ description: String) { self.description = description }
+}
+
+/// A temporary directory for one test, removed on deinit. Call it with a name to get a path inside it.
+final class TestDirectory: Sendable {
+    let path: String
+
+    init() throws {
+        path = FileManager.default.temporaryDirectory.path + "/etclite-e2e-\(UUID().uuidString.prefix(13))"
+        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
+    }
+
+    deinit { try? FileManager.default.removeItem(atPath: path) }
+
+    func callAsFunction(_ name: String) -> String { path + "/" + name }
+}
+
+/// File system helpers.
+enum Files {
+    static func read(_ path: String) throws -> [UInt8] {
+        guard let data = FileManager.default.contents(atPath: path) else { throw Failure("cannot read \(path)") }
+        return Array(data)
+    }
+
+    static func write(_ bytes: [UInt8], to path: String) throws { try Data(bytes).write(to: URL(fileURLWithPath: path)) }
+
+    static func size(_ path: String) -> Int {
+        (try? FileManager.default.attributesOfItem(atPath: path)[.size] as? Int) ?? 0
+    }
+
+    static func exists(_ path: String) -> Bool { FileManager.default.fileExists(atPath: path) }
+
+    static func names(_ directory: String) -> [String] {
+        ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).sorted()
+    }
+
+    static func copy(_ source: String, to target: String) throws {
+        try FileManager.default.copyItem(atPath: source, toPath: target)
+    }
+
+    static func remove(_ path: String) { try? FileManager.default.removeItem(atPath: path) }
+
+    /// Changes the bytes at `offset` in place.
+    static func overwrite(_ path: String, at offset: Int, _ bytes: [UInt8]) throws {
+        guard let handle = FileHandle(forUpdatingAtPath: path) else { throw Failure("cannot write \(path)") }
+        defer { try? handle.close() }
+        try handle.seek(toOffset: UInt64(offset))
+        try handle.write(contentsOf: Data(bytes))
+    }
+
+    static func append(_ bytes: [UInt8], to path: String) throws { try overwrite(path, at: size(path), bytes) }
+
+    static func truncate(_ path: String, to size: Int) throws {
+        guard Glibc.truncate(path, off_t(size)) == 0 else { throw Failure("cannot truncate \(path)") }
+    }
+}
+
+/// The monotonic clock, in seconds.
+var monotonicSeconds: Double { Double(DispatchTime.now().uptimeNanoseconds) / 1e9 }
+
+/// Polls until `condition` holds. Returns false on timeout.
+func eventually(within seconds: Double = 10, _ condition: () throws -> Bool) rethrows -> Bool {
+    let end = monotonicSeconds + seconds
+    while true {
+        if try condition() { return true }
+        guard monotonicSeconds < end else { return false }
+        usleep(10_000)
+    }
+}

@@ -1,0 +1,21 @@
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("Memory use caused by clients", .blocking)
+struct ClientMemoryTests {
+    @Test(arguments: [false, true])
+    func transactionWithHugeResponseIsRejected(writes: Bool) throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let client = V3JSONClient(port: server.port)
+        #expect(try client.put("a", String(repeating: "x", count: 1_000_000)) != nil)
+        let ranges = Array(repeating: #"{"request_range":{"key":"YQ=="}}"#, count: 16).joined(separator: ",")
+        let inner = Array(repeating: #"{"request_txn":{"success":[\#(ranges)]}}"#, count: 8)
+        let operations = (inner + (writes ? [#"{"request_put":{"key":"Yg=="}}"#] : [])).joined(separator: ",")
+        let response = try server.client(timeoutSeconds: 120).request("POST", "/v3/kv/txn", json: #"{"success":[\#(operations)]}"#)
+        try #require(response.status == 429)
+        #expect(response.text.contains(writes ? "was applied" : "too many requests"))
+        #expect(try client.range("b").states.count == (writes ? 1 : 0))
+    }
+}

@@ -1,0 +1,105 @@
+import Foundation
+import Synchronization
+import TestSupport
+import Testing
+
+@Suite("MVCC compaction", .blocking)
+struct V3CompactionTests {
+    static let failpoints = ["tree.compact.before-commit"]
+
+    @Test("A crash during compaction loses no live revision, and compaction finishes after the restart")
+    func crashDuringCompactionLosesNothingAndResumes() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), environment: ["ETCLITE_FAILPOINT": "\(Self.failpoints[0]):2"])
+        var client = V3JSONClient(port: server.port)
+        // Write sixty versions of a hundred keys.
+        var revision: Int64 = 0
+        for round in 1...60 {
+            let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": V3JSONClient.base64("\(round)")]] }
+            let response = try #require(try client.call("kv/txn", ["success": puts]))
+            revision = try #require(V3JSONClient.revision(response))
+        }
+        // The response may or may not arrive before the crash.
+        _ = try? client.call("kv/compaction", ["revision": "\(revision)"])
+        #expect(server.child.wait(seconds: 30) != nil, "the server did not die at the failpoint")
+        let check = try Program.etcliteutl("check", testDir("data"))
+        #expect(check.succeeded, "\(check.text)")
+
+        try server.restart()
+        client = V3JSONClient(port: server.port)
+        // Repeat the request in case the first one was not applied.
+        _ = try client.call("kv/compaction", ["revision": "\(revision)"])
+        let states = try client.range("/k/").states
+        #expect(states.count == 100 && states.allSatisfy { $0.value == "60" && $0.modified == revision })
+        #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(revision - 1)"]) == nil)
+        let rows = { (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }
+        #expect(eventually(within: 30) { rows().contains("100") && !rows().contains("6000") }, "\(rows())")
+        server.kill()
+        let last = try Program.etcliteutl("check", testDir("data"))
+        #expect(last.succeeded, "\(last.text)")
+    }
+
+    @Test("A revision that is being read stays readable until the response is complete, and is removed afterwards")
+    func compactionWaitsForReadsInProgress() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let client = V3JSONClient(port: server.port)
+        func fill(_ value: String) throws -> Int64 {
+            var revision: Int64 = 0
+            for start in stride(from: 0, to: 20_000, by: 100) {
+                let puts = (start..<start + 100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": V3JSONClient.base64(value)]] }
+                revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
+            }
+            return revision
+        }
+        let old = try fill("old")
+        let new = try fill("new")
+        let port = server.port
+        let found = Mutex<[String]?>(nil)
+        let reader = Thread {
+            let states = try? V3JSONClient(port: port, timeoutSeconds: 60).range("/k/", at: old).states
+            found.withLock { $0 = states?.map(\.value) ?? [] }
+        }
+        reader.start()
+        let hashed = Mutex<Bool?>(nil)
+        Thread {
+            let succeeded = (try? V3JSONClient(port: port, timeoutSeconds: 60).call("maintenance/hashkv", ["revision": "\(old)"])) != nil
+            hashed.withLock { $0 = succeeded }
+        }.start()
+        Thread.sleep(forTimeInterval: 0.03)
+        #expect(try client.call("kv/compaction", ["revision": "\(new)"]) != nil)
+        #expect(found.withLock { $0 } == nil, "the read finished before the compaction, so the test is inconclusive")
+        #expect(eventually(within: 60) { found.withLock { $0 } != nil })
+        #expect(found.withLock { $0 } == [String](repeating: "old", count: 20_000))
+        #expect(eventually(within: 60) { hashed.withLock { $0 } != nil } && hashed.withLock { $0 } == true)
+        // A new read of the compacted revision fails immediately.
+        #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(old)"]) == nil)
+        let rows = { (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }
+        #expect(eventually(within: 30) { rows().hasPrefix("20000") }, "\(rows())")
+    }
+
+    @Test("After a compaction and a restart, a waiter acquires the lock when the holder's lease expires")
+    func lockIsAcquiredAfterCompactionAndRestart() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let first = V3JSONClient(port: server.port)
+        func grant(_ client: V3JSONClient, seconds: Int) throws -> String {
+            let response = try #require(try client.call("lease/grant", ["TTL": "\(seconds)"]))
+            return try #require(response["ID"].map { "\($0)" })
+        }
+        let name = V3JSONClient.base64("lock")
+        let owned = try #require(try first.call("lock/lock", ["name": name, "lease": try grant(first, seconds: 5)]))
+        var revision: Int64 = 0
+        for number in 0..<20 { revision = try #require(try first.put("other", "\(number)")) }
+        #expect(try first.call("kv/compaction", ["revision": "\(revision)"]) != nil)
+        server.kill()
+        try server.restart()
+
+        let second = V3JSONClient(port: server.port, timeoutSeconds: 40)
+        #expect(try second.range("lock/").states.count == 1)
+        let next = try #require(try second.call("lock/lock", ["name": name, "lease": try grant(second, seconds: 60)]))
+        let key = try #require(next["key"] as? String)
+        #expect(key != owned["key"] as? String)
+        #expect(try second.range("lock/").states.map(\.key) == [String(decoding: try #require(Data(base64Encoded: key)), as: UTF8.self)])
+    }
+}

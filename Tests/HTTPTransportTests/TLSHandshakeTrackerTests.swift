@@ -1,0 +1,100 @@
+import NIOConcurrencyHelpers
+import NIOCore
+import NIOPosix
+import NIOSSL
+import Testing
+
+@testable import HTTPTransport
+@testable import TLS
+
+private final class StubConnection: ConnectionListElement {
+    var position = -1
+    var sequenceNumber: UInt64 = 0
+    let deadline: Int
+
+    init(_ deadline: Int) { self.deadline = deadline }
+}
+
+@Suite("TLS handshakes in progress")
+struct TLSHandshakeTrackerTests {
+    @Test("ConnectionList keeps positions correct after removals and ignores repeated removals")
+    func connectionListKeepsPositionsAfterRemovals() {
+        var list = ConnectionList<StubConnection>()
+        let all = (0..<100).map { StubConnection($0) }
+        for connection in all { list.add(connection) }
+        var removed = Set<Int>()
+        for step in 0..<300 {
+            let number = step * 37 % 100
+            list.remove(all[number])
+            removed.insert(number)
+            #expect(list.count == 100 - removed.count)
+            #expect(list.all.indices.allSatisfy { list.all[$0].position == $0 })
+            #expect(Set(list.all.map(\.deadline)) == Set(0..<100).subtracting(removed))
+        }
+        #expect(list.nextToExpire == nil)
+        list.add(all[7])
+        #expect(list.count == 1 && list.nextToExpire === all[7])
+    }
+
+    @Test("The oldest handshake is evicted, and only at the limit")
+    func oldestHandshakeIsEvictedOnlyAtLimit() {
+        var handshakes = TLSHandshakeTracker<StubConnection>()
+        for deadline in [5, 3, 9] {
+            #expect(handshakes.evictionCandidate(limit: 3) == nil)
+            handshakes.inProgress.add(StubConnection(deadline))
+        }
+        #expect(handshakes.evictionCandidate(limit: 3)?.deadline == 3)
+        // With equal deadlines the oldest goes first, even after a removal has moved the newest into its slot.
+        let same = (0..<4).map { _ in StubConnection(3) }
+        for connection in same { handshakes.inProgress.add(connection) }
+        for _ in 0..<2 { if let next = handshakes.inProgress.nextToExpire { handshakes.inProgress.remove(next) } }
+        #expect(handshakes.inProgress.nextToExpire === same[1])
+    }
+
+    @Test("One rejection per second is reported, with the number of suppressed ones")
+    func rejectionsAreReportedOncePerSecondWithSuppressedCount() {
+        var handshakes = TLSHandshakeTracker<StubConnection>()
+        #expect(handshakes.recordRejection(second: 0) == 0)
+        for _ in 0..<5 { #expect(handshakes.recordRejection(second: 0) == nil) }
+        #expect(handshakes.recordRejection(second: 1) == 5)
+        #expect(handshakes.recordRejection(second: 3) == 0)
+        #expect(handshakes.rejectedTotal == 8)
+    }
+}
+
+@Suite("DNS checks of subject alternative names")
+struct SANResolverTests {
+    @Test("While DNS is unresponsive, checks beyond the queue limit are rejected at once; later ones succeed")
+    func checksBeyondQueueLimitAreRejectedUntilQueueDrains() async throws {
+        let files = try TestCertificateFiles()
+        let info = try CertificateInfo(#require(NIOSSLCertificate.fromPEMBytes(Array(files.authority.certificate.utf8)).first), in: nil)
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let (gate, lookupCount) = (ConditionLock(value: false), NIOLockedValueBox(0))
+        let resolver = try await loop.submit {
+            NIOLoopBound(
+                SANResolver(loop: loop) { info, _, isCancelled in
+                    lookupCount.withLockedValue { $0 += 1 }
+                    gate.lock(whenValue: true)
+                    gate.unlock()
+                    return isCancelled() ? .rejected("late") : .admitted(info)
+                }, eventLoop: loop)
+        }.get()
+        let waiting = try await loop.submit {
+            (0...SANResolver.maxPending).map { resolver.value.admit(info, from: "192.0.2.1", within: .seconds($0 == 0 ? -1 : 600)) }
+        }.get()
+        gate.lock()
+        gate.unlock(withValue: true)
+        var reasons: [String?] = []
+        for future in waiting { reasons.append(try await future.get().reason) }
+        #expect(reasons.first == "late" && reasons.dropFirst().dropLast().allSatisfy { $0 == nil })
+        #expect(reasons.last == "tls: too many certificates are waiting for DNS lookups")
+        #expect(lookupCount.withLockedValue { $0 } == SANResolver.maxPending)
+        let next = try await loop.flatSubmit { resolver.value.admit(info, from: "192.0.2.1", within: .seconds(600)) }.get()
+        #expect(next.reason == nil)
+        try await loop.submit { resolver.value.stop() }.get()
+    }
+}
+
+extension TLSPolicy.Admission {
+    fileprivate var reason: String? { if case .rejected(let reason) = self { reason } else { nil } }
+}

@@ -1,0 +1,55 @@
+import MVCC
+import Testing
+
+@Suite("Response size limits")
+struct ResponseLimitTests {
+    private static let all = KeyRange([], .open)
+    private var store = MVCCStore(table: MemoryMVCCTable())
+
+    init() {
+        for key: UInt8 in 1...10 {
+            _ = store.apply(.operation(.put(PutRequest(key: [key], value: [UInt8](repeating: key, count: 1000)))))
+        }
+    }
+
+    private static var reads: [Operation] {
+        var (byVersion, byValue) = (RangeRequest(all), RangeRequest(all))
+        (byVersion.target, byVersion.limit, byValue.target) = (.version, 9, .value)
+        let single = Operation.txn(Txn(success: Array(repeating: .range(RangeRequest(KeyRange([1]))), count: 3)))
+        return [.range(RangeRequest(all)), .range(byVersion), .range(byValue), .txn(Txn(success: [single, single, single]))]
+    }
+
+    @Test func readReturnsFullResultOrNil() {
+        for operation in Self.reads {
+            #expect(store.read(operation, maxBytes: 12_000) == store.read(operation))
+            for maxBytes in [0, 1, 1129, 9000] { #expect(store.read(operation, maxBytes: maxBytes) == nil) }
+        }
+    }
+
+    @Test func oversizedResponseDoesNotAffectWrites() {
+        var delete = DeleteRequest(Self.all)
+        delete.wantsPrevious = true
+        let puts = (1...10).map { (key: UInt8) -> Operation in
+            var put = PutRequest(key: [key], value: [])
+            (put.wantsPrevious, put.keepsValue) = (true, true)
+            return .put(put)
+        }
+        for operations in Self.reads.map({ [$0, puts[0]] }) + [[.delete(delete)], puts] {
+            let command = MVCCCommand.operation(.txn(Txn(success: operations)))
+            var (limited, unlimited) = (store, store)
+            let (dropped, complete) = (limited.apply(command, maxResponseBytes: 5000), unlimited.apply(command))
+            #expect(dropped.outcome == .success(.responseTooLarge) && complete.outcome != dropped.outcome)
+            #expect(dropped.events == complete.events && limited.table == unlimited.table && limited.current == unlimited.current)
+        }
+    }
+
+    @Test func compareSeesKeysBeyondFirstChunk() {
+        var store = MVCCStore(table: MemoryMVCCTable())
+        let large = [UInt8](repeating: 1, count: 2 << 20)
+        for key: UInt8 in 1...4 { _ = store.apply(.operation(.put(PutRequest(key: [key], value: large)))) }
+        let compare = Operation.txn(Txn(compares: [Compare(Self.all, .greater, .value([1]))]))
+        #expect(store.read(compare) == .success(.txn(succeeded: true, [])))
+        _ = store.apply(.operation(.put(PutRequest(key: [5], value: [0]))))
+        #expect(store.read(compare) == .success(.txn(succeeded: false, [])))
+    }
+}

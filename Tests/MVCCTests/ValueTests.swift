@@ -1,0 +1,67 @@
+import MVCC
+import Testing
+
+/// A table that counts the reads that load values.
+private final class CountingTable: MVCCTable {
+    typealias Failure = Never
+
+    private var table = MemoryMVCCTable()
+    private(set) var valueReads = 0
+
+    func state(of key: [UInt8], at revision: Int64?, withValue: Bool) -> KeyValue? {
+        if withValue { valueReads += 1 }
+        return table.state(of: key, at: revision, withValue: withValue)
+    }
+
+    func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) -> [KeyValue] {
+        if withValues { valueReads += 1 }
+        return table.states(in: range, at: revision, limit: limit, withValues: withValues)
+    }
+
+    func count(in range: KeyRange, at revision: Int64?) -> Int64 { table.count(in: range, at: revision) }
+    func put(_ state: KeyValue, over old: KeyValue?) { table.put(state, over: old) }
+    func delete(_ old: KeyValue, at revision: Int64) { table.delete(old, at: revision) }
+    func compact(to revision: Int64) { table.compact(to: revision) }
+    func grantedTTL(ofLease id: Int64) -> Int64? { table.grantedTTL(ofLease: id) }
+    func keys(ofLease id: Int64) -> [[UInt8]] { table.keys(ofLease: id) }
+    func grant(lease id: Int64, seconds: Int64) { table.grant(lease: id, seconds: seconds) }
+    func remove(lease id: Int64) { table.remove(lease: id) }
+    func recordCheckpoint(_: LeaseCheckpoint) {}
+}
+
+@Suite("Values are loaded only when needed")
+struct ValueTests {
+    static let ranges = [KeyRange("k1"), KeyRange(prefix: "k")]
+
+    private func loadsValues(_ operation: Operation) throws -> Bool {
+        var store = MVCCStore(table: CountingTable())
+        for key in ["k1", "k2", "k3", "k1"] { _ = store.apply(.operation(.put(key, "value"))) }
+        _ = try store.read(operation).get()
+        _ = try store.apply(.operation(operation)).outcome.get()
+        return store.table.valueReads > 0
+    }
+
+    @Test("Count-only and keys-only ranges load no values, even with a limit, order, filter or past revision", arguments: ranges)
+    func countAndKeysOnlyRangesLoadNoValues(range: KeyRange) throws {
+        var requests = [RangeRequest](repeating: RangeRequest(range), count: 6)
+        requests[1].limit = 1
+        requests[2].order = .descending
+        requests[3].target = .version
+        requests[4].minModified = 3
+        requests[5].revision = 3
+        for request in requests {
+            var (count, keys) = (request, request)
+            count.isCountOnly = true
+            keys.isKeysOnly = true
+            let loaded = try [request, count, keys].map { (one: RangeRequest) in try loadsValues(.range(one)) }
+            #expect(loaded == [true, false, false], "\(request)")
+        }
+    }
+
+    @Test("Compares of versions, revisions or leases load no values", arguments: ranges)
+    func onlyValueComparesLoadValues(range: KeyRange) throws {
+        let subjects: [Compare.Subject] = [.version(1), .created(2), .modified(5), .lease(0), .value([])]
+        let loaded = try subjects.map { try loadsValues(.txn(Txn(compares: [Compare(range, .equal, $0)]))) }
+        #expect(loaded == [false, false, false, false, true])
+    }
+}

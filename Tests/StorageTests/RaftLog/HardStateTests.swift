@@ -1,0 +1,162 @@
+import Raft
+import SQLite
+import Storage
+import TestSupport
+import Testing
+
+@Suite("Integrity of the hard state")
+struct HardStateTests {
+    private let directory: TemporaryDirectory
+    private let path: String
+    private let state = HardState(term: 0x1234, vote: MemberID(0x8e9e_05c5_2164_694d), commit: 3)
+
+    init() throws {
+        directory = try TemporaryDirectory()
+        path = directory.file("log.db")
+        try Logs.createSmall(path)
+        let store = try LogStore(path)
+        try store.write(state, Logs.entries(1...10))
+        _ = try store.compactStep(upTo: 2)
+        try store.close()
+        let connection = try Connection(path, as: .durableWriter)
+        try connection.checkpoint(.truncate)
+        connection.close()
+    }
+
+    private func edit(_ sql: String, _ file: String) throws {
+        let connection = try Connection(file, as: .durableWriter)
+        try connection.execute(sql)
+        connection.close()
+    }
+
+    private func corruption(_ file: String) throws -> (place: String, reason: String) {
+        let error = try #require(throws: StorageError.self) { try LogStore(file) }
+        guard case .corrupted(file, let location, let reason) = error else {
+            Issue.record("\(error)")
+            return ("", "")
+        }
+        return (location, reason)
+    }
+
+    @Test("Any bit flip in the hard state page either fails the start or changes nothing")
+    func bitFlipInHardStatePageIsDetectedOrHarmless() throws {
+        let bytes = try Files.read(path)
+        let page = (Int(WALFile.hardStatePage) - 1) * 1024..<Int(WALFile.hardStatePage) * 1024
+        // The page header, and the page's only cell at its end.
+        let used = Array(page.prefix(12)) + Array(page.suffix(64))
+        var found = 0
+        for position in used {
+            for bit in 0..<8 {
+                var corrupted = bytes
+                corrupted[position] ^= 1 << UInt8(bit)
+                try DiskImage(main: corrupted, wal: []).restore(to: path)
+                do {
+                    let store = try LogStore(path)
+                    #expect(store.hardState == state, "byte \(position - page.lowerBound), bit \(bit)")
+                } catch {
+                    found += 1
+                }
+            }
+        }
+        #expect(found > 200)
+    }
+
+    @Test(
+        "An unreadable vote is corruption, never an empty vote",
+        arguments: ["zz", "8e9e05c52164694d0", "08e9e05c52164694d", "8E9E05C52164694D", " ", "0"])
+    func unreadableVoteIsCorruptionNotEmpty(text: String) throws {
+        try edit("UPDATE hard_state SET vote = '\(text)'", path)
+        let (location, reason) = try corruption(path)
+        #expect(location == "table hard_state, vote" && reason.contains(text))
+    }
+
+    @Test("A cleared or changed vote, a changed term or a missing checksum is detected", arguments: ["vote = ''", "vote = '1'", "term = 4661", "checksum = NULL"])
+    func modifiedHardStateFailsChecksum(assignment: String) throws {
+        try edit("UPDATE hard_state SET \(assignment)", path)
+        #expect(try corruption(path).place == "table hard_state, checksum")
+    }
+
+    @Test("A modified compaction point is detected", arguments: ["term = 2", "checksum = checksum + 1", "row_checksum = NULL"])
+    func modifiedCompactionPointFailsChecksum(assignment: String) throws {
+        try edit("UPDATE snapshots SET \(assignment)", path)
+        #expect(try corruption(path).place == "table snapshots, index 2")
+    }
+
+    @Test("A valid row that contradicts the log is corruption: a term that is too low, or lost committed entries")
+    func hardStateInconsistentWithLogIsCorruption() throws {
+        let store = try LogStore(path)
+        try store.write(HardState(term: 0, commit: 3), [])
+        try store.close()
+        #expect(try corruption(path).place == "table hard_state, term")
+        try edit("DELETE FROM log WHERE \"index\" > 2", path)
+        #expect(try corruption(path).place == "table hard_state, commit")
+    }
+
+    @Test("A log that predates the checksums gets them at the first start and keeps its contents")
+    func olderLogGetsChecksumsAtFirstStart() throws {
+        let old = try oldCopy("")
+        let before = try LogContents(Connection(old, as: .reader))
+        #expect(before.hardState == state && before.compactionPoint.position.index == 2)
+        let store = try LogStore(old)
+        #expect(store.hardState == state && store.compactionPoint == before.compactionPoint)
+        #expect(try Logs.contents(of: store) == Logs.entries(3...10))
+        try store.write(HardState(term: 0x1235, vote: .none, commit: 4), [])
+        try store.close()
+        #expect(try LogStore(old).hardState == HardState(term: 0x1235, vote: .none, commit: 4))
+        try edit("UPDATE hard_state SET term = 4661 + 1", old)
+        #expect(try corruption(old).place == "table hard_state, checksum")
+    }
+
+    @Test("An older log with an unreadable vote is not migrated and stays unchanged")
+    func olderLogWithUnreadableVoteIsNotMigrated() throws {
+        let old = try oldCopy("UPDATE hard_state SET vote = 'zz'")
+        for _ in 0..<2 { #expect(try corruption(old).place == "table hard_state, vote") }
+        let connection = try Connection(old, as: .reader)
+        #expect(try Migrator.version(of: connection) == 3)
+        connection.close()
+    }
+
+    /// The same log with the schema before `0005_log_row_checksums`.
+    private func oldCopy(_ sql: String) throws -> String {
+        let source = directory.file("source.db")
+        try? FileOperations.remove(source)
+        try Logs.createSmall(source)
+        let store = try LogStore(source)
+        try store.write(state, Logs.entries(1...10))
+        _ = try store.compactStep(upTo: 2)
+        try store.close()
+        let old = directory.file("old.db")
+        let connection = try Connection(old, as: .durableWriter)
+        defer { connection.close() }
+        _ = try Migrator.migrate(connection, Schema.log.filter { $0.number < 5 })
+        try connection.execute(
+            """
+            ATTACH '\(source)' AS source;
+            INSERT INTO identity SELECT * FROM source.identity;
+            INSERT INTO hard_state SELECT only, term, vote, "commit" FROM source.hard_state;
+            INSERT INTO snapshots SELECT "index", term, checksum, created FROM source.snapshots;
+            INSERT INTO log SELECT * FROM source.log;
+            \(sql)
+            """)
+        return old
+    }
+
+    @Test("A header that forbids writes is corruption, because reads would work and every write would fail", arguments: ["log.db", "tree.db"])
+    func headerThatForbidsWritesIsCorruption(name: String) throws {
+        let directory = try TemporaryDirectory()
+        let path = directory.file(name)
+        func open() throws { if name == "log.db" { try LogStore(path).close() } else { try StateWriter(path, historyEvents: 1).close() } }
+        if name == "log.db" { try LogStore.create(path, identity: Logs.identity) }
+        try open()
+        var bytes = try Files.read(path)
+        bytes[18] ^= 0x20
+        try Files.write(bytes, to: path)
+        // While the page is also in the WAL, the copy in the database file is not read.
+        try? FileOperations.remove(path + "-wal")
+        let error = #expect(throws: StorageError.self) { try open() }
+        guard case .corrupted(path, _, _) = error else {
+            Issue.record("\(String(describing: error))")
+            return
+        }
+    }
+}

@@ -1,0 +1,207 @@
+import Raft
+import MVCC
+import SQLite
+import Storage
+import TestSupport
+import Testing
+import Codec
+
+/// An MVCC store on disk, and an in-memory model that receives the same commands.
+final class MVCCFixture {
+    let fixture: StateFixture
+    private(set) var model = MVCCStore(table: MemoryMVCCTable())
+    private var next: UInt64 = 1
+
+    init(_ path: String) throws { fixture = try StateFixture(path) }
+
+    var stateMachine: StateMachine { fixture.stateMachine }
+
+    func apply(_ command: MVCCCommand, wantsPrevious: Bool = false) throws {
+        let payload = MVCCCodec.encode(command, time: Int64(next) * 1_000_000_000, client: Array("u@1.2.3.4:5".utf8), request: next)
+        stateMachine.wantsPrevious = wantsPrevious
+        let outcome = try stateMachine.apply(LogEntry(index: Index(next), term: 1, payload: payload))
+        next += 1
+        let expected = model.apply(command, wantsPrevious: wantsPrevious)
+        guard case .revisions(let result, let events, let revision) = outcome else {
+            Issue.record("\(outcome)")
+            return
+        }
+        #expect(result == expected.outcome, "\(command)")
+        #expect(events == expected.events, "\(command)")
+        #expect(revision == model.current)
+    }
+
+    /// Reads as the apply thread does, a few thousand keys per attempt. Other requests would run between the attempts.
+    func read(_ request: RangeRequest) throws -> Result<OperationResult, MVCCError>? {
+        var attempts = 0
+        while true {
+            if let found = try stateMachine.read(.range(request), maxKeys: 1100) { return found }
+            attempts += 1
+            guard stateMachine.isCountInProgress, attempts < 100 else { return nil }
+        }
+    }
+
+    func compareReads(_ random: inout SeededGenerator, _ commands: RandomCommands) throws {
+        let request = commands.range(&random, current: model.current, compacted: model.compacted)
+        #expect(try stateMachine.read(.range(request)) == model.read(.range(request)), "\(request)")
+        #expect(stateMachine.revisions == (model.current, model.compacted))
+        #expect(stateMachine.leases.map(\.id) == model.table.leases.map(\.id) && stateMachine.leases.map(\.seconds) == model.table.leases.map(\.seconds))
+        for lease in 1...4 as ClosedRange<Int64> { #expect(try stateMachine.keys(ofLease: lease) == model.table.keys(ofLease: lease)) }
+    }
+
+    func compareHistory(_ random: inout SeededGenerator, _ commands: RandomCommands) throws {
+        let first = Int64.random(in: max(2, model.compacted)...(model.current + 1), using: &random)
+        let last = Int64.random(in: (first - 1)...max(first - 1, model.current), using: &random)
+        let range = commands.keyRange(&random)
+        let wantsPrevious = random.chance(50)
+        var (events, from, attempts): ([MVCCEvent], Int64, Int) = ([], first, 0)
+        let maxChanges = 1 + random.below(20)
+        while from <= last {
+            let found = try stateMachine.changes(
+                from: from, upTo: last, maxChanges: maxChanges, maxBytes: random.below(1000), wantsPrevious: wantsPrevious, in: [range])
+            #expect(found.next > from && found.next <= last + 1)
+            #expect(found.events.allSatisfy { (from..<found.next).contains($0.state.modified) })
+            guard found.next > from else { return }
+            events += found.events
+            from = found.next
+            attempts += 1
+        }
+        #expect(events == model.table.changes(from: first, upTo: last, in: range, wantsPrevious: wantsPrevious))
+    }
+
+    func compareEverything() throws {
+        for revision in max(1, model.compacted)...model.current {
+            var request = RangeRequest(KeyRange([], .open))
+            request.revision = revision
+            #expect(try stateMachine.read(.range(request)) == model.read(.range(request)))
+        }
+    }
+}
+
+@Suite("MVCC store on disk")
+struct MVCCStorageTests {
+    private let directory: TemporaryDirectory
+    private var path: String { directory.file("tree.db") }
+
+    init() throws { directory = try TemporaryDirectory() }
+
+    @Test("Random histories agree with the model across flushes, compactions and restarts", arguments: 1...40)
+    func randomHistoriesAgreeWithModel(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let commands = RandomCommands(keys: seed % 2 == 0 ? 8 : 40, valueBytes: 300)
+        let store = try MVCCFixture(path)
+        for _ in 0..<600 {
+            switch random.below(30) {
+            case 0: store.fixture.freeze()
+            case 1: try store.fixture.write()
+            case 2: try store.fixture.finishWriting()
+            case 3: try store.fixture.flush()
+            case 4: if random.chance(20) { try store.fixture.restart() }
+            case 5:
+                let readFrom = random.chance(30) ? Int64(random.below(Int(store.model.current))) : .max
+                _ = try store.fixture.store.compactStep(upTo: readFrom, maxChanges: 1 + random.below(30))
+            case 6...10: try store.compareReads(&random, commands)
+            case 11: try store.compareHistory(&random, commands)
+            default:
+                let command = commands.next(&random, current: store.model.current, compacted: store.model.compacted)
+                try store.apply(command, wantsPrevious: random.chance(50))
+            }
+        }
+        try store.compareEverything()
+        try store.fixture.restart()
+        try store.compareEverything()
+
+        while try store.fixture.store.compactStep(maxChanges: 7) {}
+        try store.compareEverything()
+        let reader = try store.fixture.store.reader()
+        #expect(try StateSummary(reader).hash == store.fixture.store.state.hash)
+        let connection = try Connection(path, as: .reader)
+        #expect(try connection.integer("SELECT count(*) FROM revisions") == Int64(store.model.table.retainedChangeCount))
+        try store.fixture.close()
+    }
+
+    @Test("Large counts stay exact while keys are created and deleted, in counted and uncounted buckets", arguments: 1...3)
+    func largeCountsStayExactUnderChanges(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let store = try MVCCFixture(path)
+        func key(_ number: Int) -> [UInt8] { Array("d\(number % 5)/k\(number)".utf8) }
+        func put(_ numbers: Range<Int>) throws {
+            try store.apply(.operation(.txn(Txn(success: numbers.map { .put(PutRequest(key: key($0), value: [1])) }))))
+        }
+        for start in stride(from: 0, to: 12_000, by: 500) { try put(start..<(start + 500)) }
+        for _ in 0..<250 {
+            switch random.below(8) {
+            case 0: store.fixture.freeze()
+            case 1: try store.fixture.write()
+            case 2: try store.fixture.finishWriting()
+            case 3: if random.chance(10) { try store.fixture.restart() }
+            case 4:
+                let start = random.below(14_000)
+                try put(start..<(start + random.below(1500)))
+            case 5:
+                let start = key(random.below(14_000))
+                try store.apply(.operation(.delete(DeleteRequest(KeyRange(start, .before(start.dropLast(2) + [0x7f]))))))
+            default:
+                let (one, other) = (key(random.below(14_000)), key(random.below(14_000)))
+                let whole = Array("d\(random.below(6))/".utf8)
+                // Occasionally count at a recent revision.
+                let revision = random.chance(30) ? max(2, store.model.current - Int64(random.below(5))) : 0
+                for range in [KeyRange(whole, .before(whole.dropLast() + [0x30])), KeyRange(one.lexicographicallyPrecedes(other) ? one : other, .before(one.lexicographicallyPrecedes(other) ? other : one)), KeyRange([], .open), KeyRange(one)] {
+                    var request = RangeRequest(range)
+                    (request.isCountOnly, request.revision) = (true, revision)
+                    #expect(try store.read(request) == store.model.read(.range(request)), "\(range)")
+                }
+            }
+        }
+        try store.fixture.close()
+    }
+
+    @Test("Any revision of a key with ten thousand changes is found in few steps")
+    func oldRevisionOfHotKeyIsFoundInFewSteps() throws {
+        let store = try MVCCFixture(path)
+        for number in 1...10_000 {
+            try store.apply(.operation(.put(PutRequest(key: [1], value: Array("\(number)".utf8)))))
+            if number % 700 == 0 { try store.fixture.flush() }
+        }
+        try store.fixture.restart()
+        let connection = try Connection(path, as: .reader)
+        let pointers = try connection.prepare("SELECT previous, jump FROM revisions WHERE change = ?")
+        var maxSteps = 0
+        for wanted in stride(from: Int64(1), through: 10_000, by: 37) {
+            var (change, steps): (Int64, Int) = (10_000, 0)
+            while change > wanted {
+                try pointers.bind(1, change)
+                _ = try pointers.step()
+                change = pointers.integer(1) >= wanted ? pointers.integer(1) : pointers.integer(0)
+                pointers.reset()
+                steps += 1
+            }
+            #expect(change == wanted)
+            maxSteps = max(maxSteps, steps)
+        }
+        #expect(maxSteps <= 40)
+        var request = RangeRequest(KeyRange([1]))
+        request.revision = 5001
+        #expect(try store.stateMachine.read(.range(request)) == store.model.read(.range(request)))
+    }
+
+    @Test("The SQL views show keys, history and leases")
+    func sqlViewsShowKeysHistoryAndLeases() throws {
+        let store = try MVCCFixture(path)
+        try store.apply(.grant(lease: 0x2a, seconds: 60))
+        var request = PutRequest(key: Array("/registry/ä".utf8), value: Array("{}\n".utf8))
+        request.lease = 0x2a
+        try store.apply(.operation(.put(request)))
+        try store.apply(.operation(.put(PutRequest(key: [0x61, 0], value: [0xff]))))
+        try store.apply(.operation(.delete(DeleteRequest(KeyRange([0x61, 0])))))
+        try store.fixture.close()
+        let connection = try Connection(path, as: .reader)
+        func text(_ sql: String) throws -> String? { try connection.text(sql) }
+        #expect(try text("SELECT key || value || modified || version || lease FROM v3_keys") == "/registry/ä{}\n" + "21" + "000000000000002a")
+        #expect(
+            try text("SELECT group_concat(revision || action || key || ifnull(value, '-') || time || client, ' ') FROM v3_history WHERE revision > 2")
+                == "3putX'6100'X'FF'1970-01-01T00:00:03.000000000Zu@1.2.3.4:5 4deleteX'6100'-1970-01-01T00:00:04.000000000Zu@1.2.3.4:5")
+        #expect(try text("SELECT lease || seconds || keys FROM v3_leases") == "000000000000002a601")
+        #expect(try text("SELECT revision || compacted || removed FROM v3_compaction") == "400")
+    }
+}

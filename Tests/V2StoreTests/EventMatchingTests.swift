@@ -1,0 +1,102 @@
+import V2Store
+import Testing
+
+private func event(
+    _ action: Event.Action, _ path: TreePath, isDirectory: Bool = false, isRefresh: Bool = false
+) -> Event {
+    Event(
+        action, index: 9, path: path, node: TreeNode(isDirectory: isDirectory, created: 1, modified: 9),
+        previous: nil, time: 0, isRefresh: isRefresh)
+}
+
+@Suite("v2 store: matching events to live watchers")
+struct LiveMatchingTests {
+    @Test("A watcher of the exact key always matches")
+    func watcherOfExactKeyAlwaysMatches() {
+        for path: TreePath in ["/a", "/_h", "/a/_x/y"] {
+            #expect(event(.set, path).concerns(path: path, recursive: false))
+            #expect(event(.set, path).concerns(path: path, recursive: true))
+        }
+    }
+
+    @Test("A watcher of an ancestor matches only if it is recursive")
+    func ancestorWatcherMatchesOnlyIfRecursive() {
+        #expect(event(.set, "/a/b/c").concerns(path: "/a", recursive: true))
+        #expect(event(.set, "/a/b/c").concerns(path: "/", recursive: true))
+        #expect(!event(.set, "/a/b/c").concerns(path: "/a", recursive: false))
+        #expect(!event(.set, "/a/b/c").concerns(path: "/", recursive: false))
+    }
+
+    @Test("Paths match by whole segments")
+    func pathsMatchByWholeSegments() {
+        #expect(!event(.set, "/ab").concerns(path: "/a", recursive: true))
+        #expect(!event(.set, "/a").concerns(path: "/a/b", recursive: true))
+        #expect(!event(.set, "/b").concerns(path: "/a", recursive: true))
+    }
+
+    @Test("A hidden segment below the watched key hides the event, but one in the watched key does not")
+    func hiddenSegmentBelowWatchedKeyHidesEvent() {
+        #expect(!event(.set, "/a/_x").concerns(path: "/a", recursive: true))
+        #expect(!event(.set, "/a/_x/y").concerns(path: "/a", recursive: true))
+        #expect(!event(.set, "/_x").concerns(path: "/", recursive: true))
+        #expect(!event(.set, "/a/b/_x/y").concerns(path: "/", recursive: true))
+        #expect(event(.set, "/a/_x/y").concerns(path: "/a/_x", recursive: true))
+        #expect(event(.set, "/a/b_/c_d").concerns(path: "/a", recursive: true))
+    }
+
+    @Test("A removed directory reaches watchers below it only through removedBelow")
+    func removedDirectoryDoesNotMatchDescendantsByName() {
+        #expect(!event(.delete, "/d", isDirectory: true).concerns(path: "/d/x", recursive: true))
+        #expect(!event(.expire, "/d", isDirectory: true).concerns(path: "/d2", recursive: false))
+    }
+
+    @Test("Refresh and cluster events match no watcher")
+    func refreshAndClusterEventsMatchNoWatcher() {
+        #expect(!event(.set, "/a", isRefresh: true).concerns(path: "/a", recursive: true))
+        #expect(!event(.cluster, "/a").concerns(path: "/a", recursive: true))
+        #expect(!event(.cluster, "/").concerns(path: "/", recursive: true))
+    }
+}
+
+@Suite("v2 store: matching events in the history")
+struct HistoryMatchingTests {
+    @Test("The history matches the exact key and, for a recursive watch, its descendants by whole segments")
+    func historyMatchesExactKeyAndRecursiveDescendants() {
+        #expect(event(.set, "/a").matchesHistory(path: "/a", recursive: false))
+        #expect(event(.set, "/a/b").matchesHistory(path: "/a", recursive: true))
+        #expect(event(.set, "/a/b").matchesHistory(path: "/", recursive: true))
+        #expect(!event(.set, "/a/b").matchesHistory(path: "/a", recursive: false))
+        #expect(!event(.set, "/ab").matchesHistory(path: "/a", recursive: true))
+        #expect(!event(.set, "/a").matchesHistory(path: "/a/b", recursive: true))
+    }
+
+    @Test("Hidden keys match a recursive watch on an ancestor")
+    func historyMatchesHiddenKeys() {
+        #expect(event(.set, "/a/_x/y").matchesHistory(path: "/a", recursive: true))
+        #expect(event(.set, "/_x").matchesHistory(path: "/", recursive: true))
+    }
+
+    @Test(
+        "The removal of a directory matches every path that has its key as a string prefix",
+        arguments: [Event.Action.delete, .expire])
+    func directoryRemovalMatchesByStringPrefix(action: Event.Action) {
+        let removal = event(action, "/d", isDirectory: true)
+        #expect(removal.matchesHistory(path: "/d/never/there", recursive: false))
+        #expect(removal.matchesHistory(path: "/d2", recursive: false))
+        #expect(!removal.matchesHistory(path: "/e", recursive: true))
+        #expect(!removal.matchesHistory(path: "/", recursive: false))
+    }
+
+    @Test("Removing a file or creating a directory does not match by prefix")
+    func fileRemovalAndDirectoryCreationDoNotMatchByPrefix() {
+        #expect(!event(.delete, "/d").matchesHistory(path: "/d/x", recursive: false))
+        #expect(!event(.expire, "/d").matchesHistory(path: "/d2", recursive: false))
+        #expect(!event(.set, "/d", isDirectory: true).matchesHistory(path: "/d2", recursive: false))
+    }
+
+    @Test("Refresh and cluster events are skipped")
+    func historySkipsRefreshAndClusterEvents() {
+        #expect(!event(.update, "/a", isRefresh: true).matchesHistory(path: "/a", recursive: true))
+        #expect(!event(.cluster, "/").matchesHistory(path: "/", recursive: true))
+    }
+}
