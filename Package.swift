@@ -13,7 +13,8 @@ let settings: [SwiftSetting] = [
 
 // To add a migration, add its SQL file, its name here, and a line in migrations/Migrations.swift.
 let migrations = [
-    "0001_log_initial", "0002_tree_initial", "0003_log_install", "0004_tree_checksum", "0005_log_row_checksums", "0006_log_access",
+    "0001_log_initial", "0002_tree_initial", "0003_log_install", "0004_tree_checksum", "0005_log_row_checksums",
+    "0006_log_access",
     "0007_tree_access", "0008_tree_values", "0009_tree_revisions", "0010_log_revisions", "0011_tree_range_access",
     "0012_tree_alarms", "0013_tree_compaction", "0014_tree_lease_checkpoints",
 ]
@@ -87,11 +88,16 @@ let targets: [Target] = [
     module("Net/PeerTransport", ["HTTPTransport", "TLS", "Raft", "Codec", logging] + nio + nioTLS),
     module(
         "Server/ClientAPI",
-        ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf, logging] + nio + [nioHTTP] + crypto
+        ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf, logging] + nio + [
+            nioHTTP
+        ] + crypto
             + [.product(name: "NIOWebSocket", package: "swift-nio")]),
     module(
         "Server/Server",
-        ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual", logging]
+        [
+            "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport",
+            "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual", logging,
+        ]
             + nio + [.product(name: "Yams", package: "Yams")]),
     // Tools and programs.
     module("CLI/ProcessStart"),
@@ -104,7 +110,9 @@ let targets: [Target] = [
     program("etclite", ["Server", "ProcessStart"], path: "Sources/CLI/etclite"),
     program("etclitectl", ["Ctl", "ProcessStart"], path: "Sources/CLI/etclitectl"),
     program(
-        "etcliteutl", ["Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", "ProcessStart", argumentParser] + nio, path: "tools/etcliteutl"),
+        "etcliteutl",
+        ["Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", "ProcessStart", argumentParser] + nio,
+        path: "tools/etcliteutl"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
     // One test target for each module; EndToEndTests runs the built programs.
     .target(name: "TestSupport", dependencies: ["Raft", "MVCC"], path: "Tests/TestSupport", swiftSettings: settings),
@@ -117,16 +125,23 @@ let targets: [Target] = [
     tests("ReplicaCoreTests", ["TestSupport", "ReplicaCore", "Raft", "V2Store", "MVCC", "Codec"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests("StorageTests", ["TestSupport", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
-    tests("ReplicaRuntimeTests", ["TestSupport", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),
+    tests(
+        "ReplicaRuntimeTests",
+        ["TestSupport", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),
     tests("DiscoveryTests", ["Discovery", "HTTPTransport"] + nio),
     tests("ProxyTests", ["TestSupport", "Proxy", "HTTPTransport", logging] + nio),
-    .target(name: "TestCertificates", dependencies: certificates + crypto, path: "Tests/TestCertificates", swiftSettings: settings),
+    .target(
+        name: "TestCertificates", dependencies: certificates + crypto, path: "Tests/TestCertificates", swiftSettings: settings),
     tests("TLSTests", ["TLS", "TestCertificates"] + nio + nioTLS),
     tests("HTTPTransportTests", ["TestSupport", "TestCertificates", "HTTPTransport", "TLS"] + nio + nioTLS),
     tests(
         "GRPCTransportTests",
-        ["TestSupport", "TestCertificates", "GRPCTransport", "HTTPTransport", "TLS", .product(name: "NIOEmbedded", package: "swift-nio")] + nio + nioTLS),
-    tests("PeerTransportTests", ["TestSupport", "TestCertificates", "PeerTransport", "HTTPTransport", "TLS", "Raft", "Codec"] + nio),
+        [
+            "TestSupport", "TestCertificates", "GRPCTransport", "HTTPTransport", "TLS",
+            .product(name: "NIOEmbedded", package: "swift-nio"),
+        ] + nio + nioTLS),
+    tests(
+        "PeerTransportTests", ["TestSupport", "TestCertificates", "PeerTransport", "HTTPTransport", "TLS", "Raft", "Codec"] + nio),
     tests(
         "ClientAPITests",
         [
@@ -134,14 +149,21 @@ let targets: [Target] = [
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,
         exclude: ["Transcripts"]),
-    tests("ServerTests", ["TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Codec", logging] + nio),
-    tests("SimulationTests", ["Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
+    tests(
+        "ServerTests",
+        ["TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Codec", logging] + nio),
+    tests(
+        "SimulationTests",
+        ["Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
     tests("EtcdFormatsTests", ["EtcdFormats", "EtcdProto", "V2Store", "MVCC"], exclude: ["etcd-3.4.tar.gz"]),
     tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Codec"]),
     tests("CtlTests", ["TestCertificates", "Ctl", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",
-        ["TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "Storage", "SQLite", "V2Store", "Codec", "etclite", "etclitectl", "etcliteutl"] + nio,
+        [
+            "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "Storage", "SQLite", "V2Store", "Codec",
+            "etclite", "etclitectl", "etcliteutl",
+        ] + nio,
         exclude: ["Clients", "Releases"]),
     .target(
         name: "FuzzTargets",

@@ -5,7 +5,9 @@ struct FileTests {
     @Test("No source file has more than 500 lines")
     func noSourceFileExceeds500Lines() throws {
         // Generated code is exempt.
-        let files = ["Sources", "Tests", "tools", "migrations"].flatMap { SourceTree.files(in: $0) }.filter { !$0.hasSuffix(".pb.swift") }
+        let files = ["Sources", "Tests", "tools", "migrations"].flatMap { SourceTree.files(in: $0) }.filter {
+            !$0.hasSuffix(".pb.swift")
+        }
         #expect(files.count > 50)
         for file in files {
             let lines = try SourceTree.text(file).split(separator: "\n", omittingEmptySubsequences: false).count - 1
@@ -16,13 +18,16 @@ struct FileTests {
     @Test("No run-time check is turned off: exclusivity, overflow, bounds")
     func runTimeChecksStayOn() throws {
         let off = [
-            "enforce-exclusivity=" + "unchecked", "enforce-exclusivity=" + "none", "@exclusivity(" + "unchecked)", "-O" + "unchecked",
+            "enforce-exclusivity=" + "unchecked", "enforce-exclusivity=" + "none", "@exclusivity(" + "unchecked)",
+            "-O" + "unchecked",
             "unsafe" + "Flags",
         ]
         let tools = SourceTree.names(in: "tools").filter { !$0.contains(".") }.map { "tools/" + $0 }
         let scripts = tools.filter { (try? SourceTree.text($0)) != nil }
         #expect(scripts.contains("tools/run") && scripts.contains("tools/setup"))
-        for file in ["Package.swift"] + scripts + ["Sources", "Tests", "tools", "migrations"].flatMap({ SourceTree.files(in: $0) }) {
+        for file in ["Package.swift"] + scripts
+            + ["Sources", "Tests", "tools", "migrations"].flatMap({ SourceTree.files(in: $0) })
+        {
             let text = try SourceTree.text(file)
             for word in off { #expect(!text.contains(word), "\(file): \(word)") }
         }

@@ -7,7 +7,8 @@ private enum Boundaries {
 
     /// Modules that may not even import the C library.
     static let pure: [String: Set<String>] = [
-        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "MVCC": [], "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"], "ReplicaCore": ["Raft", "V2Store", "Codec"],
+        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "MVCC": [], "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"],
+        "ReplicaCore": ["Raft", "V2Store", "Codec"],
     ]
 
     static let modules: [String: Set<String>] = pure.merging(
@@ -15,13 +16,18 @@ private enum Boundaries {
             "CCRC32C": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
             "Storage": ["SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "ReplicaRuntime": ["ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
-            "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Codec"], "TLS": [], "HTTPTransport": ["TLS"], "GRPCTransport": ["HTTPTransport"], "Discovery": ["HTTPTransport", "Codec"], "Proxy": ["HTTPTransport", "TLS"],
+            "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Codec"], "TLS": [], "HTTPTransport": ["TLS"],
+            "GRPCTransport": ["HTTPTransport"], "Discovery": ["HTTPTransport", "Codec"], "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth"],
-            "Server": ["ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual"],
+            "Server": [
+                "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
+                "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual",
+            ],
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
-            "Recovery": ["Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"], "Ctl": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "V2Store", "Manual"], "Manual": [],
+            "Recovery": ["Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "Ctl": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "V2Store", "Manual"], "Manual": [],
             "ProcessStart": [], "etclite": ["Server", "ProcessStart"], "etclitectl": ["Ctl", "ProcessStart"],
         ]
     ) { first, _ in first }
@@ -29,11 +35,16 @@ private enum Boundaries {
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
         "ReplicaCore": ["DequeModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
-        "Storage": system, "Recovery": system.union(["Foundation"]), "EtcdFormats": system.union(["Foundation", "SwiftProtobuf", "Crypto"]), "SQLite": system, "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule"]),
+        "Storage": system, "Recovery": system.union(["Foundation"]),
+        "EtcdFormats": system.union(["Foundation", "SwiftProtobuf", "Crypto"]), "SQLite": system,
+        "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule"]),
         "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "Foundation"]),
-        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["Foundation"]), "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
+        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["Foundation"]),
+        "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
-        "ClientAPI": network.union(system).union(["Crypto", "CryptoExtras", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket"]), "Server": network.union(system).union(["Yams", "Foundation", "Dispatch"]), "ProcessStart": system,
+        "ClientAPI": network.union(system).union([
+            "Crypto", "CryptoExtras", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
+        ]), "Server": network.union(system).union(["Yams", "Foundation", "Dispatch"]), "ProcessStart": system,
         "Ctl": network.union(system).union(["Foundation"]), "etclite": system.union(["Foundation"]),
         "etclitectl": system.union(["Foundation"]),
     ]
@@ -47,7 +58,9 @@ struct ModuleBoundaryTests {
         let allowed = own.union(Boundaries.outside[module] ?? [])
         let files = SourceTree.files(ofModule: module)
         for file in files {
-            for imported in try SourceTree.imports(of: file) { #expect(allowed.contains(imported), "\(file) imports \(imported)") }
+            for imported in try SourceTree.imports(of: file) {
+                #expect(allowed.contains(imported), "\(file) imports \(imported)")
+            }
         }
     }
 
@@ -66,7 +79,9 @@ struct ModuleBoundaryTests {
         }
     }
 
-    @Test("Pure modules use no clock, thread, randomness, task or output", arguments: ["Raft", "V2Store", "Auth", "MVCC", "Codec", "ReplicaCore"])
+    @Test(
+        "Pure modules use no clock, thread, randomness, task or output",
+        arguments: ["Raft", "V2Store", "Auth", "MVCC", "Codec", "ReplicaCore"])
     func pureModuleIsDeterministic(module: String) throws {
         let files = SourceTree.files(ofModule: module)
         #expect(!files.isEmpty)

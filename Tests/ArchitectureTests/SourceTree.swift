@@ -7,7 +7,9 @@ enum SourceTree {
     /// The names of all modules; each is a directory `Sources/GROUP/MODULE`.
     static let modules = names(in: "Sources").flatMap { names(in: "Sources/" + $0) }
 
-    static func files(ofModule module: String) -> [String] { names(in: "Sources").flatMap { files(in: "Sources/\($0)/\(module)") } }
+    static func files(ofModule module: String) -> [String] {
+        names(in: "Sources").flatMap { files(in: "Sources/\($0)/\(module)") }
+    }
 
     /// The sorted paths, relative to the root, of all files with this suffix.
     static func files(in directory: String, ending: String = ".swift") -> [String] {

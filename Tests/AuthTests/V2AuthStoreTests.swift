@@ -31,12 +31,16 @@ struct V2AuthStoreTests {
         let cases: [(key: String, act: PermissionType, recursive: Bool, allowed: Bool)] = [
             ("/pub/a", .read, false, true), ("/pub/", .read, false, true), ("/pub", .read, false, false),
             ("/pub/", .read, true, true), ("/pub", .read, true, false), ("/public", .read, false, false),
-            ("/one", .read, false, true), ("/one", .read, true, false), ("/one/", .read, false, false), ("/one/a", .read, false, false),
-            ("/pub/a", .write, false, false), ("/w/a", .write, false, true), ("/w/a", .read, false, false), ("/w/", .write, true, true),
+            ("/one", .read, false, true), ("/one", .read, true, false), ("/one/", .read, false, false),
+            ("/one/a", .read, false, false),
+            ("/pub/a", .write, false, false), ("/w/a", .write, false, true), ("/w/a", .read, false, false),
+            ("/w/", .write, true, true),
             ("", .read, false, false), ("/", .read, false, false), ("/priv", .read, false, false),
         ]
         for testCase in cases {
-            #expect(state.allows(name("alice"), testCase.act, name(testCase.key), recursive: testCase.recursive) == testCase.allowed, "\(testCase)")
+            #expect(
+                state.allows(name("alice"), testCase.act, name(testCase.key), recursive: testCase.recursive) == testCase.allowed,
+                "\(testCase)")
             #expect(state.allows(name("root"), testCase.act, name(testCase.key), recursive: testCase.recursive), "\(testCase)")
             #expect(!state.allows(name("nobody"), testCase.act, name(testCase.key), recursive: testCase.recursive), "\(testCase)")
         }
@@ -46,7 +50,8 @@ struct V2AuthStoreTests {
     func guestsUseGuestRoleIgnoringRecursive() throws {
         var state = try secured()
         #expect(state.allows(nil, .write, name("/a"), recursive: true))
-        #expect(!state.allows(nil, .read, name("/* does not match the empty key"), recursive: false), "the empty key is not in /*")
+        #expect(
+            !state.allows(nil, .read, name("/* does not match the empty key"), recursive: false), "the empty key is not in /*")
         try state.mustApply(.updateRole(name: name("guest"), grant: nil, revoke: .everything))
         #expect(!state.allows(nil, .read, name("/a"), recursive: false))
         try state.mustApply(.updateRole(name: name("guest"), grant: Permissions(read: names(["/only"])), revoke: nil))
@@ -90,7 +95,9 @@ struct V2AuthStoreTests {
     func usersCanBeCreatedUpdatedAndDeleted() throws {
         var state = V2AuthStore()
         #expect(state.applyError(.setUser(name: name("u"), password: nil)) == .emptyPassword(name("u")))
-        #expect(state.apply(.setUser(name: name("u"), password: name("h"))) == .success(.user(User(name: name("u"), password: name("h")), isNew: true)))
+        #expect(
+            state.apply(.setUser(name: name("u"), password: name("h")))
+                == .success(.user(User(name: name("u"), password: name("h")), isNew: true)))
         #expect(state.user(name("u"))?.roles == nil)
         try state.mustApply(.setUser(name: name("u"), password: name("h2")))
         #expect(state.user(name("u")) == User(name: name("u"), password: name("h2"), roles: []))
@@ -115,8 +122,12 @@ struct V2AuthStoreTests {
         var state = try secured(read: ["/a"])
         let before = state
         let both = Permissions(read: names(["/new"]), write: names(["/w", "/w"]))
-        #expect(state.applyError(.updateRole(name: name("dev"), grant: both, revoke: nil)) == .permissionExists(name("/w"), isRead: false))
-        #expect(state.applyError(.updateUser(name: name("alice"), password: name("x"), grant: names(["r"]), revoke: names(["none"]))) != nil)
+        #expect(
+            state.applyError(.updateRole(name: name("dev"), grant: both, revoke: nil))
+                == .permissionExists(name("/w"), isRead: false))
+        #expect(
+            state.applyError(.updateUser(name: name("alice"), password: name("x"), grant: names(["r"]), revoke: names(["none"])))
+                != nil)
         #expect(state == before)
     }
 
@@ -138,7 +149,9 @@ struct V2AuthStoreTests {
     @Test("Each of many users is found by name")
     func manyUsersAreFoundByName() throws {
         var state = V2AuthStore()
-        for number in (0..<300).reversed() { try state.mustApply(.createUser(User(name: name("u\(number)"), password: name("h")))) }
+        for number in (0..<300).reversed() {
+            try state.mustApply(.createUser(User(name: name("u\(number)"), password: name("h"))))
+        }
         for number in 0..<300 { #expect(state.user(name("u\(number)")) != nil) }
         #expect(state.user(name("u300")) == nil && state.user(name("")) == nil)
         #expect(state.users.map(\.name) == state.users.map(\.name).sorted { $0.lexicographicallyPrecedes($1) })
@@ -149,7 +162,9 @@ struct V2AuthStoreTests {
 struct RequesterTests {
     @Test(
         "Names that contain an at sign and Unix socket addresses survive a round trip",
-        arguments: [(nil, "127.0.0.1:1"), ("alice", "127.0.0.1:1"), ("a@b", "[::1]:1"), (nil, "@"), ("bob", "@"), ("x@", "@"), (nil, "")]
+        arguments: [
+            (nil, "127.0.0.1:1"), ("alice", "127.0.0.1:1"), ("a@b", "[::1]:1"), (nil, "@"), ("bob", "@"), ("x@", "@"), (nil, ""),
+        ]
             as [(String?, String)])
     func requesterSurvivesRoundTrip(user: String?, address: String) {
         let requester = Requester(user: user.map(name), address: name(address))

@@ -11,7 +11,9 @@ private func range(_ text: String) -> KeyRange {
 }
 
 extension V3AuthStore {
-    fileprivate mutating func mustApply(_ commands: V3AuthCommand...) throws { for command in commands { _ = try apply(command).get() } }
+    fileprivate mutating func mustApply(_ commands: V3AuthCommand...) throws {
+        for command in commands { _ = try apply(command).get() }
+    }
 
     fileprivate mutating func applyError(_ command: V3AuthCommand) -> V3AuthError? {
         if case .failure(let error) = apply(command) { return error }
@@ -23,9 +25,13 @@ extension V3AuthStore {
 private func secured(read: [String] = [], write: [String] = []) throws -> V3AuthStore {
     var access = V3AuthStore()
     try access.mustApply(
-        .addUser(BuiltIn.root, password: name("h")), .grantRole(BuiltIn.root, to: BuiltIn.root), .addUser(name("u"), password: name("h")),
-        .addRole(name("r")), .addRole(name("s")), .grantRole(name("s"), to: name("u")), .grantRole(name("r"), to: name("u")), .enable)
-    for (index, text) in read.enumerated() { try access.mustApply(.grantRange(RangePermission(.read, range(text)), to: name(index % 2 == 0 ? "r" : "s"))) }
+        .addUser(BuiltIn.root, password: name("h")), .grantRole(BuiltIn.root, to: BuiltIn.root),
+        .addUser(name("u"), password: name("h")),
+        .addRole(name("r")), .addRole(name("s")), .grantRole(name("s"), to: name("u")), .grantRole(name("r"), to: name("u")),
+        .enable)
+    for (index, text) in read.enumerated() {
+        try access.mustApply(.grantRange(RangePermission(.read, range(text)), to: name(index % 2 == 0 ? "r" : "s")))
+    }
     for text in write { try access.mustApply(.grantRange(RangePermission(.write, range(text)), to: name("r"))) }
     return access
 }
@@ -36,8 +42,10 @@ struct V3AuthStoreTests {
     func unionOfRolePermissionsCoversRange() throws {
         let access = try secured(read: ["a-c", "c-e", "k", "m-*", "p-q", "x-b"])
         let cases: [(String, Bool)] = [
-            ("a", true), ("a-e", true), ("b-d", true), ("a-f", false), ("e", false), ("a-*", false), ("k", true), ("k\0", false), ("k-k\0", true),
-            ("k-l", false), ("m", true), ("m-*", true), ("q-z", true), ("l-*", false), ("0", false), ("0-b", false), ("d\u{ff}", true), ("c-a", true),
+            ("a", true), ("a-e", true), ("b-d", true), ("a-f", false), ("e", false), ("a-*", false), ("k", true), ("k\0", false),
+            ("k-k\0", true),
+            ("k-l", false), ("m", true), ("m-*", true), ("q-z", true), ("l-*", false), ("0", false), ("0-b", false),
+            ("d\u{ff}", true), ("c-a", true),
             ("z-a", true), ("f-a", false),
         ]
         for (text, isAllowed) in cases {
@@ -56,7 +64,8 @@ struct V3AuthStoreTests {
         }
         func random() -> KeyRange {
             let start = [UInt8(next(12))]
-            return KeyRange(start, [.single, .before([UInt8(next(13))]), .before([UInt8(next(13))]), next(8) == 0 ? .open : .single][next(4)])
+            return KeyRange(
+                start, [.single, .before([UInt8(next(13))]), .before([UInt8(next(13))]), next(8) == 0 ? .open : .single][next(4)])
         }
         for _ in 0..<3000 {
             let granted = (0..<next(6)).map { _ in random() }
@@ -66,7 +75,9 @@ struct V3AuthStoreTests {
             // One-byte keys and two-byte successors suffice to distinguish a single key from a prefix.
             let keys = (0..<16).flatMap { [[UInt8($0)], [UInt8($0), 0], [UInt8($0), 5]] }.filter { requested.contains($0) }
             let isOpenCovered = requested.end != .open || granted.contains { $0.end == .open }
-            #expect(merged.covers(requested) == (isOpenCovered && keys.allSatisfy { key in granted.contains { $0.contains(key) } }), "\(requested) in \(granted)")
+            #expect(
+                merged.covers(requested) == (isOpenCovered && keys.allSatisfy { key in granted.contains { $0.contains(key) } }),
+                "\(requested) in \(granted)")
         }
     }
 
@@ -85,7 +96,9 @@ struct V3AuthStoreTests {
             return .delete(request)
         }
         #expect(allows(put("w")) && !allows(put("w", previous: true)) && allows(put("x", previous: true)) && !allows(put("r")))
-        #expect(allows(delete("w")) && !allows(delete("w", previous: true)) && allows(delete("x", previous: true)) && !allows(delete("w-y")))
+        #expect(
+            allows(delete("w")) && !allows(delete("w", previous: true)) && allows(delete("x", previous: true))
+                && !allows(delete("w-y")))
         #expect(allows(.range(RangeRequest(range("r-s")))) && !allows(.range(RangeRequest(range("w")))))
         let compare = Compare(range("ra"), .equal, .version(0))
         #expect(allows(.txn(Txn(compares: [compare], success: [put("w")], failure: [put("x")]))))
@@ -103,9 +116,14 @@ struct V3AuthStoreTests {
         }
         var request = PutRequest(key: name("w"), value: [])
         request.lease = 7
-        for command in [MVCCCommand.operation(.put(request)), .operation(.txn(Txn(failure: [.put(request)]))), .revoke(leases: [1, 7], isExpiry: false)] {
+        for command in [
+            MVCCCommand.operation(.put(request)), .operation(.txn(Txn(failure: [.put(request)]))),
+            .revoke(leases: [1, 7], isExpiry: false),
+        ] {
             #expect(allows(name("u"), command, keys: ["w"]) && !allows(name("u"), command, keys: ["w", "o"]))
-            #expect(allows(BuiltIn.root, command, keys: ["o"]) && !allows(nil, command, keys: []) && !allows(name("v"), command, keys: []))
+            #expect(
+                allows(BuiltIn.root, command, keys: ["o"]) && !allows(nil, command, keys: [])
+                    && !allows(name("v"), command, keys: []))
         }
         #expect(allows(name("u"), .compact(revision: 1), keys: []) && !allows(nil, .compact(revision: 1), keys: []))
     }
@@ -117,7 +135,9 @@ struct V3AuthStoreTests {
         try access.mustApply(.addUser(BuiltIn.root, password: nil))
         #expect(access.applyError(.enable) == .rootHasNoRole)
         try access.mustApply(.grantRole(BuiltIn.root, to: BuiltIn.root), .enable, .enable)
-        #expect(access.applyError(.deleteUser(BuiltIn.root)) == .cannotRemoveRoot && access.applyError(.deleteRole(BuiltIn.root)) == .cannotRemoveRoot)
+        #expect(
+            access.applyError(.deleteUser(BuiltIn.root)) == .cannotRemoveRoot
+                && access.applyError(.deleteRole(BuiltIn.root)) == .cannotRemoveRoot)
         #expect(access.applyError(.revokeRole(BuiltIn.root, from: BuiltIn.root)) == .cannotRemoveRoot)
         try access.mustApply(.disable, .disable, .deleteUser(BuiltIn.root))
         #expect(access.allows(nil, .write, range("a-*")) && access.isRoot(nil) && !access.isUntouched)
@@ -129,7 +149,8 @@ struct V3AuthStoreTests {
         let before = access
         let (u, v, r, t) = (name("u"), name("v"), name("r"), name("t"))
         let rejected: [(V3AuthCommand, V3AuthError)] = [
-            (.addUser(u, password: nil), .userExists), (.addUser([], password: nil), .userNameIsEmpty), (.deleteUser(v), .noSuchUser),
+            (.addUser(u, password: nil), .userExists), (.addUser([], password: nil), .userNameIsEmpty),
+            (.deleteUser(v), .noSuchUser),
             (.changePassword(u, of: v), .noSuchUser), (.grantRole(t, to: u), .noSuchRole), (.grantRole(r, to: v), .noSuchUser),
             (.revokeRole(t, from: u), .roleNotGranted), (.revokeRole(r, from: v), .noSuchUser), (.addRole(r), .roleExists),
             (.addRole([]), .roleNameIsEmpty), (.deleteRole(t), .noSuchRole), (.grantRange(.everything, to: t), .noSuchRole),
@@ -147,13 +168,17 @@ struct V3AuthStoreTests {
     func grantReplacesSameRangeAndDeletedRoleIsRevoked() throws {
         var access = try secured(read: ["b-c", "b", "a"])
         try access.mustApply(.grantRange(RangePermission(.readWrite, range("b-c")), to: name("r")))
-        #expect(access.role(name("r"))?.grants == [RangePermission(.read, range("a")), RangePermission(.readWrite, range("b-c"))])
+        #expect(
+            access.role(name("r"))?.grants == [RangePermission(.read, range("a")), RangePermission(.readWrite, range("b-c"))])
         #expect(access.allows(name("u"), .write, range("b")))
         try access.mustApply(.revokeRange(range("b-c"), from: name("r")))
-        #expect(!access.allows(name("u"), .write, range("b")) && access.allows(name("u"), .read, range("b")), "role s also grants it")
+        #expect(
+            !access.allows(name("u"), .write, range("b")) && access.allows(name("u"), .read, range("b")), "role s also grants it")
         try access.mustApply(.deleteRole(name("r")), .addRole(name("r")), .grantRange(.everything, to: name("r")))
         #expect(access.user(name("u"))?.roles == [name("s")] && !access.allows(name("u"), .read, range("a")))
-        let stored = V3AuthStore(isEnabled: access.isEnabled, revision: access.revision, users: access.users.reversed(), roles: access.roles.reversed())
+        let stored = V3AuthStore(
+            isEnabled: access.isEnabled, revision: access.revision, users: access.users.reversed(), roles: access.roles.reversed()
+        )
         #expect(stored == access)
     }
 }

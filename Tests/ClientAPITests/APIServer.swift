@@ -1,11 +1,11 @@
 import ClientAPI
 import Glibc
 import HTTPTransport
-import V2Store
 import NIOCore
 import NIOPosix
 import ReplicaRuntime
 import TestSupport
+import V2Store
 
 /// Serves the client API over a `FakeReplica` on an ephemeral port.
 final class APIServer: Sendable {

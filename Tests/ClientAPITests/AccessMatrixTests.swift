@@ -2,10 +2,10 @@ import Auth
 import EtcdProto
 import Foundation
 import HTTPTransport
+import MVCC
 import NIOCore
 import NIOPosix
 import ReplicaRuntime
-import MVCC
 import Testing
 
 @testable import ClientAPI
@@ -175,7 +175,8 @@ struct AccessMatrixTests {
         raise.action = .activate
         for setting in Setting.all {
             let replica = FakeReplica()
-            let services = V3Services(ServiceContext(replica, limits: V3Limits(), policy: setting.policy, hasher: hasher, loop: loop))
+            let services = V3Services(
+                ServiceContext(replica, limits: V3Limits(), policy: setting.policy, hasher: hasher, loop: loop))
             func admitted(to method: V3Method, _ message: ByteBuffer) -> [Caller] {
                 Caller.allCases.filter { caller in
                     setting.install(in: replica)

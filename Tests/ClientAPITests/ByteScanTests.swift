@@ -13,7 +13,8 @@ struct ByteScanTests {
         return (0..<3000).map { _ in
             var text: [UInt8] = []
             for _ in 0..<Int.random(in: 0...4, using: &generator) {
-                text += Array(repeating: UInt8.random(in: 0x61...0x7a, using: &generator), count: Int.random(in: 0...20, using: &generator))
+                text += Array(
+                    repeating: UInt8.random(in: 0x61...0x7a, using: &generator), count: Int.random(in: 0...20, using: &generator))
                 if let fragment = fragments.randomElement(using: &generator) { text += Array(fragment.utf8) }
             }
             return text
@@ -22,7 +23,10 @@ struct ByteScanTests {
 
     @Test("JSON escaping matches a per-character reference")
     func jsonEscapingMatchesReference() {
-        let escapes = ["\"": "\\\"", "\\": "\\\\", "\n": "\\n", "<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u{1f}": "\\u001f", "\u{2028}": "\\u2028"]
+        let escapes = [
+            "\"": "\\\"", "\\": "\\\\", "\n": "\\n", "<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u{1f}": "\\u001f",
+            "\u{2028}": "\\u2028",
+        ]
         // Neighbours of the escaped characters, to catch a wrong bit mask.
         let plain = [" ", "!", "#", "$", "%", "'", "=", "?", "[", "]", "\u{7f}", "é", "日"]
         for text in Self.texts(Array(escapes.keys).sorted() + plain, seed: 1) {
@@ -53,10 +57,14 @@ struct ByteScanTests {
             var parameters = KeysParameters()
             try parameters.add((Array("dir=1&value=".utf8) + text + Array("&ttl=5".utf8)).span)
             var expected = String(decoding: text, as: UTF8.self)
-            for (code, meaning) in [("+", " "), ("%41", "A"), ("%26", "&")] { expected = expected.split(separator: code, omittingEmptySubsequences: false).joined(separator: meaning) }
+            for (code, meaning) in [("+", " "), ("%41", "A"), ("%26", "&")] {
+                expected = expected.split(separator: code, omittingEmptySubsequences: false).joined(separator: meaning)
+            }
             #expect(parameters[.value].map { String(decoding: $0, as: UTF8.self) } == expected)
             #expect(parameters[.ttl] == Array("5".utf8) && parameters[.dir] == Array("1".utf8))
-            #expect(throws: FormEncoding.SyntaxError.self) { try parameters.add((Array("value=".utf8) + text + Array(";".utf8)).span) }
+            #expect(throws: FormEncoding.SyntaxError.self) {
+                try parameters.add((Array("value=".utf8) + text + Array(";".utf8)).span)
+            }
         }
     }
 }

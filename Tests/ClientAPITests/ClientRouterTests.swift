@@ -1,10 +1,10 @@
 import ClientAPI
 import Foundation
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
 import Testing
+import V2Store
 
 @Suite("Client router: policy, limits, probes, backup")
 struct ClientRouterTests {
@@ -55,11 +55,15 @@ struct ClientRouterTests {
         func add(_ extraFields: String) throws -> Int {
             let client = try server.client()
             let body = "{\"peerURLs\":[\"http://a:1\"]\(extraFields)}"
-            client.send("POST /v2/members HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)")
+            client.send(
+                "POST /v2/members HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)"
+            )
             _ = try client.receiveResponse()
             return try server.onLoop { $0.startingMembers }
         }
-        for extraFields in ["", ",\"starting\":false", ",\"starting\":\"true\"", ",\"starting\":1"] { #expect(try add(extraFields) == 0) }
+        for extraFields in ["", ",\"starting\":false", ",\"starting\":\"true\"", ",\"starting\":1"] {
+            #expect(try add(extraFields) == 0)
+        }
         #expect(try add(",\"starting\":true") == 1)
     }
 
@@ -122,7 +126,8 @@ struct ClientRouterTests {
     func eachUnavailableReasonHasDistinctMessage() throws {
         let server = try APIServer()
         let reasons: [Unavailable] = [
-            .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskFull, .filesLocked, .filesRemoved, .servedByOthers, .overloaded, .failed("it is so"),
+            .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskFull, .filesLocked, .filesRemoved,
+            .servedByOthers, .overloaded, .failed("it is so"),
             .corrupt,
         ]
         var texts: Set<String> = []
@@ -165,7 +170,8 @@ struct ClientRouterTests {
             "etcd_server_apply_duration_seconds_bucket{version=\"v2\",le=\"0.0002\"} 0",
             "etcd_server_apply_duration_seconds_bucket{version=\"v2\",le=\"0.0004\"} 3",
             "etcd_server_apply_duration_seconds_bucket{version=\"v2\",le=\"52.4288\"} 3",
-            "etcd_server_heartbeat_send_failures_total 7", "etcd_server_slow_apply_total 0", "etcd_server_read_indexes_failed_total 0",
+            "etcd_server_heartbeat_send_failures_total 7", "etcd_server_slow_apply_total 0",
+            "etcd_server_read_indexes_failed_total 0",
             "etcd_network_active_peers{Local=\"ce2a822cea30bfca\",Remote=\"b0b\"} 1",
             "etcd_network_disconnected_peers_total{Local=\"ce2a822cea30bfca\",Remote=\"b0b\"} 2",
             "etcd_network_peer_sent_bytes_total{To=\"b0b\"} 1234", "etcd_network_peer_received_bytes_total{From=\"b0b\"} 0",
@@ -185,7 +191,9 @@ struct ClientRouterTests {
         }
         let names = response.components(separatedBy: "\n").filter { $0.hasPrefix("# TYPE") }
         #expect(Set(names).count == names.count)
-        for formatError in Self.formatErrors(aboutMetrics: response.components(separatedBy: "\n\n").last ?? "") { Issue.record("\(formatError)") }
+        for formatError in Self.formatErrors(aboutMetrics: response.components(separatedBy: "\n\n").last ?? "") {
+            Issue.record("\(formatError)")
+        }
     }
 
     /// Finds what Prometheus would reject: a sample without a type or outside its group, a decreasing bucket, or a non-numeric
@@ -200,7 +208,9 @@ struct ClientRouterTests {
                 buckets = [:]
                 continue
             }
-            guard let sample = line.wholeMatch(of: /([a-z_]+)(\{([A-Za-z_]+="[^"\n]*",?)+\})? ([-+.e0-9]+)/), let value = Double(sample.4) else {
+            guard let sample = line.wholeMatch(of: /([a-z_]+)(\{([A-Za-z_]+="[^"\n]*",?)+\})? ([-+.e0-9]+)/),
+                let value = Double(sample.4)
+            else {
                 formatErrors.append("not a sample: \(line)")
                 continue
             }
@@ -251,7 +261,9 @@ struct ClientRouterTests {
             client.send(APIServer.request("PUT", "/v2/keys/dir/\(key)", form: "value=\(key)"))
             #expect(try client.receiveResponse().status == 201)
         }
-        for target in ["/v2/keys/dir", "/v2/keys/dir?recursive=true", "/v2/keys/?recursive=true&sorted=true", "/v2/keys/dir/b?quorum=true"] {
+        for target in [
+            "/v2/keys/dir", "/v2/keys/dir?recursive=true", "/v2/keys/?recursive=true&sorted=true", "/v2/keys/dir/b?quorum=true",
+        ] {
             try server.onLoop { $0.maxListingNodes = 0 }
             client.send(APIServer.request("GET", target))
             let large = try client.receiveResponse()
@@ -361,7 +373,10 @@ struct ClientRouterTests {
     func oversizedKeysAreRejected(verb: String) throws {
         let server = try APIServer()
         let form = verb == "PUT" || verb == "POST" ? "value=1" : nil
-        for path in [String(repeating: "/a", count: 257), "/" + String(repeating: "a", count: 4096), "/_" + String(repeating: "%61", count: 4096)] {
+        for path in [
+            String(repeating: "/a", count: 257), "/" + String(repeating: "a", count: 4096),
+            "/_" + String(repeating: "%61", count: 4096),
+        ] {
             let response = try server.send(verb, "/v2/keys" + path, form: form)
             #expect(response.status == 400)
             #expect(

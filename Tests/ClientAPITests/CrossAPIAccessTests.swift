@@ -1,7 +1,7 @@
 import Auth
 import Foundation
-import ReplicaRuntime
 import MVCC
+import ReplicaRuntime
 import TestSupport
 import Testing
 

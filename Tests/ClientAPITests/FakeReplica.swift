@@ -1,9 +1,9 @@
 import Auth
 import Glibc
-import V2Store
 import NIOCore
 import ReplicaRuntime
 import Synchronization
+import V2Store
 
 /// An in-memory replica: the real v2 store over a memory table, applied synchronously, with history and watchers.
 ///
@@ -151,7 +151,8 @@ final class FakeReplica: V2Backend {
 
     @discardableResult
     func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?, completion: @escaping (ReadResult) -> Void
+        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
+        completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
         if quorum, let unavailable {
             completion(ReadResult(.unavailable(unavailable), index: 0))
@@ -179,7 +180,8 @@ final class FakeReplica: V2Backend {
         unlink(name)
         let count = body.withUnsafeReadableBytes { write(descriptor, $0.baseAddress, $0.count) }
         precondition(count == body.readableBytes, "cannot write the listing file")
-        return ListingFile(descriptor: descriptor, size: UInt64(count)) { [released] in released.count.add(1, ordering: .relaxed) }
+        return ListingFile(descriptor: descriptor, size: UInt64(count)) { [released] in released.count.add(1, ordering: .relaxed)
+        }
     }
 
     let released = ReleaseCounter()
@@ -234,7 +236,9 @@ final class FakeReplica: V2Backend {
             guard let member = members.first(where: { $0.id == id }) else { return completion(.unknown) }
             if member.isLearner {
                 members.removeAll { $0.id == id }
-                if case .update(_, let urls) = change { members.append(MemberRecord(id: id, name: "", peerURLs: urls, clientURLs: [], isLearner: true)) }
+                if case .update(_, let urls) = change {
+                    members.append(MemberRecord(id: id, name: "", peerURLs: urls, clientURLs: [], isLearner: true))
+                }
                 return completion(.done(nil))
             }
             if case .update(_, member.peerURLs) = change { return completion(.done(nil)) }

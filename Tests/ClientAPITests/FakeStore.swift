@@ -1,7 +1,7 @@
 import Glibc
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// The MVCC store of `FakeReplica`: the real store over a memory table, applied synchronously. Watches are fed from history
 /// whenever their sinks accept events, as the real replica does for unsynced watchers.
@@ -86,14 +86,17 @@ extension FakeReplica: KVBackend {
     var revisions: (current: Int64, compacted: Int64) { (store.store.current, store.store.compacted) }
 
     @discardableResult
-    func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void) -> RequestToken {
+    func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void) -> RequestToken
+    {
         clients.append(client)
         completion(store.apply(command))
         return .completed
     }
 
     @discardableResult
-    func read(_ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void) -> RequestToken {
+    func read(_ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void)
+        -> RequestToken
+    {
         if !isSerializable, let unavailable = store.unavailable {
             completion(.unavailable(unavailable))
         } else {
@@ -113,12 +116,16 @@ extension FakeReplica: KVBackend {
     var leases: [Int64] { store.store.table.leases.map(\.id) }
 
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        if let seconds = store.store.table.grantedTTL(ofLease: lease) { store.dueTimes[lease] = FakeStore.seconds + Double(seconds) }
+        if let seconds = store.store.table.grantedTTL(ofLease: lease) {
+            store.dueTimes[lease] = FakeStore.seconds + Double(seconds)
+        }
         timeToLive(lease: lease, withKeys: false, completion: completion)
     }
 
     func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        guard let seconds = store.store.table.grantedTTL(ofLease: lease), let due = store.dueTimes[lease] else { return completion(.success(nil)) }
+        guard let seconds = store.store.table.grantedTTL(ofLease: lease), let due = store.dueTimes[lease] else {
+            return completion(.success(nil))
+        }
         var time = LeaseTime(grantedSeconds: seconds, remainingSeconds: Int64(due - FakeStore.seconds))
         if withKeys { time.keys = store.store.table.keys(ofLease: lease) }
         completion(.success(time))
@@ -148,7 +155,9 @@ extension FakeReplica: KVBackend {
     }
 
     func cancel(watch: Int64, of stream: WatchStreamToken) {
-        guard let existing = store.streams[stream.number], let index = existing.watches.firstIndex(where: { $0.watch.id == watch }) else { return }
+        guard let existing = store.streams[stream.number],
+            let index = existing.watches.firstIndex(where: { $0.watch.id == watch })
+        else { return }
         existing.watches.remove(at: index)
         existing.sink.cancelled(watch: watch, compacted: nil, revision: store.store.current)
         existing.sink.flush()
@@ -211,6 +220,7 @@ extension FakeReplica: MaintenanceBackend {
         for state in states where revision == 0 || state.modified <= revision {
             for byte in state.key + state.value { hash = (hash ^ UInt32(byte)) &* 16_777_619 }
         }
-        completion(.done(MVCCHash(hash: hash, compacted: compacted, revision: revision == 0 ? current : revision), revision: current))
+        completion(
+            .done(MVCCHash(hash: hash, compacted: compacted, revision: revision == 0 ? current : revision), revision: current))
     }
 }

@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import NIOCore
 import Testing
+import V2Store
 
 @testable import ClientAPI
 

@@ -1,8 +1,8 @@
 import ClientAPI
 import HTTPTransport
-import V2Store
 import TestSupport
 import Testing
+import V2Store
 
 @Suite("Requests before the member is ready")
 struct NotReadyTests {

@@ -1,7 +1,7 @@
 import Auth
-import V2Store
 import TestSupport
 import Testing
+import V2Store
 
 /// The sender of a request, and the permissions set up for it.
 private enum Actor: String, CaseIterable {
@@ -47,7 +47,9 @@ struct V2AuthTests {
             try put("users/\(name)", #"{"user":"\#(name)","password":"pw","roles":["\#(name)"]}"#, 200)
         }
         try put("roles/guest", #"{"role":"guest","permissions":{"kv":{"read":["/pub/*"],"write":["/pub/*"]}}}"#, 201)
-        for path in ["/own/key", "/own/_h/k", "/pub/a", "/other/key"] { _ = try server.send("PUT", "/v2/keys\(path)", form: "value=1") }
+        for path in ["/own/key", "/own/_h/k", "/pub/a", "/other/key"] {
+            _ = try server.send("PUT", "/v2/keys\(path)", form: "value=1")
+        }
         try put("enable", "", 200)
     }
 
@@ -64,14 +66,18 @@ struct V2AuthTests {
     func keyRequestsFollowPermissionRules() throws {
         var counts = (allowed: 0, refused: 0)
         for actor in Actor.allCases {
-            for key in ["/own/key", "/own/key/", "/own", "/own/", "/own/_h/k", "/ownership", "/other/key", "/pub/a", "/pub", "/", ""] {
+            for key in [
+                "/own/key", "/own/key/", "/own", "/own/", "/own/_h/k", "/ownership", "/other/key", "/pub/a", "/pub", "/", "",
+            ] {
                 for recursive in [false, true] {
                     for (verb, extraQuery) in [
-                        ("GET", ""), ("GET", "&quorum=true"), ("HEAD", ""), ("PUT", "&prevExist=true&prevIndex=999"), ("POST", "&dir=no"),
+                        ("GET", ""), ("GET", "&quorum=true"), ("HEAD", ""), ("PUT", "&prevExist=true&prevIndex=999"),
+                        ("POST", "&dir=no"),
                         ("POST", ""), ("DELETE", "&prevIndex=999"),
                     ] {
                         let response = try server.send(
-                            verb, "/v2/keys\(key)?recursive=\(recursive)\(extraQuery)", form: verb == "PUT" || verb == "POST" ? "value=1" : nil,
+                            verb, "/v2/keys\(key)?recursive=\(recursive)\(extraQuery)",
+                            form: verb == "PUT" || verb == "POST" ? "value=1" : nil,
                             fields: actor.fields)
                         let details = "\(actor) \(verb) '\(key)' recursive=\(recursive)\(extraQuery): \(response)"
                         // Invalid parameters are reported before authorization.
@@ -82,8 +88,14 @@ struct V2AuthTests {
                             #expect(response.status != 401, "\(details)")
                         } else {
                             counts.refused += 1
-                            #expect(response.status == 401 && response.contains("X-Etcd-Index: 0") && response.contains("X-Etcd-Cluster-Id:"), "\(details)")
-                            if verb != "HEAD" { #expect(response.body.hasPrefix(#"{"errorCode":110,"message":"The request requires user"#), "\(details)") }
+                            #expect(
+                                response.status == 401 && response.contains("X-Etcd-Index: 0")
+                                    && response.contains("X-Etcd-Cluster-Id:"), "\(details)")
+                            if verb != "HEAD" {
+                                #expect(
+                                    response.body.hasPrefix(#"{"errorCode":110,"message":"The request requires user"#),
+                                    "\(details)")
+                            }
                         }
                     }
                 }
@@ -92,13 +104,16 @@ struct V2AuthTests {
         #expect(counts.allowed > 150 && counts.refused > 600, "\(counts)")
     }
 
-    @Test("A watch requires read permission on the watched key", arguments: [("/own/key", false), ("/own", true), ("/own/", true), ("/pub/a", false)])
+    @Test(
+        "A watch requires read permission on the watched key",
+        arguments: [("/own/key", false), ("/own", true), ("/own/", true), ("/pub/a", false)])
     func watchRequiresReadPermission(key: String, recursive: Bool) throws {
         for actor in Actor.allCases {
             let client = try server.client()
             client.send("GET /v2/keys\(key)?wait=true&recursive=\(recursive) HTTP/1.1\r\nHost: x\r\n\(actor.fields)\r\n")
             let head = try client.receive(through: "\r\n\r\n")
-            #expect(head.hasPrefix(actor.mayAccess(key, recursive: recursive) ? "HTTP/1.1 200" : "HTTP/1.1 401"), "\(actor) \(key)")
+            #expect(
+                head.hasPrefix(actor.mayAccess(key, recursive: recursive) ? "HTTP/1.1 200" : "HTTP/1.1 401"), "\(actor) \(key)")
         }
     }
 
@@ -113,15 +128,19 @@ struct V2AuthTests {
         ("PUT", "/v2/members/1", true), ("DELETE", "/v2/members/1", true),
         ("GET", "/v2/machines", false), ("GET", "/v2/stats/self", false), ("GET", "/v2/stats/store", false),
         ("GET", "/v2/stats/leader", false), ("GET", "/v2/leader", false), ("GET", "/version", false), ("GET", "/health", false),
-        ("GET", "/metrics", false), ("GET", "/debug/vars", false), ("PUT", "/config/local/log", true), ("GET", "/etclite/backup", true),
+        ("GET", "/metrics", false), ("GET", "/debug/vars", false), ("PUT", "/config/local/log", true),
+        ("GET", "/etclite/backup", true),
     ]
 
     @Test("Every other endpoint is either open to all or restricted to the root role")
     func otherEndpointsAreOpenOrRootOnly() throws {
         for actor in Actor.allCases {
             // Skip the request that would disable authentication in the middle of the test.
-            for endpoint in Self.endpoints where actor != .root || endpoint.path != "/v2/auth/enable" || endpoint.verb != "DELETE" {
-                let response = try server.send(endpoint.verb, endpoint.path, form: endpoint.verb == "PUT" || endpoint.verb == "POST" ? "" : nil, fields: actor.fields)
+            for endpoint in Self.endpoints where actor != .root || endpoint.path != "/v2/auth/enable" || endpoint.verb != "DELETE"
+            {
+                let response = try server.send(
+                    endpoint.verb, endpoint.path, form: endpoint.verb == "PUT" || endpoint.verb == "POST" ? "" : nil,
+                    fields: actor.fields)
                 let details = "\(actor) \(endpoint.verb) \(endpoint.path): \(response)"
                 if endpoint.isRootOnly, actor != .root {
                     #expect(response.status == 401 && response.body == #"{"message":"Insufficient credentials"}"#, "\(details)")
@@ -147,7 +166,9 @@ struct V2AuthTests {
             #expect(try read("/other/key", as: .prefix, on: client) == 401)
         }
         for _ in 1...2 { #expect(try read("/own/key", as: .wrongPassword, on: client) == 401) }
-        for _ in 1...2 { #expect(try read("/own/key", as: .guest, on: client) == 401 && read("/pub/a", as: .guest, on: client) == 200) }
+        for _ in 1...2 {
+            #expect(try read("/own/key", as: .guest, on: client) == 401 && read("/pub/a", as: .guest, on: client) == 200)
+        }
         #expect(try read("/other/key", as: .root, on: client) == 200 && read("/own/key", as: .prefix, on: client) == 200)
         try put("users/prefix", #"{"user":"prefix","password":"new"}"#, 200)
         #expect(try read("/own/key", as: .prefix, on: client) == 401, "the old password")
@@ -189,7 +210,8 @@ struct V2AuthTests {
     func watchEndsOnRevokeOrPasswordChange() throws {
         let root = try stream(as: .root)
         for (path, body) in [
-            ("roles/prefix", #"{"role":"prefix","revoke":{"kv":{"read":["/own/*"]}}}"#), ("users/prefix", #"{"user":"prefix","password":"new"}"#),
+            ("roles/prefix", #"{"role":"prefix","revoke":{"kv":{"read":["/own/*"]}}}"#),
+            ("users/prefix", #"{"user":"prefix","password":"new"}"#),
         ] {
             let client = try stream(as: .prefix)
             try put(path, body, 200)

@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import TestSupport
 import Testing
+import V2Store
 
 @Suite("v2 watches")
 struct WatchTests {

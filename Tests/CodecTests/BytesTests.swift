@@ -1,6 +1,6 @@
+import Codec
 import TestSupport
 import Testing
-import Codec
 
 @Suite("ByteWriter and ByteReader")
 struct BytesTests {

@@ -1,6 +1,7 @@
 import Raft
 import TestSupport
 import Testing
+
 @testable import Codec
 
 @Suite("CRC-32C")

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("v2 store entries")
 struct CommandCodecTests {

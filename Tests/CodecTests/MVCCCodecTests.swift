@@ -1,13 +1,15 @@
+import Codec
 import MVCC
 import TestSupport
 import Testing
-import Codec
 
 @Suite("MVCC store entries")
 struct MVCCCodecTests {
     private static func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
-    private static func encode(_ command: MVCCCommand) -> EntryPayload { MVCCCodec.encode(command, time: 7, client: [1], request: 9) }
+    private static func encode(_ command: MVCCCommand) -> EntryPayload {
+        MVCCCodec.encode(command, time: 7, client: [1], request: 9)
+    }
 
     @Test("Random commands round-trip", arguments: 1...20)
     func randomCommandsRoundTrip(seed: UInt64) {
@@ -20,7 +22,9 @@ struct MVCCCodecTests {
             #expect(payload.time == 7 && payload.client == [1] && payload.request == 9 && payload.kind == 4)
         }
         for number in [0, -1, .min, .max] as [Int64] {
-            for command in [.compact(revision: number), .grant(lease: number, seconds: number), .revoke(leases: [number, 1], isExpiry: true)] as [MVCCCommand] {
+            for command in [
+                .compact(revision: number), .grant(lease: number, seconds: number), .revoke(leases: [number, 1], isExpiry: true),
+            ] as [MVCCCommand] {
                 #expect(MVCCCodec.decode(Self.encode(command)) == command)
             }
         }
@@ -59,7 +63,10 @@ struct MVCCCodecTests {
             case 0: payload.options = random.bytes(random.below(40))
             case 1: payload.options = Array(payload.options.dropLast(1 + random.below(3)))
             case 2: payload.value = random.bytes(random.below(20))
-            default: if !payload.options.isEmpty { payload.options[random.below(payload.options.count)] = UInt8(truncatingIfNeeded: random.next()) }
+            default:
+                if !payload.options.isEmpty {
+                    payload.options[random.below(payload.options.count)] = UInt8(truncatingIfNeeded: random.next())
+                }
             }
             if random.chance(20) { payload.operation = UInt8(random.below(12)) }
             if let command = MVCCCodec.decode(payload) { #expect(MVCCCodec.decode(Self.encode(command)) == command) }

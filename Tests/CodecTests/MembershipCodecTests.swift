@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Membership entries")
 struct MembershipCodecTests {

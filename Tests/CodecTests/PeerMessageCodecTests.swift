@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Peer message encoding")
 struct PeerMessageCodecTests {
@@ -64,7 +64,10 @@ struct PeerMessageCodecTests {
                 "0120" + endpoints + "01" + "02" + "01" + payloadHex
             ),
             (.forwarded(from: from, to: to, term: 1, number: 2), "0121" + endpoints + "01" + "02"),
-            (.outcomeRequest(from: from, to: to, term: 1, requests: [2, 3]), "0122" + endpoints + "01" + "02" + "0200000000000000" + "0300000000000000"),
+            (
+                .outcomeRequest(from: from, to: to, term: 1, requests: [2, 3]),
+                "0122" + endpoints + "01" + "02" + "0200000000000000" + "0300000000000000"
+            ),
             (.outcome(from: from, to: to, term: 1, request: 2, .diskFull), "0123" + endpoints + "01" + "0200000000000000" + "04"),
         ])
     func encodingMatchesGoldenBytes(message: PeerMessage, text: String) {

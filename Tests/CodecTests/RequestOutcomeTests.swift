@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import Testing
-import Codec
+import V2Store
 
 @Suite("Request outcome encoding")
 struct RequestOutcomeTests {
@@ -9,11 +9,15 @@ struct RequestOutcomeTests {
     private static let directory = TreeNode(isDirectory: true, created: 1, modified: 1)
 
     static let events: [RequestOutcome] = Event.Action.allCases.map { (action: Event.Action) -> RequestOutcome in
-        .event(Event(action, index: 300, path: TreePath("/a/b"), node: file, previous: directory, time: -1, isRefresh: action == .update))
+        .event(
+            Event(
+                action, index: 300, path: TreePath("/a/b"), node: file, previous: directory, time: -1,
+                isRefresh: action == .update))
     }
 
     static let errors: [V2StoreError] = [
-        .keyNotFound(TreePath("/a")), .notAFile(TreePath("/a")), .notAFile(nil), .notADirectory(TreePath("/a")), .keyAlreadyExists(TreePath("/a")), .rootIsReadOnly,
+        .keyNotFound(TreePath("/a")), .notAFile(TreePath("/a")), .notAFile(nil), .notADirectory(TreePath("/a")),
+        .keyAlreadyExists(TreePath("/a")), .rootIsReadOnly,
         .directoryNotEmpty(TreePath("/a")), .compareFailed(value: nil, index: nil),
         .compareFailed(value: V2StoreError.Mismatch(given: [1], actual: []), index: nil),
         .compareFailed(value: nil, index: V2StoreError.Mismatch(given: 300, actual: 1)),

@@ -1,6 +1,6 @@
 import Auth
-import Testing
 import Codec
+import Testing
 
 @Suite("v2 auth entries")
 struct V2AuthCodecTests {
@@ -8,13 +8,16 @@ struct V2AuthCodecTests {
 
     private static let commands: [V2AuthCommand] = [
         .createUser(User(name: name("u\n\\x y"), password: name("$scrypt$ln=14$a\\b"), roles: [name("a\nb"), name("")])),
-        .createUser(User(name: name("u"), password: name("h"))), .createUser(User(name: name("u"), password: name("h"), roles: [])),
+        .createUser(User(name: name("u"), password: name("h"))),
+        .createUser(User(name: name("u"), password: name("h"), roles: [])),
         .setUser(name: name("/a/b"), password: nil), .setUser(name: name("u"), password: name("h")),
         .updateUser(name: name("u"), password: nil, grant: [name("g")], revoke: [name("r"), name("s")]), .deleteUser(name("u")),
         .createRole(Role(name: name("r"))),
         .createRole(Role(name: name("r"), permissions: Permissions(read: [], write: [name("/a b/*"), [0xff]]))),
         .updateRole(name: name("r"), grant: nil, revoke: nil),
-        .updateRole(name: name("r"), grant: Permissions(read: [], write: [name("/w")]), revoke: Permissions(read: [name("/r")], write: [])),
+        .updateRole(
+            name: name("r"), grant: Permissions(read: [], write: [name("/w")]), revoke: Permissions(read: [name("/r")], write: [])
+        ),
         .deleteRole(name("r")), .enable, .disable,
     ]
 

@@ -1,14 +1,15 @@
 import Auth
+import Codec
 import MVCC
 import Testing
-import Codec
 
 @Suite("v3 auth entries")
 struct V3AuthCodecTests {
     private static func name(_ text: String) -> AuthName { AuthName(text.utf8) }
 
     private static let commands: [V3AuthCommand] = [
-        .addUser(name("u\n\\x y"), password: name("$scrypt$ln=14$a\\b")), .addUser(name("/"), password: nil), .addUser([], password: []),
+        .addUser(name("u\n\\x y"), password: name("$scrypt$ln=14$a\\b")), .addUser(name("/"), password: nil),
+        .addUser([], password: []),
         .changePassword(name("h"), of: name("u")), .deleteUser(name("u")), .grantRole(name("r\n"), to: name("u")),
         .revokeRole(name("r"), from: name("u")), .addRole(name("r")), .deleteRole(name("r")), .enable, .disable,
         .grantRange(RangePermission(.read, KeyRange([0, 10, 92, 255])), to: name("r")),

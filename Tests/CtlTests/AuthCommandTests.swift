@@ -23,11 +23,24 @@ struct AuthCommandTests {
             ("user revoke --roles a bob", "User bob updated", #"PUT /v2/auth/users/bob {"revoke":["a"],"user":"bob"}"#),
             ("user remove bob", "User bob removed", "DELETE /v2/auth/users/bob "),
             ("role add new", "Role new created", #"PUT /v2/auth/roles/new {"permissions":{"kv":{}},"role":"new"}"#),
-            ("role grant r --path /a/* --readwrite", "Role r updated", #"PUT /v2/auth/roles/r {"grant":{"kv":{"read":["/a/*"],"write":["/a/*"]}},"role":"r"}"#),
-            ("role grant r --path /a --rw", "Role r updated", #"PUT /v2/auth/roles/r {"grant":{"kv":{"read":["/a"],"write":["/a"]}},"role":"r"}"#),
-            ("role revoke r --path /a --read", "Role r updated", #"PUT /v2/auth/roles/r {"revoke":{"kv":{"read":["/a"]}},"role":"r"}"#),
-            ("role grant r --path /a --write", "Role r updated", #"PUT /v2/auth/roles/r {"grant":{"kv":{"write":["/a"]}},"role":"r"}"#),
-            ("role remove r", "Role r removed", "DELETE /v2/auth/roles/r "), ("auth enable", "Authentication Enabled", "PUT /v2/auth/enable "),
+            (
+                "role grant r --path /a/* --readwrite", "Role r updated",
+                #"PUT /v2/auth/roles/r {"grant":{"kv":{"read":["/a/*"],"write":["/a/*"]}},"role":"r"}"#
+            ),
+            (
+                "role grant r --path /a --rw", "Role r updated",
+                #"PUT /v2/auth/roles/r {"grant":{"kv":{"read":["/a"],"write":["/a"]}},"role":"r"}"#
+            ),
+            (
+                "role revoke r --path /a --read", "Role r updated",
+                #"PUT /v2/auth/roles/r {"revoke":{"kv":{"read":["/a"]}},"role":"r"}"#
+            ),
+            (
+                "role grant r --path /a --write", "Role r updated",
+                #"PUT /v2/auth/roles/r {"grant":{"kv":{"write":["/a"]}},"role":"r"}"#
+            ),
+            ("role remove r", "Role r removed", "DELETE /v2/auth/roles/r "),
+            ("auth enable", "Authentication Enabled", "PUT /v2/auth/enable "),
             ("auth disable", "Authentication Disabled", "DELETE /v2/auth/enable "),
         ]
         for testCase in cases {
@@ -49,9 +62,12 @@ struct AuthCommandTests {
     @Test("Users and roles are printed as in etcdctl")
     func usersAndRolesPrintAsInEtcdctl() async throws {
         let role = #"{"role":"rw","permissions":{"kv":{"read":["/a/*","/b"],"write":null}}}"#
-        #expect(try await run(["user", "list"], .json(200, #"{"users":[{"user":"a","roles":[\#(role)]},{"user":"b"}]}"#)).0.out == "a\nb\n")
+        #expect(
+            try await run(["user", "list"], .json(200, #"{"users":[{"user":"a","roles":[\#(role)]},{"user":"b"}]}"#)).0.out
+                == "a\nb\n")
         #expect(try await run(["user", "list"], .json(200, #"{"users":null}"#)).0 == Outcome())
-        #expect(try await run(["user", "get", "a"], .json(200, #"{"user":"a","roles":[\#(role)]}"#)).0.out == "User: a\nRoles:  rw\n")
+        #expect(
+            try await run(["user", "get", "a"], .json(200, #"{"user":"a","roles":[\#(role)]}"#)).0.out == "User: a\nRoles:  rw\n")
         #expect(try await run(["user", "get", "b"], .json(200, #"{"user":"b"}"#)).0.out == "User: b\nRoles: \n")
         #expect(try await run(["role", "list"], .json(200, #"{"roles":[\#(role)]}"#)).0.out == "rw\n")
         #expect(try await run(["role", "get", "rw"], .json(200, role)).0.out == "Role: rw\nKV Read:\n\t/a/*\n\t/b\nKV Write:\n")
@@ -60,11 +76,15 @@ struct AuthCommandTests {
     @Test("A rejection prints the server's message")
     func rejectionPrintsServerMessage() async throws {
         let rejection = StubServer.StubResponse.json(401, #"{"message":"Insufficient credentials"}"#)
-        for words in [["user", "list"], ["user", "get", "a"], ["role", "get", "r"], ["auth", "enable"], ["user", "add", "a:b"]] {
+        for words in [
+            ["user", "list"], ["user", "get", "a"], ["role", "get", "r"], ["auth", "enable"], ["user", "add", "a:b"],
+        ] {
             #expect(try await run(words, rejection).0 == Outcome(err: "Insufficient credentials\n", status: 1), "\(words)")
         }
         #expect(try await run(["role", "list"], rejection).0 == Outcome(err: "unexpected status code 401\n", status: 1))
-        #expect(try await run(["role", "add", "r"], .json(200, #"{"role":"r"}"#)).0 == Outcome(err: "Role r already exists\n", status: 1))
+        #expect(
+            try await run(["role", "add", "r"], .json(200, #"{"role":"r"}"#)).0
+                == Outcome(err: "Role r already exists\n", status: 1))
     }
 
     @Test(
@@ -74,7 +94,10 @@ struct AuthCommandTests {
             (["user", "grant", "a"], "No roles specified; please use `--roles`"),
             (["role", "grant", "r", "--read"], "No path specified; please use `--path`"),
             (["role", "grant", "r", "--path", "/a"], "Please specify exactly one of --read, --write or --readwrite"),
-            (["role", "grant", "r", "--path", "/a", "--read", "--write"], "Please specify exactly one of --read, --write or --readwrite"),
+            (
+                ["role", "grant", "r", "--path", "/a", "--read", "--write"],
+                "Please specify exactly one of --read, --write or --readwrite"
+            ),
             (["role", "grant", "r", "--path", "a//b", "--read"], "Not canonical path; please use `--path=/a/b`"),
         ] as [([String], String)])
     func invalidArgumentsExitWithStatus1(words: [String], text: String) async throws {

@@ -15,7 +15,8 @@ struct Outcome: Equatable {
 /// Runs one command line and collects its output. The default timeouts are too long to expire on a busy machine. `words` can
 /// override them, because the last occurrence of a flag wins.
 func etcdctl(
-    _ words: [String], flags: [String] = ["--timeout", "60s", "--total-timeout", "60s"], input: String = "", password: String? = nil, environment: [String: String] = [:], style: OutputStyle = .plain,
+    _ words: [String], flags: [String] = ["--timeout", "60s", "--total-timeout", "60s"], input: String = "",
+    password: String? = nil, environment: [String: String] = [:], style: OutputStyle = .plain,
     findTargets: @escaping @Sendable (String) throws -> [ServiceDiscovery.Target] = { _ in [] }
 ) async -> Outcome {
     let collected = Collected()
@@ -34,7 +35,8 @@ func etcdctl(
         })
     let context = ControlContext(
         environment: environment, console: console,
-        http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()), exitOnInterrupt: {}, findTargets: { domain, _ in try findTargets(domain) })
+        http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()), exitOnInterrupt: {},
+        findTargets: { domain, _ in try findTargets(domain) })
     let status = await CommandLineRunner(context: context).run(["/usr/bin/etcdctl"] + flags + words)
     return collected.outcome.withLock { outcome in
         outcome.status = status
@@ -43,9 +45,12 @@ func etcdctl(
 }
 
 /// Runs one command line with API 3, with a timeout that is too long to expire on a busy machine.
-func etcdctl3(_ words: [String], input: String = "", password: String? = nil, environment: [String: String] = [:]) async -> Outcome {
+func etcdctl3(_ words: [String], input: String = "", password: String? = nil, environment: [String: String] = [:]) async
+    -> Outcome
+{
     await etcdctl(
-        words, flags: ["--command-timeout", "60s"], input: input, password: password, environment: environment.merging(["ETCDCTL_API": "3"]) { one, _ in one })
+        words, flags: ["--command-timeout", "60s"], input: input, password: password,
+        environment: environment.merging(["ETCDCTL_API": "3"]) { one, _ in one })
 }
 
 private final class Collected: Sendable {

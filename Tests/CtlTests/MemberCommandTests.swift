@@ -48,7 +48,8 @@ struct MemberCommandTests {
 
     /// Runs a member command against a server that lists two members and returns `response` for any change.
     private func change(_ words: [String], _ response: StubServer.StubResponse) async throws -> (Outcome, [String]) {
-        try await StubServer.run(respond: { request, _ in request.line.hasPrefix("GET") ? .json(200, Self.twoMembers) : response }) { server in
+        try await StubServer.run(respond: { request, _ in request.line.hasPrefix("GET") ? .json(200, Self.twoMembers) : response }
+        ) { server in
             let outcome = await etcdctl(["--no-sync", "--endpoints", server.url, "member"] + words)
             return (outcome, server.lines)
         }
@@ -75,7 +76,8 @@ struct MemberCommandTests {
         let reason = "etcdserver: unhealthy cluster; remove a dead one first"
         let (outcome, _) = try await change(["add", "new", "http://p:3"], .json(500, #"{"message":"\#(reason)"}"#))
         #expect(outcome == Outcome(err: reason + "\n", status: 1))
-        let (exists, _) = try await change(["add", "new", "http://p:3"], .json(409, #"{"message":"membership: peerURL exists"}"#))
+        let (exists, _) = try await change(
+            ["add", "new", "http://p:3"], .json(409, #"{"message":"membership: peerURL exists"}"#))
         #expect(exists == Outcome(err: "membership: peerURL exists\n", status: 1))
         let (stopped, _) = try await change(["remove", "a"], .json(500, #"{"message":"etcdserver: server stopped"}"#))
         #expect(stopped.err.contains("has no leader"), "a transient error is retried on other members")
@@ -93,7 +95,9 @@ struct MemberCommandTests {
         let (unknown, _) = try await change(["remove", "x"], noContent)
         #expect(unknown == Outcome(err: "Couldn't find a member in the cluster with an ID of x.\n", status: 1))
         let (named, _) = try await change(["remove", "one"], noContent)
-        #expect(named.err.hasPrefix("Found a member named one; if this is correct, please use its ID, eg:\n\tetcdctl member remove a\n"))
+        #expect(
+            named.err.hasPrefix(
+                "Found a member named one; if this is correct, please use its ID, eg:\n\tetcdctl member remove a\n"))
         #expect(named.err.hasSuffix("\n\nCouldn't find a member in the cluster with an ID of one.\n"))
         let (failed, _) = try await change(["remove", "a"], .json(500, #"{"message":"no"}"#))
         #expect(failed == Outcome(err: "Received an error trying to remove member a: no", status: 1))
@@ -107,7 +111,8 @@ struct MemberCommandTests {
     @Test(
         "Invalid arguments exit with status 1",
         arguments: [
-            (["add"], "Provide a name and a single member peerURL"), (["add", "n"], "Provide a name and a single member peerURL"),
+            (["add"], "Provide a name and a single member peerURL"),
+            (["add", "n"], "Provide a name and a single member peerURL"),
             (["add", "n", "badurl"], "URL scheme must be http, https, unix, or unixs: badurl"),
             (["add", "n", "http://h"], #"URL address does not have the form "host:port": http://h"#),
             (["add", "n", "http://h:1/x"], "URL must not contain a path: http://h:1/x"),

@@ -12,40 +12,56 @@ struct V3CommandTests {
     @Test("A command of only one API version selects that version; a shared command follows ETCDCTL_API, which defaults to 2")
     func apiVersionFollowsCommandAndEnvironment() async throws {
         try await StubServer.run { request, _ in
-            request.line.contains("/v3/") ? .json(200, "{\(Self.header),\"kvs\":[\(Self.pair)]}") : nodeResponse("get", value: "two")
+            request.line.contains("/v3/")
+                ? .json(200, "{\(Self.header),\"kvs\":[\(Self.pair)]}") : nodeResponse("get", value: "two")
         } _: { server in
             let flags = ["--endpoints", server.url]
             #expect(await etcdctl(["put", "foo", "bar"], flags: flags) == Outcome(out: "OK\n"))
             #expect(await etcdctl(["get", "foo"], flags: flags + ["--no-sync"]) == Outcome(out: "two\n"))
             #expect(await etcdctl(["set", "foo", "x"], flags: flags + ["--no-sync"]).out == "two\n")
             #expect(await etcdctl(["get", "foo"], flags: flags, environment: ["ETCDCTL_API": "3"]) == Outcome(out: "foo\nbar\n"))
-            #expect(await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: ["ETCDCTL_API": "2"]) == Outcome(out: "two\n"))
+            #expect(
+                await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: ["ETCDCTL_API": "2"])
+                    == Outcome(out: "two\n"))
         }
         // As in etcdctl, an explicit version is enforced, because the two APIs have separate keyspaces.
         #expect(await etcdctl3(["set", "a", "b"]).err.contains("unknown command \"set\" for \"etcdctl\""))
-        #expect(await etcdctl(["put", "a", "b"], environment: ["ETCDCTL_API": "2"]) == Outcome(err: "No help topic for 'put'\n", status: 3))
+        #expect(
+            await etcdctl(["put", "a", "b"], environment: ["ETCDCTL_API": "2"])
+                == Outcome(err: "No help topic for 'put'\n", status: 3))
     }
 
     @Test("A v3 flag without ETCDCTL_API=3 prints a hint")
     func v3FlagWithoutAPIVersionPrintsHint() async {
         for words in [["get", "--prefix", "/a"], ["-w", "json", "member", "list"], ["watch", "--rev=1", "/a"]] {
             let outcome = await etcdctl(words)
-            #expect(outcome.status == 1 && outcome.err.hasSuffix("\nThis flag requires API 3: set ETCDCTL_API=3\n"), "\(words): \(outcome.err)")
+            #expect(
+                outcome.status == 1 && outcome.err.hasSuffix("\nThis flag requires API 3: set ETCDCTL_API=3\n"),
+                "\(words): \(outcome.err)")
         }
-        #expect(await etcdctl(["get", "--prefix", "/a"], environment: ["ETCDCTL_API": "2"]).err == "flag provided but not defined: -prefix\n")
+        #expect(
+            await etcdctl(["get", "--prefix", "/a"], environment: ["ETCDCTL_API": "2"]).err
+                == "flag provided but not defined: -prefix\n")
         #expect(await etcdctl(["get", "--nosuch", "/a"]).err == "flag provided but not defined: -nosuch\n")
     }
 
     @Test("Keys and values are sent unchanged, and flags may appear anywhere")
     func keysAreSentUnchangedAndFlagsGoAnywhere() async throws {
-        try await StubServer.run { _, _ in .json(200, "{\(Self.header)}") } _: { server in
+        try await StubServer.run { _, _ in
+            .json(200, "{\(Self.header)}")
+        } _: { server in
             for words in [
-                ["--endpoints", server.url, "put", "k", "--lease=1f", "--", "-v"], ["put", "k", "--endpoints=\(server.url)", "--lease", "1f", "--", "-v"],
+                ["--endpoints", server.url, "put", "k", "--lease=1f", "--", "-v"],
+                ["put", "k", "--endpoints=\(server.url)", "--lease", "1f", "--", "-v"],
             ] { #expect(await etcdctl3(words) == Outcome(out: "OK\n")) }
-            _ = await etcdctl3(["get", "--endpoints", server.url, "/a", "--prefix", "--limit=3", "--sort-by=modify", "--order", "descend"])
+            _ = await etcdctl3([
+                "get", "--endpoints", server.url, "/a", "--prefix", "--limit=3", "--sort-by=modify", "--order", "descend",
+            ])
             let bodies = server.requests.map(\.body)
             #expect(bodies[0] == bodies[1])
-            for part in [#""key":"aw==""#, #""value":"LXY=""#, #""lease":31"#] { #expect(bodies[0].contains(part), "\(bodies[0])") }
+            for part in [#""key":"aw==""#, #""value":"LXY=""#, #""lease":31"#] {
+                #expect(bodies[0].contains(part), "\(bodies[0])")
+            }
             for part in [#""key":"L2E=""#, #""range_end":"L2I=""#, #""limit":3"#, #""sort_order":2"#, #""sort_target":3"#] {
                 #expect(bodies[2].contains(part), "\(bodies[2])")
             }
@@ -54,13 +70,18 @@ struct V3CommandTests {
 
     @Test("The output formats match etcdctl's and preserve 64-bit numbers")
     func outputFormatsPreserve64BitNumbers() async throws {
-        try await StubServer.run { _, _ in .json(200, "{\(Self.header),\"kvs\":[\(Self.pair)],\"count\":\"1\"}") } _: { server in
+        try await StubServer.run { _, _ in
+            .json(200, "{\(Self.header),\"kvs\":[\(Self.pair)],\"count\":\"1\"}")
+        } _: { server in
             func get(_ flags: String...) async -> Outcome { await etcdctl3(["get", "foo", "--endpoints", server.url] + flags) }
             #expect(
                 await get("-w", "json").out
                     == #"{"header":{"cluster_id":9223372036854775809,"member_id":2,"revision":7,"raft_term":2},"#
-                    + #""kvs":[{"key":"Zm9v","create_revision":3,"mod_revision":4,"version":2,"value":"YmFy"}],"count":1}"# + "\n")
-            #expect(await get("-w", "fields").out.hasPrefix("\"ClusterID\" : 9223372036854775809\n\"MemberID\" : 2\n\"Revision\" : 7\n"))
+                    + #""kvs":[{"key":"Zm9v","create_revision":3,"mod_revision":4,"version":2,"value":"YmFy"}],"count":1}"# + "\n"
+            )
+            #expect(
+                await get("-w", "fields").out.hasPrefix(
+                    "\"ClusterID\" : 9223372036854775809\n\"MemberID\" : 2\n\"Revision\" : 7\n"))
             #expect(await get("--hex").out == "\\x66\\x6f\\x6f\n\\x62\\x61\\x72\n")
             #expect(await get("--print-value-only").out == "bar\n")
             #expect(await get("-w", "table") == Outcome(err: "Error: table not supported as output format\n", status: 4))
@@ -70,7 +91,9 @@ struct V3CommandTests {
     @Test("An error prints the server's message with etcdctl's exit status, and a non-gateway response is reported")
     func errorsPrintServerMessageWithEtcdctlStatus() async throws {
         let errorBody = #"{"error":"e","message":"etcdserver: requested lease not found","code":5}"#
-        try await StubServer.run { _, number in number == 1 ? .json(404, errorBody) : .json(404, "404 page not found") } _: { server in
+        try await StubServer.run { _, number in
+            number == 1 ? .json(404, errorBody) : .json(404, "404 page not found")
+        } _: { server in
             let flags = ["--endpoints", server.url]
             #expect(
                 await etcdctl3(flags + ["lease", "revoke", "1"])
@@ -80,7 +103,8 @@ struct V3CommandTests {
         }
         let port = try await closedPort()
         let unreachable = await etcdctl(
-            ["get", "a"], flags: ["--endpoints", "127.0.0.1:\(port)", "--command-timeout", "50ms"], environment: ["ETCDCTL_API": "3"])
+            ["get", "a"], flags: ["--endpoints", "127.0.0.1:\(port)", "--command-timeout", "50ms"],
+            environment: ["ETCDCTL_API": "3"])
         #expect(unreachable.status == 1 && unreachable.err.hasSuffix("Error: context deadline exceeded\n"), "\(unreachable)")
     }
 
@@ -88,9 +112,11 @@ struct V3CommandTests {
     func requestFailsOverWithToken() async throws {
         let port = try await closedPort()
         try await StubServer.run { request, _ in
-            request.line.contains("authenticate") ? .json(200, "{\(Self.header),\"token\":\"t.1\"}") : .json(200, "{\(Self.header)}")
+            request.line.contains("authenticate")
+                ? .json(200, "{\(Self.header),\"token\":\"t.1\"}") : .json(200, "{\(Self.header)}")
         } _: { server in
-            let outcome = await etcdctl3(["get", "a"], environment: ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port),\(server.url)", "ETCDCTL_USER": "u:p:w"])
+            let outcome = await etcdctl3(
+                ["get", "a"], environment: ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port),\(server.url)", "ETCDCTL_USER": "u:p:w"])
             #expect(outcome.status == 0)
             #expect(server.requests.map(\.authorization) == [nil, "t.1"])
             #expect(server.requests[0].body == #"{"name":"u","password":"p:w"}"#)
@@ -104,7 +130,8 @@ struct V3CommandTests {
         try await StubServer.run { _, number in
             let body =
                 number == 1
-                ? created + frame("\"events\":[{\"kv\":\(Self.pair)}]") : created + frame(#""canceled":true,"compact_revision":"9""#)
+                ? created + frame("\"events\":[{\"kv\":\(Self.pair)}]")
+                : created + frame(#""canceled":true,"compact_revision":"9""#)
             return .bytes("HTTP/1.1 200 OK\r\n\r\n" + body)
         } _: { server in
             let outcome = await etcdctl3(["watch", "foo", "--endpoints", server.url])
@@ -117,10 +144,13 @@ struct V3CommandTests {
 
     @Test("txn reads its input line by line, and accepts binary keys")
     func txnReadsLinesWithBinaryKeys() async throws {
-        try await StubServer.run { _, _ in .json(200, "{\(Self.header),\"succeeded\":true}") } _: { server in
+        try await StubServer.run { _, _ in
+            .json(200, "{\(Self.header),\"succeeded\":true}")
+        } _: { server in
             let input = "value(\"a\\xff\") != \"1\"\n\nput \"a\\xff\" 'b c'\ndel x --prefix\n\n\nnot read"
             #expect(await etcdctl3(["txn", "--endpoints", server.url], input: input) == Outcome(out: "SUCCESS\n"))
-            let body = try #require(try JSONSerialization.jsonObject(with: Data(server.requests[0].body.utf8)) as? [String: [[String: Any]]])
+            let body = try #require(
+                try JSONSerialization.jsonObject(with: Data(server.requests[0].body.utf8)) as? [String: [[String: Any]]])
             #expect(body["compare"]?[0]["key"] as? String == "Yf8=" && body["compare"]?[0]["result"] as? Int == 3)
             let put = body["success"]?[0]["request_put"] as? [String: Any]
             #expect(put?["key"] as? String == "Yf8=" && put?["value"] as? String == "YiBj")
@@ -138,7 +168,10 @@ struct V3CommandTests {
             (.milliseconds(2500), "2.5s"), (.seconds(61), "1m1s"), (.milliseconds(3_600_500), "1h0m0.5s"),
         ]
         for (duration, text) in durations { #expect(GoFormat.duration(duration) == text) }
-        for (bytes, text) in [(9, "9 B"), (82, "82 B"), (999, "999 B"), (1000, "1.0 kB"), (20480, "20 kB"), (9_949_999, "9.9 MB"), (25_000_000, "25 MB")] as [(Int64, String)] {
+        for (bytes, text) in [
+            (9, "9 B"), (82, "82 B"), (999, "999 B"), (1000, "1.0 kB"), (20480, "20 kB"), (9_949_999, "9.9 MB"),
+            (25_000_000, "25 MB"),
+        ] as [(Int64, String)] {
             #expect(GoFormat.size(bytes) == text)
         }
     }

@@ -35,7 +35,9 @@ struct DNSMessageTests {
             DNSMessage.query("_a._tcp.b.", id: 0x1234) == [
                 0x12, 0x34, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 2, 0x5f, 0x61, 4, 0x5f, 0x74, 0x63, 0x70, 1, 0x62, 0, 0, 33, 0, 1,
             ])
-        for name in ["", ".", "a..b", String(repeating: "a", count: 64), Array(repeating: "abcdefg", count: 40).joined(separator: ".")] {
+        for name in [
+            "", ".", "a..b", String(repeating: "a", count: 64), Array(repeating: "abcdefg", count: 40).joined(separator: "."),
+        ] {
             #expect(DNSMessage.query(name, id: 1) == nil, "\(name)")
         }
     }

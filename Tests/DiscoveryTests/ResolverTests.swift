@@ -108,7 +108,8 @@ private final class NameServer: Sendable {
             log.queries.withLock { $0.append(query) }
             for bytes in respond(query) {
                 context.writeAndFlush(
-                    wrapOutboundOut(AddressedEnvelope(remoteAddress: envelope.remoteAddress, data: ByteBuffer(bytes: bytes))), promise: nil)
+                    wrapOutboundOut(AddressedEnvelope(remoteAddress: envelope.remoteAddress, data: ByteBuffer(bytes: bytes))),
+                    promise: nil)
             }
         }
     }
@@ -126,7 +127,9 @@ private final class NameServer: Sendable {
             log.queries.withLock { $0.append(query) }
             for bytes in respond(query) {
                 // Send in two writes, because TCP does not preserve message boundaries.
-                context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: DNSResponseBuilder.short(UInt16(bytes.count)) + bytes.prefix(3))), promise: nil)
+                context.writeAndFlush(
+                    wrapOutboundOut(ByteBuffer(bytes: DNSResponseBuilder.short(UInt16(bytes.count)) + bytes.prefix(3))),
+                    promise: nil)
                 context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: bytes.dropFirst(3))), promise: nil)
             }
         }
@@ -158,7 +161,9 @@ struct ResolverTests {
     @Test("A truncated response is retried over TCP")
     func truncatedResponseIsRetriedOverTCP() async throws {
         try await NameServer.run { query in
-            guard query.isStream else { return [DNSResponseBuilder(id: query.id, flags: 0x8380, name: query.name, answers: 0).bytes] }
+            guard query.isStream else {
+                return [DNSResponseBuilder(id: query.id, flags: 0x8380, name: query.name, answers: 0).bytes]
+            }
             var response = DNSResponseBuilder(id: query.id, name: query.name, answers: 200)
             for number in 0..<200 { response.addService(2380, "host\(number).example.test") }
             return [response.bytes]

@@ -1,7 +1,7 @@
 import Foundation
-import V2Store
 import MVCC
 import Testing
+import V2Store
 
 @testable import EtcdFormats
 
@@ -17,7 +17,9 @@ private final class EtcdDirectory {
         try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
         let tar = Process()
         tar.executableURL = URL(fileURLWithPath: "/bin/tar")
-        tar.arguments = ["-xzf", URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/etcd-3.4.tar.gz", "-C", path]
+        tar.arguments = [
+            "-xzf", URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/etcd-3.4.tar.gz", "-C", path,
+        ]
         try tar.run()
         tar.waitUntilExit()
         try #require(tar.terminationStatus == 0)
@@ -67,28 +69,39 @@ struct EtcdFormatTests {
         #expect(key == TreeNode(isDirectory: false, value: Array("6".utf8), created: 9, modified: 9))
         let entries = try directory.entries()
         #expect(entries.indices.allSatisfy { entries[$0].hasPrefix("\(22 + $0) ") } && entries.count > 9, "\(entries)")
-        #expect(entries.contains { $0.contains("Operation.set") && $0.contains("expiration: Optional(1898105051888644848)") }, "\(entries)")
+        #expect(
+            entries.contains { $0.contains("Operation.set") && $0.contains("expiration: Optional(1898105051888644848)") },
+            "\(entries)")
     }
 
     @Test("A v2 snapshot keeps names that differ only in Unicode normalization, allows any depth, and rejects invalid JSON")
     func v2SnapshotKeepsByteNamesAndRejectsInvalidJSON() throws {
-        func node(_ children: String) -> String { #"{"Path":"/x","CreatedIndex":3,"ModifiedIndex":4,"ExpireTime":"0001-01-01T00:00:00Z","Value":"<\u00e9\n\ud83d\ude00>","Children":\#(children)}"# }
+        func node(_ children: String) -> String {
+            #"{"Path":"/x","CreatedIndex":3,"ModifiedIndex":4,"ExpireTime":"0001-01-01T00:00:00Z","Value":"<\u00e9\n\ud83d\ude00>","Children":\#(children)}"#
+        }
         let names = #"{"\u00e9":\#(node("null")),"e\u0301":\#(node("null")), "empty":\#(node("{}"))}"#
         let found = try V2StoreSnapshot(Array(#"{"Stats":{"a":[1,{"b":"}"}]},"Root":\#(node(names)),"CurrentIndex":9}"#.utf8))
         #expect(found.index == 9 && found.nodes.map(\.node.isDirectory) == [false, false, true])
-        #expect(found.nodes.map { Array($0.path.bytes) } == [Array("/\u{e9}".utf8), Array("/e\u{301}".utf8), Array("/empty".utf8)])
+        #expect(
+            found.nodes.map { Array($0.path.bytes) } == [Array("/\u{e9}".utf8), Array("/e\u{301}".utf8), Array("/empty".utf8)])
         #expect(found.nodes.first?.node.value == Array("<\u{e9}\n\u{1f600}>".utf8))
         let deep = String(repeating: #"{"Children":{"a":"#, count: 5000) + "{}" + String(repeating: "}}", count: 5000)
         #expect(try V2StoreSnapshot(Array(#"{"Root":\#(deep)}"#.utf8)).nodes.count == 5000)
-        for text in ["", "{", "{}", "[]", #"{"Root":{"Children":{"a":1}}}"#, #"{"Root":{"Value":"\u12"#, #"{"Root":{"Other":[}}"#, #"{"Root":{}"#] {
+        for text in [
+            "", "{", "{}", "[]", #"{"Root":{"Children":{"a":1}}}"#, #"{"Root":{"Value":"\u12"#, #"{"Root":{"Other":[}}"#,
+            #"{"Root":{}"#,
+        ] {
             #expect(throws: EtcdFormatError.self) { try V2StoreSnapshot(Array(text.utf8)) }
         }
     }
 
-    @Test("Go timestamps are parsed with their time zone", arguments: [
-        ("0001-01-01T00:00:00Z", nil), ("2030-02-23T19:24:11.888644848Z", 1_898_105_051_888_644_848), ("2030-02-23T21:24:11.5+02:00", 1_898_105_051_500_000_000),
-        ("2030-02-23T19:24:11Z", 1_898_105_051_000_000_000), ("9999999-", nil), ("", nil),
-    ] as [(String, Int64?)])
+    @Test(
+        "Go timestamps are parsed with their time zone",
+        arguments: [
+            ("0001-01-01T00:00:00Z", nil), ("2030-02-23T19:24:11.888644848Z", 1_898_105_051_888_644_848),
+            ("2030-02-23T21:24:11.5+02:00", 1_898_105_051_500_000_000),
+            ("2030-02-23T19:24:11Z", 1_898_105_051_000_000_000), ("9999999-", nil), ("", nil),
+        ] as [(String, Int64?)])
     func goTimestampsParseWithTimeZone(text: String, expected: Int64?) throws {
         #expect(V2StoreSnapshot.nanoseconds(text) == expected)
     }
@@ -145,7 +158,10 @@ struct EtcdFormatTests {
             var bytes: [UInt8] = []
             // Three changes fit in a page.
             for revision in 1...Int64(count * 3) {
-                bytes += try snapshot.add(KeyValue(key: [7], value: [UInt8](repeating: 1, count: 1200), created: 1, modified: revision, version: revision), isDeletion: false)
+                bytes += try snapshot.add(
+                    KeyValue(
+                        key: [7], value: [UInt8](repeating: 1, count: 1200), created: 1, modified: revision, version: revision),
+                    isDeletion: false)
             }
             let (end, beginning) = try snapshot.finish(leases: [(5, 60)], compacted: 1)
             bytes += end

@@ -1,10 +1,10 @@
 import Foundation
-import V2Store
+import MVCC
 import Raft
 import Recovery
-import MVCC
 import SQLite
 import Storage
+import V2Store
 
 extension FuzzTarget {
     /// Input: records that each change a valid backup, which is then restored and checked.

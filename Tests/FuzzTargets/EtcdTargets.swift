@@ -1,10 +1,10 @@
+import Codec
 import EtcdFormats
 import EtcdProto
 import Foundation
-import Recovery
 import MVCC
+import Recovery
 import SwiftProtobuf
-import Codec
 
 /// The targets for a data directory of etcd. `EtcdDirectory` describes their input.
 extension FuzzTarget {
@@ -137,7 +137,9 @@ enum EtcdDirectory {
             try [change.serializedData()] + requests.map { try Etcdfiles_InternalRaftRequest(jsonString: $0).serializedData() }
         let entries: [[UInt8]] = try bodies.enumerated().map { position, body in
             var entry = Etcdfiles_Entry()
-            (entry.type, entry.term, entry.index, entry.data) = (position == 0 ? .confChange : .normal, 1, UInt64(position + 1), body)
+            (entry.type, entry.term, entry.index, entry.data) = (
+                position == 0 ? .confChange : .normal, 1, UInt64(position + 1), body
+            )
             let encoded: [UInt8] = try entry.serializedBytes()
             return [2] + encoded
         }

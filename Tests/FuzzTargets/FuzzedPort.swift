@@ -1,12 +1,12 @@
 import ClientAPI
-import Glibc
+import Codec
 import GRPCTransport
+import Glibc
 import HTTPTransport
-import V2Store
+import MVCC
 import NIOCore
 import NIOPosix
-import MVCC
-import Codec
+import V2Store
 
 /// A listener that serves one connection on a unix socket, with fresh state for each input.
 ///
@@ -91,7 +91,8 @@ extension FuzzedPort {
     /// The client port as the server assembles it, over an in-memory replica with a few keys and lease 7.
     static func client(_ loop: any EventLoop, _: String) throws -> FuzzedPort {
         var configuration = ClientAPIConfiguration()
-        configuration.v3.jwtProvider = try JWTProvider(method: "HS256", publicKey: nil, privateKey: bytes("secret"), ttlSeconds: 300)
+        configuration.v3.jwtProvider = try JWTProvider(
+            method: "HS256", publicKey: nil, privateKey: bytes("secret"), ttlSeconds: 300)
         let api = ClientRouter(configuration: configuration, loop: loop)
         let listener = Listener(responder: api, limits: HTTPServerLimits(), loop: loop)
         let calls = GRPCServer(responder: api.grpc, limits: GRPCLimits(), loop: loop, budget: listener.budget)

@@ -1,12 +1,12 @@
 import Auth
 import ClientAPI
+import Codec
 import HTTPTransport
-import V2Store
+import MVCC
 import NIOCore
 import PeerTransport
 import Raft
-import MVCC
-import Codec
+import V2Store
 
 /// The targets for the peer protocol. They stop short of the Raft core, which trusts its peers.
 extension FuzzTarget {

@@ -1,9 +1,9 @@
 import ClientAPI
-import EtcdProto
-import NIOCore
-import MVCC
-import SwiftProtobuf
 import Codec
+import EtcdProto
+import MVCC
+import NIOCore
+import SwiftProtobuf
 
 extension FuzzTarget {
     /// Input: a `TxnRequest`, which can contain every request of the KV service.

@@ -61,7 +61,9 @@ struct CallTests {
     @Test("Fragmented messages, several messages per frame and padded frames are decoded")
     func fragmentedCoalescedAndPaddedMessagesAreDecoded() throws {
         let client = try TestClient()
-        let messages = TestClient.message([0x61]) + TestClient.message(Array(repeating: 0x62, count: 300)) + TestClient.message([]) + TestClient.message([0x63])
+        let messages =
+            TestClient.message([0x61]) + TestClient.message(Array(repeating: 0x62, count: 300)) + TestClient.message([])
+            + TestClient.message([0x63])
         var bytes = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/EchoAll"))
         for byte in messages { bytes += TestClient.frame(0, 8, 1, [2, byte, 0, 0]) }
         bytes += TestClient.frame(0, 1, 1, [])
@@ -69,14 +71,16 @@ struct CallTests {
         let frames = try client.frames()
         #expect(frames.filter { $0.type == 0 }.flatMap(\.payload) == messages)
         #expect(frames.last?.flags == 5)
-        try client.send(raw: TestClient.frame(1, 4, 3, TestClient.headerBlock("/t/EchoAll")) + TestClient.frame(0, 1, 3, messages))
+        try client.send(
+            raw: TestClient.frame(1, 4, 3, TestClient.headerBlock("/t/EchoAll")) + TestClient.frame(0, 1, 3, messages))
         #expect(try client.frames().filter { $0.type == 0 }.flatMap(\.payload) == messages)
     }
 
     @Test("Metadata and the client's common name reach the responder")
     func metadataAndCommonNameReachResponder() throws {
         let client = try TestClient()
-        try client.call("/t/Metadata", "", stream: 1, [("token", "abc.9"), ("hasleader", "true"), ("client-api-version", "3.5.9")])
+        try client.call(
+            "/t/Metadata", "", stream: 1, [("token", "abc.9"), ("hasleader", "true"), ("client-api-version", "3.5.9")])
         #expect(TestClient.response(try client.frames(), stream: 1).text == "abc.9 true -")
         try client.call("/t/Name", "", stream: 3)
         #expect(TestClient.response(try client.frames(), stream: 3).text == "ann")
@@ -96,7 +100,8 @@ struct CallTests {
         try client.send(0, 1, 3, [1, 0, 0, 0, 1, 9])
         frames = try client.frames()
         #expect(TestClient.response(frames, stream: 3).trailers.contains("grpc-status\u{02}12"))
-        #expect(TestClient.response(frames, stream: 3).trailers.hasSuffix("Decompressor is not installed for grpc-encoding \"gzip\""))
+        #expect(
+            TestClient.response(frames, stream: 3).trailers.hasSuffix("Decompressor is not installed for grpc-encoding \"gzip\""))
     }
 
     @Test("A non-gRPC request gets 415 and the connection stays usable")

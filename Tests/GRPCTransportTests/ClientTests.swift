@@ -12,7 +12,9 @@ import Testing
 /// A listener that serves HTTP/1.1 and gRPC on its own port.
 private final class TestPort: Sendable {
     private final class PlainResponder: HTTPResponder {
-        func respond(to request: HTTPRequest, on exchange: HTTPExchange) { exchange.respond(.ok, .text, body: ByteBuffer(string: "plain")) }
+        func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
+            exchange.respond(.ok, .text, body: ByteBuffer(string: "plain"))
+        }
     }
 
     let port: Int
@@ -33,7 +35,9 @@ private final class TestPort: Sendable {
 
     func counts() throws -> (connections: Int, guests: Int, held: Int) {
         let parts = parts
-        return try group.next().submit { (parts.value.0.connectionCount, parts.value.1.connectionCount, parts.value.1.bufferedBytes) }.wait()
+        return try group.next().submit {
+            (parts.value.0.connectionCount, parts.value.1.connectionCount, parts.value.1.bufferedBytes)
+        }.wait()
     }
 
     deinit {
@@ -112,7 +116,9 @@ struct ClientTests {
         #expect(try port.counts().held == 0)
     }
 
-    @Test("The gRPC C core works over TLS, and the responder sees the client's common name", .enabled(if: hasLibrary, "needs python3-grpcio"))
+    @Test(
+        "The gRPC C core works over TLS, and the responder sees the client's common name",
+        .enabled(if: hasLibrary, "needs python3-grpcio"))
     func cCoreClientWorksOverTLSWithCommonName() throws {
         let directory = try TemporaryDirectory()
         let authority = try TestAuthority()

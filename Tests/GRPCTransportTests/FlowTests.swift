@@ -194,9 +194,14 @@ struct FlowTests {
                 case 0:
                     let (type, flags) = (UInt8(random.below(11)), random.pick([0, 1, 4, 5, 8, 0x2c, 255] as [UInt8]))
                     bytes = TestClient.frame(type, flags, UInt32(random.below(8)), random.bytes(random.below(20)))
-                case 1: bytes = TestClient.frame(8, 0, UInt32(random.below(6)), [random.pick([0, 0x7f]), 0xff, 0xff, random.pick([0, 255])])
+                case 1:
+                    bytes = TestClient.frame(
+                        8, 0, UInt32(random.below(6)), [random.pick([0, 0x7f]), 0xff, 0xff, random.pick([0, 255])])
                 case 2: bytes = TestClient.frame(4, 0, 0, [0, UInt8(random.below(7))] + random.bytes(4))
-                case 3: bytes = TestClient.frame(1, 0, stream, TestClient.headerBlock("/t/Echo")) + TestClient.frame(9, 4, stream, random.bytes(random.below(5)))
+                case 3:
+                    bytes =
+                        TestClient.frame(1, 0, stream, TestClient.headerBlock("/t/Echo"))
+                        + TestClient.frame(9, 4, stream, random.bytes(random.below(5)))
                 default:
                     let path = random.pick(["/t/Echo", "/t/EchoAll", "/t/Large", "/t/Hold", "/t/Fail", "/t/None"])
                     bytes = TestClient.frame(1, 4, stream, TestClient.headerBlock(path, [("grpc-timeout", "1S")]))
@@ -204,7 +209,9 @@ struct FlowTests {
                     stream += 2
                 }
                 for _ in 0..<random.below(3) where !bytes.isEmpty {
-                    bytes[random.below(bytes.count)] = random.pick([0, 1, 127, 128, 255, UInt8(truncatingIfNeeded: random.next())])
+                    bytes[random.below(bytes.count)] = random.pick([
+                        0, 1, 127, 128, 255, UInt8(truncatingIfNeeded: random.next()),
+                    ])
                 }
                 try client.send(raw: bytes)
             }

@@ -31,7 +31,9 @@ struct HPACKTests {
 
     @Test("Invalid indexes, truncated blocks and oversized integers are rejected")
     func invalidIndexTruncationAndOverflowAreRejected() {
-        for hex in ["be", "80", "40", "4003", "400161", "7fffffffff7f", "00ff", "418cf1e3", "3fe21f", "0084ffffffff00", "ffffffffffff0f"] {
+        for hex in [
+            "be", "80", "40", "4003", "400161", "7fffffffff7f", "00ff", "418cf1e3", "3fe21f", "0084ffffffff00", "ffffffffffff0f",
+        ] {
             var decoder = HeaderDecoder()
             #expect(throws: HeaderDecoder.HPACKError.self, "\(hex)") { _ = try decode(bytes(hex), &decoder) }
         }
@@ -55,7 +57,8 @@ struct HPACKTests {
     @Test("grpc-timeout values are parsed, and malformed ones flagged")
     func grpcTimeoutIsParsed() {
         let times: [(String, Int64)] = [
-            ("5S", 5_000_000_000), ("20m", 20_000_000), ("99999999H", .max), ("1n", 1), ("S", -1), ("123456789m", -1), ("-1S", -1), ("1x", -1),
+            ("5S", 5_000_000_000), ("20m", 20_000_000), ("99999999H", .max), ("1n", 1), ("S", -1), ("123456789m", -1),
+            ("-1S", -1), ("1x", -1),
         ]
         for (text, nanoseconds) in times { #expect(HeaderField.nanoseconds(Array(text.utf8)) == nanoseconds, "\(text)") }
     }
@@ -65,7 +68,8 @@ struct HPACKTests {
         let good = TestClient.headerBlock("/a/B")
         for (block, isMalformed) in [
             (good, false), (good + TestClient.field("te", "trailers"), false), (good + TestClient.field("te", "gzip"), true),
-            (good + TestClient.field("connection", "close"), true), (good + TestClient.field("Big", "x"), true), (good + [0x83], true),
+            (good + TestClient.field("connection", "close"), true), (good + TestClient.field("Big", "x"), true),
+            (good + [0x83], true),
             (TestClient.field("x", "y") + good, true), ([0x83, 0x86], true), (TestClient.field(":new", "y") + good, true),
         ] {
             var decoder = HeaderDecoder()

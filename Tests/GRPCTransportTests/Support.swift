@@ -93,7 +93,10 @@ final class TestClient {
 
     static func frame(_ type: UInt8, _ flags: UInt8, _ stream: UInt32, _ payload: [UInt8]) -> [UInt8] {
         let length = payload.count
-        let header = [UInt8(truncatingIfNeeded: length >> 16), UInt8(truncatingIfNeeded: length >> 8), UInt8(truncatingIfNeeded: length), type, flags]
+        let header = [
+            UInt8(truncatingIfNeeded: length >> 16), UInt8(truncatingIfNeeded: length >> 8), UInt8(truncatingIfNeeded: length),
+            type, flags,
+        ]
         return header + (0..<4).map { UInt8(truncatingIfNeeded: stream >> (24 - 8 * $0)) } + payload
     }
 
@@ -105,7 +108,9 @@ final class TestClient {
         [0x83, 0x86] + field(":path", path) + field("content-type", "application/grpc") + fields.flatMap { field($0.0, $0.1) }
     }
 
-    static func message(_ bytes: [UInt8]) -> [UInt8] { [0] + (0..<4).map { UInt8(truncatingIfNeeded: bytes.count >> (24 - 8 * $0)) } + bytes }
+    static func message(_ bytes: [UInt8]) -> [UInt8] {
+        [0] + (0..<4).map { UInt8(truncatingIfNeeded: bytes.count >> (24 - 8 * $0)) } + bytes
+    }
 
     func send(raw bytes: [UInt8]) throws {
         guard channel.isActive else { return }
@@ -113,7 +118,9 @@ final class TestClient {
         channel.embeddedEventLoop.run()
     }
 
-    func send(_ type: UInt8, _ flags: UInt8, _ stream: UInt32, _ payload: [UInt8]) throws { try send(raw: Self.frame(type, flags, stream, payload)) }
+    func send(_ type: UInt8, _ flags: UInt8, _ stream: UInt32, _ payload: [UInt8]) throws {
+        try send(raw: Self.frame(type, flags, stream, payload))
+    }
 
     func call(_ path: String, _ text: String, stream: UInt32, _ fields: [(String, String)] = []) throws {
         try send(1, 4, stream, Self.headerBlock(path, fields))
@@ -129,7 +136,8 @@ final class TestClient {
             let length = Int(received[0]) << 16 | Int(received[1]) << 8 | Int(received[2])
             guard received.count >= 9 + length else { break }
             let stream = received[5..<9].reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
-            frames.append(TestFrame(type: received[3], flags: received[4], stream: stream, payload: Array(received[9..<9 + length])))
+            frames.append(
+                TestFrame(type: received[3], flags: received[4], stream: stream, payload: Array(received[9..<9 + length])))
             received.removeFirst(9 + length)
         }
         return all ? frames : frames.filter { ![4, 6, 8].contains($0.type) }

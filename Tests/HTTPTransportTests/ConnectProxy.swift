@@ -1,5 +1,5 @@
-import NIOCore
 import NIOConcurrencyHelpers
+import NIOCore
 import NIOPosix
 
 /// An HTTP proxy that supports only CONNECT.
@@ -51,7 +51,8 @@ final class ConnectProxy: Sendable {
             }
             let target = text.split(separator: " ")[1].split(separator: ":")
             let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-            ClientBootstrap(group: context.eventLoop).connect(host: String(target[0]), port: Int(target[1]) ?? 0).whenComplete { result in
+            ClientBootstrap(group: context.eventLoop).connect(host: String(target[0]), port: Int(target[1]) ?? 0).whenComplete {
+                result in
                 let (handler, context) = bound.value
                 guard let upstream = try? result.get() else { return context.close(promise: nil) }
                 let (downstreamEnd, upstreamEnd) = (TunnelEnd(), TunnelEnd())
@@ -62,7 +63,8 @@ final class ConnectProxy: Sendable {
                 } catch {
                     return context.close(promise: nil)
                 }
-                context.writeAndFlush(handler.wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 200 Connection established\r\n\r\n")), promise: nil)
+                context.writeAndFlush(
+                    handler.wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 200 Connection established\r\n\r\n")), promise: nil)
                 context.pipeline.syncOperations.removeHandler(handler, promise: nil)
             }
         }

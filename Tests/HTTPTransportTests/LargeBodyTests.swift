@@ -68,7 +68,8 @@ struct LargeBodyTests {
         second?.send(Self.put("/b") + "some")
         pause(milliseconds: 50)
         let third = try server.client()
-        let sender = BackgroundSender(third, Self.put("/c", "Transfer-Encoding: chunked\r\n") + "249f0\r\n" + Self.body + "\r\n0\r\n\r\n")
+        let sender = BackgroundSender(
+            third, Self.put("/c", "Transfer-Encoding: chunked\r\n") + "249f0\r\n" + Self.body + "\r\n0\r\n\r\n")
         pause(milliseconds: 50)
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } == 0)
         second = nil

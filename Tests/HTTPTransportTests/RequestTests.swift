@@ -177,7 +177,9 @@ struct RequestTests {
         let client = try server.client()
         let body = String(repeating: "b", count: 700)
         let sender = BackgroundSender(
-            client, "GET /hold HTTP/1.1\r\nHost: x\r\n\r\n" + String(repeating: "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 700\r\n\r\n\(body)", count: count))
+            client,
+            "GET /hold HTTP/1.1\r\nHost: x\r\n\r\n"
+                + String(repeating: "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 700\r\n\r\n\(body)", count: count))
         #expect(try server.eventually { _, responder in responder.held.count == 1 })
         if count < 400 {
             sender.join()

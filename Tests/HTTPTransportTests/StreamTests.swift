@@ -80,7 +80,9 @@ struct StreamTests {
         #expect(try server.onLoop { _, responder in responder.wasInterrupted } == false)
     }
 
-    @Test("A large response continues while the client reads, and times out when it stalls", arguments: ["keep-alive", "close"], [false, true])
+    @Test(
+        "A large response continues while the client reads, and times out when it stalls", arguments: ["keep-alive", "close"],
+        [false, true])
     func writeTimeoutClosesOnlyStalledReader(connection: String, isEncrypted: Bool) throws {
         var limits = HTTPServerLimits()
         limits.writeTimeoutSeconds = 3

@@ -113,7 +113,9 @@ final class TestServer: Sendable {
     private let files: TestCertificateFiles?
 
     /// - Parameter isEncrypted: Uses TLS behind a tunnel, so that `port` still accepts plain sockets.
-    convenience init(_ limits: HTTPServerLimits = HTTPServerLimits(), host: String = "127.0.0.1", isEncrypted: Bool = false) throws {
+    convenience init(_ limits: HTTPServerLimits = HTTPServerLimits(), host: String = "127.0.0.1", isEncrypted: Bool = false)
+        throws
+    {
         let files = isEncrypted ? try TestCertificateFiles() : nil
         let security: PortSecurity = try files.map { .encrypted(try $0.policy("server", trustsTestCA: false)) } ?? .plaintext
         try self.init(limits, host: host, security, files)

@@ -67,7 +67,8 @@ struct SANResolverTests {
     @Test("While DNS is unresponsive, checks beyond the queue limit are rejected at once; later ones succeed")
     func checksBeyondQueueLimitAreRejectedUntilQueueDrains() async throws {
         let files = try TestCertificateFiles()
-        let info = try CertificateInfo(#require(NIOSSLCertificate.fromPEMBytes(Array(files.authority.certificate.utf8)).first), in: nil)
+        let info = try CertificateInfo(
+            #require(NIOSSLCertificate.fromPEMBytes(Array(files.authority.certificate.utf8)).first), in: nil)
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let (gate, lookupCount) = (ConditionLock(value: false), NIOLockedValueBox(0))
         let resolver = try await loop.submit {
@@ -80,7 +81,9 @@ struct SANResolverTests {
                 }, eventLoop: loop)
         }.get()
         let waiting = try await loop.submit {
-            (0...SANResolver.maxPending).map { resolver.value.admit(info, from: "192.0.2.1", within: .seconds($0 == 0 ? -1 : 600)) }
+            (0...SANResolver.maxPending).map {
+                resolver.value.admit(info, from: "192.0.2.1", within: .seconds($0 == 0 ? -1 : 600))
+            }
         }.get()
         gate.lock()
         gate.unlock(withValue: true)

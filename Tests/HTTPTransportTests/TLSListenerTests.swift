@@ -13,9 +13,13 @@ struct TLSListenerTests {
 
     init() throws { files = try TestCertificateFiles() }
 
-    private func get(_ server: TestServer, _ policy: TLSPolicy, host: String = "127.0.0.1", scheme: String = "https") async throws -> HTTPClientResponse {
+    private func get(_ server: TestServer, _ policy: TLSPolicy, host: String = "127.0.0.1", scheme: String = "https") async throws
+        -> HTTPClientResponse
+    {
         let url = try HTTPURL(parsing: "\(scheme)://\(host):\(server.port)/x")
-        let request = HTTPClientRequest(method: "GET", url: url, deadlines: HTTPClientDeadlines(connect: .seconds(15), head: .seconds(15), total: .seconds(15)))
+        let request = HTTPClientRequest(
+            method: "GET", url: url,
+            deadlines: HTTPClientDeadlines(connect: .seconds(15), head: .seconds(15), total: .seconds(15)))
         return try await HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: policy).response(to: request)
     }
 
@@ -54,7 +58,8 @@ struct TLSListenerTests {
             let request = HTTPClientRequest(
                 method: "GET", url: try url.through(HTTPURL(parsing: "http://127.0.0.1:\(proxy.port)")),
                 deadlines: HTTPClientDeadlines(connect: .seconds(15), head: .seconds(15), total: .seconds(15)))
-            return try await HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: policy).response(to: request)
+            return try await HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: policy).response(
+                to: request)
         }
         let proxy = try ConnectProxy()
         #expect(try await getThroughProxy(proxy, files.policy(nil)).body == Array("get /x none 0".utf8))
@@ -73,7 +78,9 @@ struct TLSListenerTests {
                 _ = try await getThroughProxy(ConnectProxy(rejection: response), files.policy(nil))
                 Issue.record("\(response) opened a tunnel")
             } catch {
-                #expect("\(error)".hasSuffix("did not open a tunnel: \(reason)") && (error as? HTTPClientError)?.isConnectFailure == true, "\(error)")
+                #expect(
+                    "\(error)".hasSuffix("did not open a tunnel: \(reason)")
+                        && (error as? HTTPClientError)?.isConnectFailure == true, "\(error)")
             }
         }
         #expect(throws: HTTPClientError.self) { try url.through(HTTPURL(parsing: "https://127.0.0.1:1")) }
@@ -176,7 +183,9 @@ struct TLSListenerTests {
         let isUncleanShutdown = loop.makePromise(of: Bool.self)
         let channel = try await ClientBootstrap(group: loop).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
-                try channel.pipeline.syncOperations.addHandlers([policy.clientHandler(to: "127.0.0.1"), ShutdownObserver(isUncleanShutdown)])
+                try channel.pipeline.syncOperations.addHandlers([
+                    policy.clientHandler(to: "127.0.0.1"), ShutdownObserver(isUncleanShutdown),
+                ])
             }
         }.connect(host: "127.0.0.1", port: server.port).get()
         try await channel.writeAndFlush(ByteBuffer(string: "GET /watch HTTP/1.0\r\n\r\n")).get()

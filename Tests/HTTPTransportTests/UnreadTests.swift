@@ -96,7 +96,9 @@ struct UnreadTests {
         #expect(!isServed)
         for number in 1...sent {
             let letter = Character(UnicodeScalar(UInt8(ascii: "a") + UInt8(number % 26)))
-            try #require(try client.receiveResponse().hasSuffix("response \(number)" + String(repeating: letter, count: 15_000)), "answer \(number)")
+            try #require(
+                try client.receiveResponse().hasSuffix("response \(number)" + String(repeating: letter, count: 15_000)),
+                "answer \(number)")
         }
     }
 
@@ -170,7 +172,8 @@ struct UnreadTests {
         withExtendedLifetime(clients) {}
     }
 
-    @Test("An exhausted budget rejects large heads and bodies that are still arriving", arguments: ["body", "head"], [false, true])
+    @Test(
+        "An exhausted budget rejects large heads and bodies that are still arriving", arguments: ["body", "head"], [false, true])
     func exhaustedBudgetRejectsPartialHeadsAndBodies(kind: String, isEncrypted: Bool) throws {
         var limits = HTTPServerLimits()
         limits.maxBufferedBytes = 2_000_000

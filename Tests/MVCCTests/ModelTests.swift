@@ -16,13 +16,17 @@ struct ModelTests {
             let wantsPrevious = random.chance(50)
             let applied = store.apply(command, wantsPrevious: wantsPrevious)
             #expect(applied.outcome == model.apply(command), "\(command)")
-            #expect(applied.events == model.changes[before...].map { wantsPrevious ? $0 : MVCCEvent($0.state, isDeletion: $0.isDeletion) })
+            #expect(
+                applied.events
+                    == model.changes[before...].map { wantsPrevious ? $0 : MVCCEvent($0.state, isDeletion: $0.isDeletion) })
             #expect(store.current == model.current)
             #expect(store.table.leases.map(\.id) == model.leases.keys.sorted())
 
             let revision = Int64.random(in: max(1, store.compacted)...store.current, using: &random)
             let everything = store.find(KeyRange([], .open)) { $0.revision = revision }
-            #expect(everything?.keyValues.map(\.key) == model.history[Int(revision)]?.keys.sorted { $0.lexicographicallyPrecedes($1) })
+            #expect(
+                everything?.keyValues.map(\.key) == model.history[Int(revision)]?.keys.sorted { $0.lexicographicallyPrecedes($1) }
+            )
             #expect(everything?.keyValues.allSatisfy { model.history[Int(revision)]?[$0.key] == $0 } == true)
             let history = store.table.changes(from: revision, upTo: store.current, in: KeyRange([], .open), wantsPrevious: true)
             let expected = model.changes.indices.compactMap { index -> MVCCEvent? in
@@ -31,7 +35,9 @@ struct ModelTests {
                 if modified < revision { return nil }
                 if modified > store.compacted { return change }
                 // At the compaction revision only a key's last change remains, without its previous state.
-                let isSuperseded = model.changes[(index + 1)...].contains { $0.state.key == change.state.key && $0.state.modified == modified }
+                let isSuperseded = model.changes[(index + 1)...].contains {
+                    $0.state.key == change.state.key && $0.state.modified == modified
+                }
                 return isSuperseded ? nil : MVCCEvent(change.state, isDeletion: change.isDeletion)
             }
             #expect(history == expected)

@@ -25,7 +25,9 @@ struct NaiveStore {
                 leases[lease] = nil
                 revoked.append(lease)
                 var draft = newest
-                for key in draft.filter({ $0.value.lease == lease }).keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) { remove(key, &draft) }
+                for key in draft.filter({ $0.value.lease == lease }).keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+                    remove(key, &draft)
+                }
                 commit(draft)
             }
             return revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked))
@@ -72,8 +74,10 @@ struct NaiveStore {
             if request.lease != 0, leases[request.lease] == nil { errors.puts.append(.leaseNotFound) }
             if before[request.key] == nil, request.keepsValue || request.keepsLease { errors.puts.append(.keyNotFound) }
             let state = KeyValue(
-                key: request.key, value: request.keepsValue ? old?.value ?? [] : request.value, created: old?.created ?? current + 1,
-                modified: current + 1, version: 1 + (old?.version ?? 0), lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
+                key: request.key, value: request.keepsValue ? old?.value ?? [] : request.value,
+                created: old?.created ?? current + 1,
+                modified: current + 1, version: 1 + (old?.version ?? 0),
+                lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
             draft[request.key] = state
             changes.append(MVCCEvent(state, previous: old))
             return .put(previous: request.wantsPrevious ? old : nil)
@@ -131,7 +135,8 @@ struct NaiveStore {
         if request.isCountOnly { return result }
         var found = all.filter { state in
             state.modified >= request.minModified && state.created >= request.minCreated
-                && (request.maxModified == 0 || state.modified <= request.maxModified) && (request.maxCreated == 0 || state.created <= request.maxCreated)
+                && (request.maxModified == 0 || state.modified <= request.maxModified)
+                && (request.maxCreated == 0 || state.created <= request.maxCreated)
         }
         // The sort order determines the sign of the comparison; key order breaks ties.
         let sign = request.order == .descending ? -1 : 1

@@ -15,10 +15,16 @@ struct StoreTests {
         #expect(store.run(.txn(Txn())) == .success(.txn(succeeded: true, [])))
         #expect(store.run(.txn(Txn(failure: [.put("b")]))) == .success(.txn(succeeded: true, [])))
         #expect(store.current == 3)
-        #expect(store.find(KeyRange("a"))?.keyValues == [KeyValue(key: bytes("a"), value: bytes("2"), created: 2, modified: 3, version: 2)])
+        #expect(
+            store.find(KeyRange("a"))?.keyValues == [
+                KeyValue(key: bytes("a"), value: bytes("2"), created: 2, modified: 3, version: 2)
+            ])
         store.run(.delete("a"))
         store.run(.put("a", "3"))
-        #expect(store.find(KeyRange("a"))?.keyValues == [KeyValue(key: bytes("a"), value: bytes("3"), created: 5, modified: 5, version: 1)])
+        #expect(
+            store.find(KeyRange("a"))?.keyValues == [
+                KeyValue(key: bytes("a"), value: bytes("3"), created: 5, modified: 5, version: 1)
+            ])
     }
 
     @Test("Events report changes, with the previous state on request")
@@ -43,7 +49,10 @@ struct StoreTests {
         request.keepsValue = true
         request.keepsLease = true
         #expect(store.run(.put(request)) == .success(.put(previous: nil)))
-        #expect(store.find(KeyRange("a"))?.keyValues == [KeyValue(key: bytes("a"), value: bytes("1"), created: 2, modified: 3, version: 2, lease: 7)])
+        #expect(
+            store.find(KeyRange("a"))?.keyValues == [
+                KeyValue(key: bytes("a"), value: bytes("1"), created: 2, modified: 3, version: 2, lease: 7)
+            ])
         request.keepsLease = false
         request.wantsPrevious = true
         let old = store.find(KeyRange("a"))?.keyValues.first
@@ -81,7 +90,9 @@ struct StoreTests {
 
     @Test("A range applies order, limit and filters, and counts all its keys")
     mutating func rangeAppliesOrderLimitAndFilters() {
-        for (key, value) in [("s/b", "m"), ("s/a", "z"), ("s/c", "a"), ("s/a", "y"), ("s/a", "k"), ("s/c", "b")] { store.run(.put(key, value)) }
+        for (key, value) in [("s/b", "m"), ("s/a", "z"), ("s/c", "a"), ("s/a", "y"), ("s/a", "k"), ("s/c", "b")] {
+            store.run(.put(key, value))
+        }
         let range = KeyRange(prefix: "s/")
         func order(_ target: RangeRequest.Target, _ order: RangeRequest.Order, limit: Int64 = 0) -> String? {
             store.find(range) {
@@ -112,7 +123,8 @@ struct StoreTests {
             $0.limit = 1
         }
         #expect(counted?.count == 3 && counted?.hasMore == false && counted?.keyValues == [])
-        #expect(store.find(KeyRange("s/b", to: "s/b")) == RangeResult() && store.find(KeyRange("s/c", to: "s/a")) == RangeResult())
+        #expect(
+            store.find(KeyRange("s/b", to: "s/b")) == RangeResult() && store.find(KeyRange("s/c", to: "s/a")) == RangeResult())
         #expect(store.find(KeyRange("s/b", to: "\0"))?.count == 2)
     }
 
@@ -127,7 +139,9 @@ struct StoreTests {
         store.run(.put("b"))
         let ended = store.apply(.revoke(leases: [1, 3, 9, 2], isExpiry: true))
         #expect(ended.outcome == .success(.revoked(leases: [1, 3, 2])))
-        #expect(ended.events.map { [$0.state.key, bytes("\($0.state.modified)")] } == [["a", "7"], ["c", "7"], ["d", "8"]].map { $0.map(bytes) })
+        #expect(
+            ended.events.map { [$0.state.key, bytes("\($0.state.modified)")] }
+                == [["a", "7"], ["c", "7"], ["d", "8"]].map { $0.map(bytes) })
         #expect(store.current == 8 && store.table.leases.isEmpty)
         #expect(store.apply(.revoke(leases: [1], isExpiry: false)).outcome == .failure(.leaseNotFound))
     }

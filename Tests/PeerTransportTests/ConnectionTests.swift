@@ -1,7 +1,7 @@
+import Codec
 import NIOCore
 import Raft
 import Testing
-import Codec
 
 @testable import PeerTransport
 

@@ -1,9 +1,9 @@
+import Codec
 import HTTPTransport
 import NIOCore
 import Raft
 import TestSupport
 import Testing
-import Codec
 
 @testable import PeerTransport
 

@@ -1,7 +1,7 @@
+import Codec
 import NIOCore
 import Raft
 import Testing
-import Codec
 
 @testable import PeerTransport
 
@@ -57,7 +57,9 @@ struct PeerHandshakeTests {
         let client = try two.client()
         let reply = try client.performHandshake(.messages, as: 1, to: two)
         #expect(reply?.rejection == rejection)
-        #expect(reply?.handshake.cluster == MemberID(0xc1) && reply?.handshake.from == two.id && reply?.handshake.serverVersion == "3.4.23")
+        #expect(
+            reply?.handshake.cluster == MemberID(0xc1) && reply?.handshake.from == two.id
+                && reply?.handshake.serverVersion == "3.4.23")
         #expect(try client.isClosed())
     }
 
@@ -132,9 +134,12 @@ struct PeerHandshakeTests {
         let frame = Frame.wrap(.handshake) { handshake.encode(into: &$0) }
         #expect(hex(frame) == "29000000" + "7a8bb68f" + "01" + handshakeWithFeatures)
         let rejection = HandshakeRejection(.senderRemoved, "gone")
-        #expect(HandshakeReply(handshake: handshake, rejection: rejection).frame == bytes("02" + "03" + "04676f6e65" + handshakeWithFeatures))
         #expect(
-            HandshakeReply(bytes("02" + "03" + "04676f6e65" + handshakeWithFeatures + "0a0b")) == HandshakeReply(handshake: handshake, rejection: rejection))
+            HandshakeReply(handshake: handshake, rejection: rejection).frame
+                == bytes("02" + "03" + "04676f6e65" + handshakeWithFeatures))
+        #expect(
+            HandshakeReply(bytes("02" + "03" + "04676f6e65" + handshakeWithFeatures + "0a0b"))
+                == HandshakeReply(handshake: handshake, rejection: rejection))
         #expect(HandshakeReply(handshake: handshake, rejection: nil).frame == bytes("02" + "00" + "00" + handshakeWithFeatures))
         #expect(HandshakeReply(bytes("02" + "63" + "00" + handshakeHex))?.rejection?.reason == .other)
 

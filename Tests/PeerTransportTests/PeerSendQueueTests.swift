@@ -1,8 +1,8 @@
+import Codec
 import NIOCore
 import Raft
 import TestSupport
 import Testing
-import Codec
 
 @testable import PeerTransport
 
@@ -27,7 +27,10 @@ struct PeerSendQueueTests {
     func smallMessagesBatchAndLargeOnesReassembleInOrder(inParts: Bool) {
         var queue = PeerSendQueue()
         let small = [append(1, bytes: 100, from: one, to: two), heartbeat(7, from: one, to: two)]
-        let large = [append(2, bytes: 100_000, from: one, to: two), append(3, bytes: 10, from: one, to: two), append(4, bytes: 40_000, from: one, to: two)]
+        let large = [
+            append(2, bytes: 100_000, from: one, to: two), append(3, bytes: 10, from: one, to: two),
+            append(4, bytes: 40_000, from: one, to: two),
+        ]
         for message in small + large { queue.add(message, size: PeerMessageCodec.maxSize(of: message)) }
         queue.add(heartbeat(8, from: one, to: two), size: 128)
         #expect(queue.messages == 6 && queue.hasBulk)
@@ -41,7 +44,9 @@ struct PeerSendQueueTests {
             case .messages: received += PeerMessageCodec.decode(frame.bytes, from: 1) ?? []
             case .part:
                 #expect(inParts && frame.bytes.count <= PeerLimits.partBytes + 2)
-                if case .complete(let bytes) = parts.append(frame.bytes, maxBytes: 1 << 20) { received += PeerMessageCodec.decode(bytes) ?? [] }
+                if case .complete(let bytes) = parts.append(frame.bytes, maxBytes: 1 << 20) {
+                    received += PeerMessageCodec.decode(bytes) ?? []
+                }
             default: Issue.record("\(frame.kind)")
             }
         }
@@ -59,7 +64,9 @@ struct PeerSendQueueTests {
                 continue
             }
         }
-        for _ in 0..<9 { if case .incomplete = input.append([kind, 0] + [UInt8](repeating: 1, count: 100), maxBytes: 1000) { continue } }
+        for _ in 0..<9 {
+            if case .incomplete = input.append([kind, 0] + [UInt8](repeating: 1, count: 100), maxBytes: 1000) { continue }
+        }
         guard case .invalid = input.append([kind, 0] + [UInt8](repeating: 1, count: 100), maxBytes: 1000) else {
             Issue.record("the size limit was not enforced")
             return
@@ -108,8 +115,13 @@ struct PeerSendQueueTests {
             }
         }
         withExtendedLifetime((member, server)) {}
-        var reader = ByteReader(HandshakeReply(handshake: Handshake(.messages, from: PeerIdentity(
-            cluster: one, member: one, serverVersion: "3.4.23", minimumVersion: "3.0.0"), to: two), rejection: nil).frame.dropLast(), from: 3)
+        var reader = ByteReader(
+            HandshakeReply(
+                handshake: Handshake(
+                    .messages,
+                    from: PeerIdentity(
+                        cluster: one, member: one, serverVersion: "3.4.23", minimumVersion: "3.0.0"), to: two), rejection: nil
+            ).frame.dropLast(), from: 3)
         #expect(Handshake(from: &reader)?.features == [], "an older handshake has no feature byte")
     }
 
@@ -134,7 +146,8 @@ struct PeerSendQueueTests {
         let peer = try server.accept()
         try peer.replyToHandshake(as: two)
         #expect(try member.eventually { $0.links.isConnected(MemberID(2)) })
-        for number in 1...400 as ClosedRange<UInt64> where try !member.onLoop({ $0.record.events.contains(.linkLost(MemberID(2), .outgoing)) }) {
+        for number in 1...400 as ClosedRange<UInt64>
+        where try !member.onLoop({ $0.record.events.contains(.linkLost(MemberID(2), .outgoing)) }) {
             try member.send(append(number, bytes: 200_000, from: one, to: two))
             pause(milliseconds: 50)
         }
@@ -167,7 +180,9 @@ struct ReentranceTests {
                 if case .linkLost = event { links.close() }
             }
             // Many frames in one flush.
-            for number in 1...50 as ClosedRange<UInt64> { state.links.send(append(number, bytes: 60_000, from: first, to: second)) }
+            for number in 1...50 as ClosedRange<UInt64> {
+                state.links.send(append(number, bytes: 60_000, from: first, to: second))
+            }
             state.links.flush()
         }
         #expect(try one.eventually { state in state.record.events.contains { if case .linkLost = $0 { true } else { false } } })

@@ -1,8 +1,8 @@
+import Codec
 import Glibc
 import NIOCore
 import Raft
 import TestSupport
-import Codec
 
 @testable import PeerTransport
 
@@ -47,7 +47,8 @@ final class RawServer {
 extension RawClient {
     /// Reads the dialer's handshake and sends a reply.
     func replyToHandshake(
-        as member: MemberID, cluster: UInt64 = 0xc1, rejection: HandshakeRejection? = nil, change: (inout Handshake) -> Void = { _ in }
+        as member: MemberID, cluster: UInt64 = 0xc1, rejection: HandshakeRejection? = nil,
+        change: (inout Handshake) -> Void = { _ in }
     ) throws {
         let preface = try receive(Handshake.preface.count)
         guard preface == Handshake.preface else { throw RawClientError(text: "no preface: \(preface)") }

@@ -1,8 +1,8 @@
+import Codec
 import NIOCore
 import Raft
 import TestSupport
 import Testing
-import Codec
 
 @testable import PeerTransport
 

@@ -1,10 +1,10 @@
+import Codec
 import Glibc
 import HTTPTransport
 import NIOCore
 import NIOPosix
 import Raft
 import TestSupport
-import Codec
 
 @testable import PeerTransport
 

@@ -79,7 +79,8 @@ struct RunningProxy {
         let bound = try await loop.submit {
             let handler = ProxyHandler(
                 configuration, policy: BrowserPolicy(origins: origins, hosts: []), http: HTTPClient(eventLoop: loop),
-                log: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), loop: loop, writeProcessMetrics: { _ in }, fetch: { urls })
+                log: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), loop: loop, writeProcessMetrics: { _ in },
+                fetch: { urls })
             return NIOLoopBound((handler, Listener(responder: handler, limits: HTTPServerLimits(), loop: loop)), eventLoop: loop)
         }.get()
         let port = try await loop.flatSubmit { bound.value.1.bind(.tcp(host: "127.0.0.1", port: 0)) }.get() ?? 0
@@ -123,13 +124,18 @@ struct ForwardingTests {
         let url = try await member.listen()
         try await RunningProxy.run([url], origins: ["http://a.example"]) { proxy in
             let response = try proxy.send(
-                "PUT", "/v2/keys/a%20b?x=1&y", fields:
+                "PUT", "/v2/keys/a%20b?x=1&y",
+                fields:
                     "X-Forwarded-For: 10.0.0.1\r\nX-Private: 1\r\nConnection: x-private, host\r\nTE: trailers\r\nUpgrade: h2c\r\n"
                     + "Origin: http://a.example\r\nExpect: 100-continue\r\nAuthorization: Basic eDp5\r\n", body: "value=1")
             #expect(response.hasPrefix("HTTP/1.1 299 "))
             #expect(response.contains("\r\nX-Etcd-Index: 4\r\n") && response.hasSuffix("\r\n\r\nok"))
-            #expect(!response.contains("X-Hop") && !response.contains("Keep-Alive") && !response.contains("never") && !response.contains("chunked"))
-            #expect(response.components("Access-Control-Allow-Origin: ") == 1 && response.contains("Access-Control-Allow-Origin: http://a.example\r\n"))
+            #expect(
+                !response.contains("X-Hop") && !response.contains("Keep-Alive") && !response.contains("never")
+                    && !response.contains("chunked"))
+            #expect(
+                response.components("Access-Control-Allow-Origin: ") == 1
+                    && response.contains("Access-Control-Allow-Origin: http://a.example\r\n"))
         }
         let request = try #require(member.requests.withLock { $0.first })
         #expect(request.hasPrefix("PUT /v2/keys/a%20b?x=1&y HTTP/1.1\r\n") && request.hasSuffix("\r\n\r\nvalue=1"))
@@ -172,7 +178,9 @@ struct ForwardingTests {
         try await member.close()
     }
 
-    @Test("After a member hangs up, a read is retried on another member but a write is not", arguments: ["GET", "PUT", "POST", "DELETE"])
+    @Test(
+        "After a member hangs up, a read is retried on another member but a write is not",
+        arguments: ["GET", "PUT", "POST", "DELETE"])
     func onlyReadsAreRetriedAfterHangUp(verb: String) async throws {
         let members = (0..<2).map { _ in ScriptedMember { _, number in number == 1 ? .hangUp : .bytes(Self.ok) } }
         let urls = [try await members[0].listen(), try await members[1].listen()]

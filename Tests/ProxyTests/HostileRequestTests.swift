@@ -25,7 +25,8 @@ struct HostileRequestTests {
     func requestThatFailsOnEveryMemberLeavesThemAvailable(target: String) async throws {
         let member = ScriptedMember { request, _ in
             if request.hasPrefix("GET /long-redirect") {
-                return .bytes("HTTP/1.1 301 Moved\r\nLocation: /\(String(repeating: "a", count: 200_000))\r\nContent-Length: 0\r\n\r\n")
+                return .bytes(
+                    "HTTP/1.1 301 Moved\r\nLocation: /\(String(repeating: "a", count: 200_000))\r\nContent-Length: 0\r\n\r\n")
             }
             return request.hasPrefix("GET /hang-up") ? .hangUp : request.hasPrefix("GET /silence") ? .silence : .bytes(Self.ok)
         }
@@ -44,7 +45,9 @@ struct HostileRequestTests {
         let url = try await member.listen()
         try await RunningProxy.run([url]) { proxy in
             for _ in 0..<10 {
-                try proxy.handler.eventLoop.submit { proxy.handler.value.endpoints.replace(["http://127.0.0.1:\(proxy.port)", url]) }.wait()
+                try proxy.handler.eventLoop.submit {
+                    proxy.handler.value.endpoints.replace(["http://127.0.0.1:\(proxy.port)", url])
+                }.wait()
                 let response = try proxy.send("PUT", "/v2/keys/a", body: "value=1")
                 #expect(response.hasSuffix("ok"), "\(response)")
             }

@@ -83,11 +83,13 @@ struct Chaos {
         case 4, 5: cluster.blockedLinks.removeAll()
         case 6: randomizeFaults()
         case 7: proposeChange()
-        case 8: cluster.deliver(.transferLeadership(to: randomInt(2) == 0 ? nil : randomMember), to: cluster.leader ?? randomMember)
+        case 8:
+            cluster.deliver(.transferLeadership(to: randomInt(2) == 0 ? nil : randomMember), to: cluster.leader ?? randomMember)
         case 9, 14, 15: for member in cluster.members { cluster.compactLog(of: member.id, leaving: UInt64(randomInt(4))) }
         case 10: cluster.members[cluster.slot(randomMember)].pausedUntil = cluster.now + UInt64(randomInt(3000))
         case 11: for member in cluster.members where randomInt(3) == 0 { cluster.deliver(.linkLost(randomMember), to: member.id) }
-        case 12: for member in cluster.members where randomInt(3) == 0 { cluster.deliver(.memberDown(randomMember), to: member.id) }
+        case 12:
+            for member in cluster.members where randomInt(3) == 0 { cluster.deliver(.memberDown(randomMember), to: member.id) }
         case 13: cluster.deliver(.campaign, to: randomMember)
         case 24: cluster.members[cluster.slot(randomInt(2) == 0 ? cluster.leader ?? randomMember : randomMember)].isFull = true
         case 25: for member in cluster.members { cluster.members[cluster.slot(member.id)].isFull = randomInt(8) == 0 }
@@ -130,7 +132,9 @@ struct Chaos {
         let victim = randomInt(2) == 0 ? cluster.leader ?? id : id
         cluster.crash(victim)
         guard randomInt(3) > 0 else { return }
-        for member in cluster.members where member.id != victim { cluster.deliverLater(.memberDown(victim), to: member.id, within: 30) }
+        for member in cluster.members where member.id != victim {
+            cluster.deliverLater(.memberDown(victim), to: member.id, within: 30)
+        }
     }
 
     private func partition() {
@@ -171,7 +175,9 @@ struct Chaos {
         let before = cluster[leader].core?.last.index
         cluster.deliver(.proposed([change]), to: leader)
         let isAppended = cluster[leader].core?.last.index != before
-        if isAppended, !members.contains(MemberID(nextSpare)), cluster[leader].core?.configuration.contains(MemberID(nextSpare)) == true {
+        if isAppended, !members.contains(MemberID(nextSpare)),
+            cluster[leader].core?.configuration.contains(MemberID(nextSpare)) == true
+        {
             nextSpare += 1
         }
     }

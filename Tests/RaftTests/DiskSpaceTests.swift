@@ -17,14 +17,18 @@ struct DiskSpaceTests {
             let output = harness.sleep()
             outputs.append(output)
             for case .heartbeat(let round, _) in output.send.map(\.body) where round > 0 {
-                for other in others { outputs.append(harness.receive(other, harness.core.term.value, .heartbeatReply(round: round))) }
+                for other in others {
+                    outputs.append(harness.receive(other, harness.core.term.value, .heartbeatReply(round: round)))
+                }
                 break
             }
         }
         return outputs
     }
 
-    @Test("A leader that is out of space rejects proposals and transfers leadership to an up-to-date voter", arguments: [DiskSpace.full, .logOnly])
+    @Test(
+        "A leader that is out of space rejects proposals and transfers leadership to an up-to-date voter",
+        arguments: [DiskSpace.full, .logOnly])
     func leaderOutOfSpaceRejectsProposalsAndTransfers(space: DiskSpace) throws {
         var harness = leader()
         harness.propose()
@@ -54,7 +58,9 @@ struct DiskSpaceTests {
         var logEvents: [CoreLogEvent] = []
         for output in runHeartbeats(&harness, heartbeats: 60, from: [2, 3]) {
             logEvents += output.logEvents
-            for message in output.send where message.body == .timeoutNow && targets.last != message.to { targets.append(message.to) }
+            for message in output.send where message.body == .timeoutNow && targets.last != message.to {
+                targets.append(message.to)
+            }
         }
         #expect(harness.core.role == .leader && harness.core.term == 1)
         #expect(targets.count >= 4 && Set(targets) == [2, 3])
@@ -86,14 +92,19 @@ struct DiskSpaceTests {
             let output = harness.receive(2, 1, body)
             #expect(output.send.isEmpty && output.persist == nil)
         }
-        #expect(harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [.preVoteReply(granted: false)])
-        #expect(harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [.voteReply(granted: false)])
+        #expect(
+            harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [.preVoteReply(granted: false)])
+        #expect(
+            harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [.voteReply(granted: false)])
         harness.persistAll()
         harness.step(.disk(.free))
-        #expect(harness.receive(3, 3, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [.preVoteReply(granted: true)])
+        #expect(
+            harness.receive(3, 3, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [.preVoteReply(granted: true)])
     }
 
-    @Test("A member that is out of space does not campaign, but votes and appends if the log is writable", arguments: [DiskSpace.full, .logOnly])
+    @Test(
+        "A member that is out of space does not campaign, but votes and appends if the log is writable",
+        arguments: [DiskSpace.full, .logOnly])
     func memberOutOfSpaceDoesNotCampaign(space: DiskSpace) {
         var harness = RaftHarness(term: 1, log: log([1]))
         harness.step(.disk(space))
@@ -184,12 +195,16 @@ struct FullDiskClusterTests {
                 if let leader = cluster.leader { cluster.deliver(.proposed([nil]), to: leader) }
                 // The followers lose the leader at one point.
                 if round == 100, let leader = cluster.leader {
-                    for member in cluster.members where member.id != leader { cluster.deliver(.memberDown(leader), to: member.id) }
+                    for member in cluster.members where member.id != leader {
+                        cluster.deliver(.memberDown(leader), to: member.id)
+                    }
                 }
                 cluster.run(milliseconds: 500)
             }
             #expect(highestTerm(cluster) <= term + 3, "seed \(seed): from term \(term) to \(highestTerm(cluster)) in 150 s")
-            for member in cluster.members { #expect(member.writes.count < 20, "seed \(seed): \(member.writes.count) writes are pending") }
+            for member in cluster.members {
+                #expect(member.writes.count < 20, "seed \(seed): \(member.writes.count) writes are pending")
+            }
             let staysFull = MemberID(seed % 3 + 1)
             for member in cluster.members where member.id != staysFull { cluster.members[cluster.slot(member.id)].isFull = false }
             let before = cluster.history.count

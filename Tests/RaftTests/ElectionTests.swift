@@ -3,7 +3,9 @@ import Testing
 
 @Suite("Raft thesis §3.4, §3.6.1, §9.6: elections")
 struct ElectionTests {
-    @Test("A follower starts a pre-vote after one to two election timeouts and keeps its term", arguments: 1...20 as ClosedRange<UInt64>)
+    @Test(
+        "A follower starts a pre-vote after one to two election timeouts and keeps its term",
+        arguments: 1...20 as ClosedRange<UInt64>)
     func followerStartsPreVoteAfterElectionTimeout(seed: UInt64) throws {
         var harness = RaftHarness(term: 4, commit: 1, log: log([1, 4]), seed: seed)
         harness.receive(2, 4, .heartbeat(round: 1, commit: 1))
@@ -25,7 +27,8 @@ struct ElectionTests {
         #expect(Set(times).count > 40)
         let deadlinesByID = (1...50 as ClosedRange<UInt64>).compactMap { id in
             RaftCore(
-                id: MemberID(id), hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: [MemberID(id), 99]),
+                id: MemberID(id), hardState: HardState(), log: TermRuns(),
+                configuration: Configuration(voters: [MemberID(id), 99]),
                 changes: [], applied: 0, now: 1000, seed: 7
             ).wakeUp
         }
@@ -105,7 +108,8 @@ struct ElectionTests {
         let state = try #require(output.persist?.hardState)
         #expect(state.term == 2 && state.vote == 2)
         #expect(harness.persist().send.map(\.body) == [.voteReply(granted: true)])
-        #expect(harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [.voteReply(granted: false)])
+        #expect(
+            harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [.voteReply(granted: false)])
         #expect(harness.receive(2, 2, .vote(last: .origin, isTransfer: false)).send.map(\.body) == [.voteReply(granted: true)])
 
         var restarted = RaftHarness(term: state.term.value, vote: state.vote)
@@ -121,9 +125,11 @@ struct ElectionTests {
         #expect(harness.persistAll().map(\.body) == [.voteReply(granted: true), .voteReply(granted: true)])
     }
 
-    @Test("Votes are granted only to a log that is at least as up to date", arguments: [
-        (at(3, in: 2), true), (at(9, in: 2), true), (at(1, in: 3), true), (at(2, in: 2), false), (at(9, in: 1), false),
-    ])
+    @Test(
+        "Votes are granted only to a log that is at least as up to date",
+        arguments: [
+            (at(3, in: 2), true), (at(9, in: 2), true), (at(1, in: 3), true), (at(2, in: 2), false), (at(9, in: 1), false),
+        ])
     func voteIsGrantedOnlyToUpToDateLog(last: LogPosition, isGranted: Bool) {
         var harness = RaftHarness(term: 2, commit: 0, log: log([1, 2, 2]))
         #expect(harness.receive(2, 3, .preVote(last: last)).send.map(\.body) == [.preVoteReply(granted: isGranted)])
@@ -175,7 +181,8 @@ struct CheckQuorumTests {
         #expect(harness.receive(3, 5, .vote(last: at(9, in: 1), isTransfer: false)).persist == nil)
         #expect(harness.core.term == 1)
         #expect(harness.receive(3, 2, .preVote(last: at(9, in: 1))).send.map(\.body) == [.preVoteReply(granted: false)])
-        #expect(harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 1000).send.map(\.body) == [.preVoteReply(granted: true)])
+        #expect(
+            harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 1000).send.map(\.body) == [.preVoteReply(granted: true)])
 
         var transferVoter = follower()
         #expect(transferVoter.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: true)).persist?.hardState?.vote == 3)
@@ -261,7 +268,9 @@ struct CheckQuorumTests {
             cluster.run(milliseconds: 5000)
             guard let old = cluster.leader else { return #expect(Bool(false), "no leader") }
             cluster.crash(old)
-            for member in cluster.members where member.id != old { cluster.deliverLater(.memberDown(old), to: member.id, within: 30) }
+            for member in cluster.members where member.id != old {
+                cluster.deliverLater(.memberDown(old), to: member.id, within: 30)
+            }
             cluster.run(milliseconds: 150)
             if cluster.leader == nil { slow += 1 }
         }

@@ -4,7 +4,9 @@ import Testing
 @Suite("Leader timeout: early after regular heartbeats, conservative otherwise")
 struct LeaderTimeoutTests {
     /// Returns a follower that has received regular heartbeats for the given time.
-    private func follower(of leader: MemberID = 2, for milliseconds: UInt64 = 3000, settings: CoreSettings = CoreSettings()) -> RaftHarness {
+    private func follower(of leader: MemberID = 2, for milliseconds: UInt64 = 3000, settings: CoreSettings = CoreSettings())
+        -> RaftHarness
+    {
         var harness = RaftHarness(term: 1, log: log([1]), settings: settings)
         harness.receive(leader, 1, .heartbeat(round: 1, commit: 0))
         receiveHeartbeats(leader, for: milliseconds, &harness)
@@ -55,7 +57,8 @@ struct LeaderTimeoutTests {
         #expect(timeToDeadline(harness) >= 1000)
         receiveHeartbeats(2, for: 19_000, &harness)
         #expect(timeToDeadline(harness) >= 1000)
-        #expect(harness.receive(3, 2, .preVote(last: at(1, in: 1)), after: 900).send.map(\.body) == [.preVoteReply(granted: false)])
+        #expect(
+            harness.receive(3, 2, .preVote(last: at(1, in: 1)), after: 900).send.map(\.body) == [.preVoteReply(granted: false)])
         receiveHeartbeats(2, for: 22_000, &harness)
         #expect(timeToDeadline(harness) < 480)
     }
@@ -77,7 +80,9 @@ struct LeaderTimeoutTests {
         #expect(timeToDeadline(other) < 480)
     }
 
-    @Test("A follower that was paused does not suspect the leader early, because heartbeats may be unread", arguments: [540, 900, 1500])
+    @Test(
+        "A follower that was paused does not suspect the leader early, because heartbeats may be unread",
+        arguments: [540, 900, 1500])
     func pausedFollowerDoesNotSuspectLeaderEarly(milliseconds: UInt64) {
         var harness = follower()
         harness.step(.tick, after: milliseconds)

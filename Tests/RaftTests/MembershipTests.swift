@@ -85,7 +85,9 @@ struct MembershipTests {
         four.step(.proposed([.addVoter(4)]))
         four.propose()
         four.persistAll()
-        #expect(four.receive(2, 1, .appendAccepted(matched: 3)).committed == 2, "two of three commit the addition, but two of four do not commit the next entry")
+        #expect(
+            four.receive(2, 1, .appendAccepted(matched: 3)).committed == 2,
+            "two of three commit the addition, but two of four do not commit the next entry")
         #expect(four.receive(4, 1, .appendAccepted(matched: 3)).committed == 3)
     }
 
@@ -129,7 +131,9 @@ struct MembershipTests {
         #expect(output.logEvents.contains(.configurationChanged(Configuration(voters: [1, 2, 3]), at: 0)))
     }
 
-    @Test("Known Raft bug: a removed leader leads until its removal is committed, does not count itself, and then transfers leadership")
+    @Test(
+        "Known Raft bug: a removed leader leads until its removal is committed, does not count itself, and then transfers leadership"
+    )
     func removedLeaderLeadsUntilRemovalCommitsThenTransfers() {
         var harness = RaftHarness()
         harness.becomeLeader(with: [2, 3])
@@ -233,7 +237,9 @@ struct TransferTests {
             harness.propose()
             // Member 6 is active but lacks the last entry.
             harness.acknowledge(by: [2, 3, 4, 7])
-            for member in [3, 4, 6, 7] as [MemberID] { harness.receive(member, harness.core.term.value, .heartbeatReply(round: 1), after: 300) }
+            for member in [3, 4, 6, 7] as [MemberID] {
+                harness.receive(member, harness.core.term.value, .heartbeatReply(round: 1), after: 300)
+            }
             let output = harness.step(.transferLeadership(to: nil))
             for case .transferStarted(let target) in output.logEvents {
                 targets.insert(target)

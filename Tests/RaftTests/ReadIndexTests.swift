@@ -95,10 +95,14 @@ struct ReadIndexTests {
     func followerForwardsWaitingReadsInOneRequest() throws {
         var harness = follower()
         let sent = harness.step(.readRequested(context: 1)).send
-        guard case .readIndex(let number)? = sent.first?.body else { return #expect(Bool(false), "no ReadIndex request was sent") }
+        guard case .readIndex(let number)? = sent.first?.body else {
+            return #expect(Bool(false), "no ReadIndex request was sent")
+        }
         #expect(sent.count == 1 && sent[0].to == 2)
         #expect(harness.step(.readRequested(context: 2)).send.isEmpty)
-        #expect(harness.receive(2, 1, .readIndexReply(context: 1, index: 9)).readsReleased.isEmpty, "the reply's number does not match the request")
+        #expect(
+            harness.receive(2, 1, .readIndexReply(context: 1, index: 9)).readsReleased.isEmpty,
+            "the reply's number does not match the request")
         let output = harness.receive(2, 1, .readIndexReply(context: number, index: 9))
         #expect(output.readsReleased.map(\.context) == [1] && output.readsReleased.map(\.index) == [9])
         #expect(output.sent(to: 2).count == 1, "the second read is forwarded now")

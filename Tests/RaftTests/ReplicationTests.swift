@@ -168,7 +168,8 @@ struct LeaderTests {
         #expect(sent == [2, 4, 8, 16, 32])
     }
 
-    @Test("Known Raft bug: an amnesiac voter. A follower that rejects entries it had acknowledged is probed again and not counted")
+    @Test(
+        "Known Raft bug: an amnesiac voter. A follower that rejects entries it had acknowledged is probed again and not counted")
     func followerThatLostEntriesIsReprobedAndNotCounted() {
         var harness = RaftHarness(voters: [1, 2, 3, 4, 5])
         harness.becomeLeader(with: [2, 3])
@@ -268,7 +269,9 @@ struct FollowerTests {
         #expect(harness.core.last == at(6, in: 2))
     }
 
-    @Test("Known Raft bug: commit index past the last index after compaction. It advances only as far as the logs are verified to match")
+    @Test(
+        "Known Raft bug: commit index past the last index after compaction. It advances only as far as the logs are verified to match"
+    )
     func commitIndexIsCappedAtVerifiedMatch() {
         var harness = RaftHarness(term: 2, commit: 3, log: TermRuns(compacted: at(3, in: 1)), applied: 3)
         let output = harness.receive(2, 2, .heartbeat(round: 1, commit: 9))
@@ -297,7 +300,8 @@ struct FollowerTests {
     @Test("Malformed messages do not cause a trap", arguments: 1...50 as ClosedRange<UInt64>)
     func malformedMessagesDoNotTrap(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
-        var harness = RaftHarness(voters: [1, 2, 3], term: 2, commit: 2, log: log([1, 1, 2, 2], compacted: at(1, in: 1)), applied: 1, seed: seed)
+        var harness = RaftHarness(
+            voters: [1, 2, 3], term: 2, commit: 2, log: log([1, 1, 2, 2], compacted: at(1, in: 1)), applied: 1, seed: seed)
         if seed % 2 == 0 { harness.becomeLeader() }
         for _ in 0..<300 {
             harness.step(.received(MessageFuzzer.message(&generator)), after: generator.next() % 40)
@@ -395,7 +399,9 @@ struct HeldEntriesTests {
             harness.receive(2, 1, .appendAccepted(matched: 2))
             harness.step(.held(2, from: 3))
             #expect(appends(harness.step(.tick, after: 110)).isEmpty)
-            let output = isByTime ? harness.receive(2, 1, .heartbeatReply(round: 1), after: 200) : harness.step(.sent(2, after: 1, upTo: 2))
+            let output =
+                isByTime
+                ? harness.receive(2, 1, .heartbeatReply(round: 1), after: 200) : harness.step(.sent(2, after: 1, upTo: 2))
             #expect(appends(output) == [3...4])
         }
     }

@@ -64,10 +64,13 @@ struct RestartTests {
 
     @Test("Configuration changes are restored from the log, including those already applied")
     func restartRestoresConfigurationFromLog() {
-        let changes: [(Index, ConfigurationChange)] = [(1, .addVoter(1)), (2, .addVoter(2)), (3, .addLearner(4)), (4, .addVoter(4))]
+        let changes: [(Index, ConfigurationChange)] = [
+            (1, .addVoter(1)), (2, .addVoter(2)), (3, .addLearner(4)), (4, .addVoter(4)),
+        ]
         let fresh = RaftHarness(voters: [], term: 1, commit: 3, log: log([1, 1, 1, 1]), changes: changes).core
         #expect(fresh.configuration == Configuration(voters: [1, 2, 4]))
-        let applied = RaftHarness(voters: [1, 2], learners: [4], term: 1, commit: 3, log: log([1, 1, 1, 1]), changes: changes, applied: 3)
+        let applied = RaftHarness(
+            voters: [1, 2], learners: [4], term: 1, commit: 3, log: log([1, 1, 1, 1]), changes: changes, applied: 3)
         #expect(applied.core.configuration == Configuration(voters: [1, 2, 4]))
     }
 }

@@ -21,7 +21,9 @@ extension SmallCluster {
         var next = member.applied.next
         while next <= index {
             guard let entry = member.disk.entry(next) else {
-                if next > member.disk.compacted.index { recordViolation("\(member.id) commits \(next), which is not on its disk") }
+                if next > member.disk.compacted.index {
+                    recordViolation("\(member.id) commits \(next), which is not on its disk")
+                }
                 next = next.next
                 continue
             }
@@ -48,13 +50,17 @@ extension SmallCluster {
                 while index > start {
                     if let mine = left.disk.entry(index), let theirs = right.disk.entry(index) {
                         if mine.position == theirs.position { mustBeEqual = true }
-                        if mustBeEqual, mine != theirs { return recordViolation("logs of \(left.id), \(right.id) differ at \(index)") }
+                        if mustBeEqual, mine != theirs {
+                            return recordViolation("logs of \(left.id), \(right.id) differ at \(index)")
+                        }
                     }
                     index = index.previous
                 }
             }
             guard let core = left.core, left.writes.isEmpty, left.written.isEmpty else { continue }
-            if left.disk.termRuns != core.log { recordViolation("\(left.id)'s disk has \(left.disk.termRuns), its core \(core.log)") }
+            if left.disk.termRuns != core.log {
+                recordViolation("\(left.id)'s disk has \(left.disk.termRuns), its core \(core.log)")
+            }
         }
     }
 

@@ -211,7 +211,8 @@ final class SmallCluster {
         }
         for member in output.needSnapshot {
             let term = members[slot].core?.term ?? 0
-            queue.add(.snapshotOfferArrives(from: id, incarnation: incarnation, term: term, to: member), at: now + 20 + delay(200))
+            queue.add(
+                .snapshotOfferArrives(from: id, incarnation: incarnation, term: term, to: member), at: now + 20 + delay(200))
         }
         if let position = output.installSnapshot, let configuration = offered[id] {
             queue.add(.install(id, incarnation: incarnation, position, configuration), at: now + delay(300))
@@ -220,7 +221,9 @@ final class SmallCluster {
     }
 
     private func release(_ context: UInt64, _ index: Index, _ slot: Int) {
-        guard let read = openReads.removeValue(forKey: context) else { return recordViolation("unknown read \(context) released") }
+        guard let read = openReads.removeValue(forKey: context) else {
+            return recordViolation("unknown read \(context) released")
+        }
         readsReleased += 1
         // The caller waits until `index` is applied and then reads the applied state.
         if checksSafety, max(index, members[slot].applied).value < UInt64(read.floor) {
@@ -239,7 +242,9 @@ final class SmallCluster {
         }
         if let index = batch.truncateFrom { member.disk.truncate(from: index) }
         for entry in batch.entries {
-            if entry.position.index != member.disk.last.index.next { recordViolation("\(member.id) leaves a gap at \(entry.position)") }
+            if entry.position.index != member.disk.last.index.next {
+                recordViolation("\(member.id) leaves a gap at \(entry.position)")
+            }
             member.disk.entries.append(entry)
         }
         member.written.append(batch)
@@ -355,7 +360,9 @@ final class SmallCluster {
     private func install(_ id: MemberID, _ incarnation: Int, _ position: LogPosition, _ configuration: Configuration) {
         guard isCurrent(id, incarnation) else { return }
         let slot = slot(id)
-        if members[slot].isFull { return queue.add(.install(id, incarnation: incarnation, position, configuration), at: now + 250) }
+        if members[slot].isFull {
+            return queue.add(.install(id, incarnation: incarnation, position, configuration), at: now + 250)
+        }
         while !members[slot].writes.isEmpty { writeOldest(slot) }
         members[slot].disk.compacted = position
         members[slot].disk.compactedConfiguration = configuration

@@ -24,7 +24,8 @@ struct SnapshotReceiverTests {
 
     @Test("Known Raft bug: a snapshot older than the log. It is dropped, and the member acknowledges its commit index")
     func staleSnapshotIsDroppedAndCommitIndexAcknowledged() {
-        var harness = RaftHarness(term: 3, commit: 60, log: log(Array(repeating: 3, count: 20), compacted: at(50, in: 2)), applied: 55)
+        var harness = RaftHarness(
+            term: 3, commit: 60, log: log(Array(repeating: 3, count: 20), compacted: at(50, in: 2)), applied: 55)
         let output = harness.step(offer(at(55, in: 3)))
         #expect(output.dropSnapshot == at(55, in: 3) && output.installSnapshot == nil)
         #expect(output.send.map(\.body) == [.appendAccepted(matched: 60)])
@@ -47,7 +48,9 @@ struct SnapshotReceiverTests {
         #expect(harness.core.last == at(3, in: 3))
     }
 
-    @Test("Known Raft bug: two snapshots in quick succession. The second is dropped until the first is installed, and a stale one is ignored")
+    @Test(
+        "Known Raft bug: two snapshots in quick succession. The second is dropped until the first is installed, and a stale one is ignored"
+    )
     func secondSnapshotIsDroppedDuringInstallation() {
         var harness = RaftHarness(term: 3)
         harness.step(offer(at(50, in: 3)))

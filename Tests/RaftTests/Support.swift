@@ -36,7 +36,8 @@ struct RaftHarness {
         settings: CoreSettings = CoreSettings(), seed: UInt64 = 7
     ) {
         core = RaftCore(
-            id: RaftHarness.id, settings: settings, hardState: HardState(term: Term(term), vote: vote, commit: Index(commit)), log: log,
+            id: RaftHarness.id, settings: settings, hardState: HardState(term: Term(term), vote: vote, commit: Index(commit)),
+            log: log,
             configuration: Configuration(voters: voters, learners: learners), changes: changes, applied: applied, now: 1000,
             seed: seed)
     }

@@ -1,12 +1,12 @@
+import Codec
 import Foundation
-import V2Store
 import Raft
 import Recovery
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// Everything that a server would serve from a directory, for comparison.
 private struct ServedState: Equatable {
@@ -75,9 +75,11 @@ struct CorruptionDetectionTests {
             }
             do {
                 let served = try ServedState(sample.path)
-                #expect(served == original, "seed \(seed), \(name), byte \(position), bit \(bit): undetected, but the state differs")
+                #expect(
+                    served == original, "seed \(seed), \(name), byte \(position), bit \(bit): undetected, but the state differs")
             } catch {
-                Issue.record("seed \(seed), \(name), byte \(position), bit \(bit): the check passed, but reading failed: \(error)")
+                Issue.record(
+                    "seed \(seed), \(name), byte \(position), bit \(bit): the check passed, but reading failed: \(error)")
             }
         }
         return detected

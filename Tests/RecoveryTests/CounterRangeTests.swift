@@ -1,6 +1,6 @@
+import MVCC
 import Raft
 import Recovery
-import MVCC
 import SQLite
 import Storage
 import Testing

@@ -1,12 +1,12 @@
+import Codec
 import Foundation
-import V2Store
 import Raft
 import Recovery
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// A query that never terminates. A file in which it replaces a table must be rejected before the query runs.
 private let endlessQuery = "WITH RECURSIVE r(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM r) SELECT x AS number FROM r"
@@ -42,7 +42,8 @@ struct HostileFileTests {
         arguments: [
             "UPDATE identity SET member_id = 'xyz'", "UPDATE identity SET member_id = ''",
             "UPDATE identity SET cluster_id = '-1'",
-            "DELETE FROM identity", "DELETE FROM hard_state", "UPDATE hard_state SET vote = 'zz'", "UPDATE hard_state SET vote = '1'",
+            "DELETE FROM identity", "DELETE FROM hard_state", "UPDATE hard_state SET vote = 'zz'",
+            "UPDATE hard_state SET vote = '1'",
             "UPDATE hard_state SET checksum = NULL", "UPDATE hard_state SET \"commit\" = -1",
             "UPDATE hard_state SET \"commit\" = 9223372036854775807", "UPDATE hard_state SET term = -5",
             "UPDATE hard_state SET term = 0", "UPDATE log SET \"index\" = -1 WHERE \"index\" = 7",
@@ -83,8 +84,10 @@ struct HostileFileTests {
             "UPDATE nodes SET created = -1", "UPDATE nodes SET modified = 9223372036854775807",
             "UPDATE nodes SET expiration = -9223372036854775808", "UPDATE nodes SET expiration = 9223372036854775807",
             "UPDATE nodes SET value = 'other'", "UPDATE nodes SET dir = 1", "UPDATE nodes SET dir = 0",
-            "INSERT INTO nodes VALUES ('', '', 1, '', 1, 1, NULL, NULL)", "INSERT INTO nodes VALUES ('x', 'y', 0, '', 1, 1, 1, NULL)",
-            "INSERT INTO nodes VALUES ('/', '/', 1, '', 1, 1, 1, NULL)", "INSERT INTO nodes VALUES ('/a/', '', 1, '', 1, 1, 1, NULL)",
+            "INSERT INTO nodes VALUES ('', '', 1, '', 1, 1, NULL, NULL)",
+            "INSERT INTO nodes VALUES ('x', 'y', 0, '', 1, 1, 1, NULL)",
+            "INSERT INTO nodes VALUES ('/', '/', 1, '', 1, 1, 1, NULL)",
+            "INSERT INTO nodes VALUES ('/a/', '', 1, '', 1, 1, 1, NULL)",
             "INSERT INTO nodes VALUES ('/no/such/parent', 'y', 0, 'v', 1, 1, NULL, NULL)", "DELETE FROM nodes WHERE parent = ''",
             "UPDATE events SET action = 77", "UPDATE events SET action = -1", "UPDATE events SET \"index\" = -\"index\"",
             "UPDATE events SET \"index\" = 9223372036854775807 WHERE \"index\" = 20", "DELETE FROM events WHERE \"index\" = 20",
@@ -191,7 +194,9 @@ struct HostileFileTests {
         }
     }
 
-    @Test("Symlinks, directories and FIFOs in place of database files are rejected", arguments: ["log.db", "tree.db", "log.db-wal", "tree.db-wal"])
+    @Test(
+        "Symlinks, directories and FIFOs in place of database files are rejected",
+        arguments: ["log.db", "tree.db", "log.db-wal", "tree.db-wal"])
     func nonRegularFilesAreRejected(name: String) throws {
         let files = FileManager.default
         for kind in 0..<4 {

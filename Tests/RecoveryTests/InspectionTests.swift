@@ -1,9 +1,9 @@
 import Foundation
-import V2Store
 import Raft
 import Recovery
 import Storage
 import Testing
+import V2Store
 
 @Suite("Inspecting a data directory")
 struct InspectionTests {

@@ -1,11 +1,11 @@
+import Codec
+import MVCC
 import Raft
 import Recovery
-import MVCC
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
@@ -28,7 +28,9 @@ private let history: [MVCCCommand] = [
 private func makeDirectory(_ path: String, _ stored: [MVCCCommand], unapplied: [MVCCCommand] = []) throws -> DataDirectory {
     let directory = DataDirectory(path: path)
     try FileOperations.makeDirectories(directory.member)
-    try LogStore.create(directory.log, identity: Identity(member: SampleDirectory.member, cluster: SampleDirectory.cluster, origin: "new cluster"))
+    try LogStore.create(
+        directory.log, identity: Identity(member: SampleDirectory.member, cluster: SampleDirectory.cluster, origin: "new cluster")
+    )
     var entries: [LogEntry] = []
     for command in stored + unapplied {
         let number = UInt64(entries.count + 1)
@@ -75,7 +77,8 @@ struct MVCCListingTests {
     @Test("A printable key is formatted as text, and every formatted key parses back")
     func keyFormatRoundTrips() {
         let cases: [([UInt8], String)] = [
-            (bytes("/a b/ü\\"), "/a b/ü\\"), ([0, 255], "X'00FF'"), ([0xc3], "X'C3'"), (bytes("a\n"), "X'610A'"), (bytes("\u{9b}"), "X'C29B'"),
+            (bytes("/a b/ü\\"), "/a b/ü\\"), ([0, 255], "X'00FF'"), ([0xc3], "X'C3'"), (bytes("a\n"), "X'610A'"),
+            (bytes("\u{9b}"), "X'C29B'"),
             (bytes("X'61'"), "X'5827363127'"), (bytes("X'"), "X'"), (bytes("X'6'"), "X'6'"), (bytes("X'+1'"), "X'+1'"),
         ]
         for (key, text) in cases {
@@ -103,7 +106,10 @@ struct MVCCCorruptionDetectionTests {
         ("UPDATE newest SET change = 1 WHERE change = 2", "1 keys in newest do not match"),
         ("DELETE FROM deleted", "2 changes belong to keys that are neither"),
         ("UPDATE deleted SET change = 5", "1 keys in deleted have no deletion"),
-        ("UPDATE revisions SET version = 0 WHERE change = 1; INSERT INTO deleted VALUES (x'61', 1)", "1 keys are both live and deleted"),
+        (
+            "UPDATE revisions SET version = 0 WHERE change = 1; INSERT INTO deleted VALUES (x'61', 1)",
+            "1 keys are both live and deleted"
+        ),
         ("DELETE FROM leases WHERE id = 8", "table state, checksum"),
         ("UPDATE leases SET seconds = 61 WHERE id = 7", "table state, checksum"),
         ("DELETE FROM leases WHERE id = 7; UPDATE state SET checksum = NULL", "1 keys have a lease that does not exist"),
@@ -126,7 +132,8 @@ struct MVCCCorruptionDetectionTests {
         let directory = try makeDirectory(scratch("d"), history)
         let (backup, snapshot) = (scratch("backup"), scratch("snapshot"))
         _ = try Backup.make(of: directory.path, to: backup)
-        _ = try SnapshotFile.make(stateDatabase: directory.stateDatabase, log: directory.log, cluster: SampleDirectory.cluster, to: snapshot)
+        _ = try SnapshotFile.make(
+            stateDatabase: directory.stateDatabase, log: directory.log, cluster: SampleDirectory.cluster, to: snapshot)
         try edit(directory.stateDatabase, as: .stateWriter, sql)
         for file in [backup, snapshot] { try edit(file, as: .scratch, sql) }
         let messages: [String] = [
@@ -160,7 +167,9 @@ struct MVCCCorruptionDetectionTests {
         let tree = try StateWriter(directory.stateDatabase, historyEvents: 1000)
         var slices = 0
         repeat {
-            _ = try SnapshotFile.make(stateDatabase: directory.stateDatabase, log: directory.log, cluster: SampleDirectory.cluster, to: scratch("snapshot"))
+            _ = try SnapshotFile.make(
+                stateDatabase: directory.stateDatabase, log: directory.log, cluster: SampleDirectory.cluster,
+                to: scratch("snapshot"))
             _ = try SnapshotFile.verify(scratch("snapshot"), cluster: SampleDirectory.cluster)
             slices += 1
         } while try tree.compactStep(maxChanges: 1)

@@ -1,7 +1,7 @@
-import Raft
-import MVCC
-import Storage
 import Codec
+import MVCC
+import Raft
+import Storage
 
 /// Builds the data directory of member 1 from a list of entries.
 struct MemberFixture {

@@ -1,10 +1,10 @@
 import Foundation
-import V2Store
 import Raft
 import Recovery
 import SQLite
 import Storage
 import Testing
+import V2Store
 
 @Suite("Backup, restore, replay and offline compaction")
 struct OfflineRebuildTests {
@@ -69,7 +69,8 @@ struct OfflineRebuildTests {
         // Bytes 18 and 19 are 1 if the file is not in WAL mode (sqlite.org/fileformat2.html#the_database_header).
         #expect(try #require(FileManager.default.contents(atPath: scratch("b")))[18...19] == Data([1, 1]))
         let hot = try BackupFile.make(
-            stateDatabase: sample.directory.stateDatabase, identity: Identity(member: manifest.member, cluster: manifest.cluster, origin: ""),
+            stateDatabase: sample.directory.stateDatabase,
+            identity: Identity(member: manifest.member, cluster: manifest.cluster, origin: ""),
             to: scratch("hot"))
         #expect(hot.applied.index == 260)
         #expect(try #require(FileManager.default.contents(atPath: scratch("hot")))[18...19] == Data([1, 1]))
@@ -95,11 +96,13 @@ struct OfflineRebuildTests {
         #expect(server.applier.tree.index == sample.model.index)
         #expect(server.applier.members.map(\.id) == [report.identity.member])
         #expect(server.applier.members.map(\.peerURLs) == [["http://10.0.0.1:2380"]])
-        guard case .cleared = try server.applier.searchHistory(of: TreePath("/a"), recursive: true, since: sample.model.index) else {
+        guard case .cleared = try server.applier.searchHistory(of: TreePath("/a"), recursive: true, since: sample.model.index)
+        else {
             Issue.record("a watcher of the old cluster must get an index-cleared error")
             return
         }
-        guard case .nothing = try server.applier.searchHistory(of: TreePath("/a"), recursive: true, since: sample.model.index + 1) else {
+        guard case .nothing = try server.applier.searchHistory(of: TreePath("/a"), recursive: true, since: sample.model.index + 1)
+        else {
             Issue.record("a watch at the next index must wait")
             return
         }

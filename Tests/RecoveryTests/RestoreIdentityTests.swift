@@ -1,8 +1,8 @@
+import Codec
+import MVCC
 import Raft
 import Recovery
-import MVCC
 import Testing
-import Codec
 
 @Suite("Restored members form one cluster only when their states are equal")
 struct RestoreIdentityTests {

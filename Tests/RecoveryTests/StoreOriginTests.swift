@@ -1,11 +1,11 @@
+import Codec
+import MVCC
 import Raft
 import Recovery
-import MVCC
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 /// Compares the on-disk store with the in-memory model, for every way of creating a store.
 @Suite("MVCC history of new, imported, restored and rebuilt stores")
@@ -94,7 +94,8 @@ struct StoreOriginTests {
             return new.stateDatabase
         case .snapshot:
             let (file, cluster) = (scratch("snapshot"), MemberFixture.identity.cluster)
-            _ = try SnapshotFile.make(stateDatabase: source.directory.stateDatabase, log: source.directory.log, cluster: cluster, to: file)
+            _ = try SnapshotFile.make(
+                stateDatabase: source.directory.stateDatabase, log: source.directory.log, cluster: cluster, to: file)
             _ = try SnapshotFile.verify(file, cluster: cluster)
             try FileOperations.makeDirectories(new.member)
             try SnapshotInstall.stage(file, in: new)

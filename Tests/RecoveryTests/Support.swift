@@ -1,10 +1,10 @@
+import Codec
 import Foundation
-import V2Store
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// A temporary directory for one test, removed when the test ends.
 final class TestDirectory {

@@ -1,8 +1,8 @@
+import Codec
 import Raft
 import Recovery
 import Storage
 import Testing
-import Codec
 
 private typealias Fixture = MemberFixture
 

@@ -1,11 +1,12 @@
+import Codec
 import Raft
 import ReplicaCore
 import Testing
-import Codec
 
 @Suite("ReplicaMachine under crashes and message loss")
 struct ChaosTests {
-    @Test("Each proposal is applied at most once, exactly once if its member stays up, and all members converge", arguments: 1...60)
+    @Test(
+        "Each proposal is applied at most once, exactly once if its member stays up, and all members converge", arguments: 1...60)
     func proposalsApplyAtMostOnceAndMembersConverge(seed: UInt64) {
         let size = UInt64([1, 2, 3, 3, 5][Int(seed % 5)])
         var settings = ReplicaSettings()
@@ -87,7 +88,9 @@ struct ChaosTests {
                 continue
             }
             cluster.handle(slot, .proposed([MembershipCodec.encode(change, time: 1, request: request)]))
-            if cluster.generator.next() % 20 == 0, let leader = cluster.leader { cluster.handle(leader, .transferLeadership(nil)) }
+            if cluster.generator.next() % 20 == 0, let leader = cluster.leader {
+                cluster.handle(leader, .transferLeadership(nil))
+            }
         }
         cluster.isLossy = false
         let all = 1001...request

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// A member whose disk writes complete when the test decides.
 struct SimulatedMember {
@@ -76,7 +76,10 @@ struct Cluster {
     }
 
     /// Creates `size` initial members, and `joiners` further processes with an empty log.
-    init(_ size: UInt64, joiners: UInt64 = 0, seed: UInt64 = 1, settings: ReplicaSettings = ReplicaSettings(), retainedEntries: UInt64 = 5000) {
+    init(
+        _ size: UInt64, joiners: UInt64 = 0, seed: UInt64 = 1, settings: ReplicaSettings = ReplicaSettings(),
+        retainedEntries: UInt64 = 5000
+    ) {
         generator = SeededGenerator(seed: seed)
         self.settings = settings
         self.retainedEntries = retainedEntries
@@ -101,7 +104,8 @@ struct Cluster {
         core: RaftCore(
             id: MemberID(99), hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: []), changes: [],
             applied: 0, now: 0, seed: 0),
-        policy: LogCompactionPolicy(entriesPerCompaction: 1, compactedIndex: 0, durable: 0), members: [], applied: .origin, incarnation: 1)
+        policy: LogCompactionPolicy(entriesPerCompaction: 1, compactedIndex: 0, durable: 0), members: [], applied: .origin,
+        incarnation: 1)
 
     /// Starts a member from its persisted state.
     mutating func boot(_ slot: Int) {
@@ -115,7 +119,8 @@ struct Cluster {
         member.machine = ReplicaMachine(
             core: core,
             policy: LogCompactionPolicy(
-                entriesPerCompaction: max(retainedEntries / 2, 1), retainedEntries: retainedEntries, compactedIndex: member.compacted.index, durable: member.applied.index),
+                entriesPerCompaction: max(retainedEntries / 2, 1), retainedEntries: retainedEntries,
+                compactedIndex: member.compacted.index, durable: member.applied.index),
             members: member.members, applied: member.applied, incarnation: member.incarnation, settings: settings)
         member.pendingWrites = []
         member.installing = nil
@@ -200,10 +205,14 @@ struct Cluster {
             members[slot].log.removeAll { $0.index >= first }
         }
         for entry in write.entries {
-            if entry.index != members[slot].last.index.next { recordViolation("member \(members[slot].id): a gap at \(entry.index)") }
+            if entry.index != members[slot].last.index.next {
+                recordViolation("member \(members[slot].id): a gap at \(entry.index)")
+            }
             members[slot].log.append(entry)
         }
-        if write.durableIsCommitted, let last = write.entries.last { members[slot].committed = max(members[slot].committed, last.index) }
+        if write.durableIsCommitted, let last = write.entries.last {
+            members[slot].committed = max(members[slot].committed, last.index)
+        }
         for message in write.sendAfter { send(message) }
         handle(slot, .persisted(write.ticket))
         if members[slot].pendingWrites.isEmpty, let snapshot = members[slot].installing { install(slot, snapshot) }
@@ -228,8 +237,12 @@ struct Cluster {
         var requests: [UInt64] = []
         var changed = false
         let start = members[slot].applied
-        while members[slot].applied.index < members[slot].committed, let entry = members[slot].entry(at: members[slot].applied.index.next) {
-            if let known = committed[entry.index], known != entry { recordViolation("two entries are committed at \(entry.index)") }
+        while members[slot].applied.index < members[slot].committed,
+            let entry = members[slot].entry(at: members[slot].applied.index.next)
+        {
+            if let known = committed[entry.index], known != entry {
+                recordViolation("two entries are committed at \(entry.index)")
+            }
             committed[entry.index] = entry
             members[slot].applied = entry.position
             let request = entry.payload.request
@@ -241,7 +254,9 @@ struct Cluster {
             guard let change = MembershipCodec.decode(entry.payload) else { continue }
             if let rejection = MembershipRules.rejection(of: change, in: members[slot].members) {
                 members[slot].membershipErrors[request] = rejection
-                if entry.payload.configurationChange != nil { recordViolation("a rejected change has altered the Raft configuration: \(change)") }
+                if entry.payload.configurationChange != nil {
+                    recordViolation("a rejected change has altered the Raft configuration: \(change)")
+                }
             } else if !MembershipCodec.isVoid(entry.payload) {
                 members[slot].members = MembershipRules.applying(change, to: members[slot].members)
                 changed = true
@@ -285,7 +300,9 @@ struct Cluster {
     /// occasionally at random.
     mutating func step() {
         let busy = members.indices.filter { members[$0].isUp && !members[$0].pendingWrites.isEmpty }
-        let lagging = members.indices.filter { members[$0].isUp && members[$0].applied.index < min(members[$0].committed, members[$0].last.index) }
+        let lagging = members.indices.filter {
+            members[$0].isUp && members[$0].applied.index < min(members[$0].committed, members[$0].last.index)
+        }
         let choices = network.count + busy.count + lagging.count
         guard choices > 0 else { return passTime() }
         if generator.next() % 64 == 0 { return passTime() }
@@ -342,7 +359,8 @@ struct Cluster {
             let core = cluster.members[leader].machine.core
             guard let noOpIndex = cluster.members[leader].machine.noOpIndex else { return false }
             return cluster.members.allSatisfy {
-                !$0.isUp || !core.configuration.contains($0.id) || ($0.machine.core.leader == core.id && $0.applied.index >= noOpIndex)
+                !$0.isUp || !core.configuration.contains($0.id)
+                    || ($0.machine.core.leader == core.id && $0.applied.index >= noOpIndex)
             }
         }
         #expect(isElected, "no leader was elected")

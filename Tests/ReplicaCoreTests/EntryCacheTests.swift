@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import TestSupport
 import Testing
-import Codec
 
 @testable import ReplicaCore
 
@@ -77,7 +77,8 @@ struct EntryCacheTests {
             guard last > 0 else { continue }
             let from = 1 + generator.next() % last
             let count = 1 + generator.next() % 10
-            let expected = Index(from) >= cache.first && from + count - 1 <= last ? (from..<(from + count)).map { model[$0] ?? 0 } : nil
+            let expected =
+                Index(from) >= cache.first && from + count - 1 <= last ? (from..<(from + count)).map { model[$0] ?? 0 } : nil
             #expect(Self.requests(cache.payloads(from: Index(from), count: Int(count))) == expected, "seed \(seed), step \(step)")
         }
     }
@@ -96,7 +97,9 @@ struct EntryCacheTests {
         var all: [EntryPayload] = []
         var counts: [Int] = []
         for chunk in chunks {
-            guard case .raft(let message, let payloads) = chunk, case .append(let previous, let entries, let commit) = message.body else {
+            guard case .raft(let message, let payloads) = chunk,
+                case .append(let previous, let entries, let commit) = message.body
+            else {
                 Issue.record("not an append")
                 return
             }
@@ -112,7 +115,9 @@ struct EntryCacheTests {
 
 @Suite("ReplicaMachine in a cluster: reads, membership, snapshots and compaction")
 struct ReplicaClusterTests {
-    @Test("Linearizable reads are released on every member once their index is applied, and survive a leader change", arguments: 1...10)
+    @Test(
+        "Linearizable reads are released on every member once their index is applied, and survive a leader change",
+        arguments: 1...10)
     func readsAreReleasedAfterApplyAndSurviveLeaderChange(seed: UInt64) {
         var cluster = Cluster(3, seed: seed)
         cluster.handle(2, .readRequested(99))
@@ -123,7 +128,10 @@ struct ReplicaClusterTests {
         #expect(cluster.run { $0.isApplied([1], on: [leader]) })
         for slot in 0..<3 { for number: UInt64 in 1...5 { cluster.handle(slot, .readRequested(number)) } }
         cluster.handle(1, .readsAbandoned([3]))
-        #expect(cluster.run { $0.members.allSatisfy { $0.released.count { $0.number <= 5 } >= 4 } && $0.members[2].released.count == 6 })
+        #expect(
+            cluster.run {
+                $0.members.allSatisfy { $0.released.count { $0.number <= 5 } >= 4 } && $0.members[2].released.count == 6
+            })
         for slot in 0..<3 {
             let member = cluster.members[slot]
             #expect(member.released.allSatisfy { $0.index <= member.applied.index })
@@ -164,7 +172,8 @@ struct ReplicaClusterTests {
         var other = Cluster.member(5)
         other.peerURLs = Cluster.member(4).peerURLs
         let changes: [MembershipChange] = [
-            .add(Cluster.member(4)), .add(other), .remove(MemberID(9)), .remove(MemberID(4)), .add(Cluster.member(4)), .add(other),
+            .add(Cluster.member(4)), .add(other), .remove(MemberID(9)), .remove(MemberID(4)), .add(Cluster.member(4)),
+            .add(other),
         ]
         for (number, change) in changes.enumerated() {
             cluster.handle(follower, .proposed([MembershipCodec.encode(change, time: 1, request: UInt64(number) + 1)]))
@@ -210,7 +219,9 @@ struct ReplicaClusterTests {
         policy.recordStateDurable(upTo: 2000)
         // Acknowledgements are 20 s apart, so a fixed deadline would have expired at the second one.
         for step: UInt64 in 1...20 {
-            #expect(policy.nextCompaction(committed: 2000, at: step * 20_000, matched: [slow: Index(step * 50)]) == nil, "step \(step)")
+            #expect(
+                policy.nextCompaction(committed: 2000, at: step * 20_000, matched: [slow: Index(step * 50)]) == nil,
+                "step \(step)")
         }
         #expect(policy.nextCompaction(committed: 2000, at: 430_000, matched: [slow: 1000]) == 1980, "30 s without progress")
 
@@ -218,10 +229,14 @@ struct ReplicaClusterTests {
         policy.snapshotFinished(to: slow, succeeded: true, at: 500_000)
         policy.recordStateDurable(upTo: 4000)
         #expect(policy.nextCompaction(committed: 4000, at: 500_001, matched: [slow: 3979]) == nil)
-        #expect(policy.nextCompaction(committed: 4000, at: 500_002, matched: [slow: 3980]) == 3980, "the member needs none of these entries")
+        #expect(
+            policy.nextCompaction(committed: 4000, at: 500_002, matched: [slow: 3980]) == 3980,
+            "the member needs none of these entries")
     }
 
-    @Test("A snapshot that outlasts the initial pin limit succeeds once the limit has grown", arguments: [500, 3000, 29_000, 32_000])
+    @Test(
+        "A snapshot that outlasts the initial pin limit succeeds once the limit has grown",
+        arguments: [500, 3000, 29_000, 32_000])
     func slowSnapshotEventuallyFitsGrowingPinLimit(entriesDuringTransfer: UInt64) {
         let slow = MemberID(2)
         var policy = LogCompactionPolicy(entriesPerCompaction: 100, retainedEntries: 20, compactedIndex: 0, durable: 0)
@@ -235,7 +250,9 @@ struct ReplicaClusterTests {
                 for _ in 0..<entriesDuringTransfer {
                     (end, now) = (end + 1, now + 10)
                     policy.recordStateDurable(upTo: Index(end))
-                    if let target = policy.nextCompaction(committed: Index(end), at: now, matched: [slow: 0]) { compacted = target }
+                    if let target = policy.nextCompaction(committed: Index(end), at: now, matched: [slow: 0]) {
+                        compacted = target
+                    }
                 }
                 policy.snapshotFinished(to: slow, succeeded: true, at: now)
                 if compacted <= position { return true }
@@ -248,7 +265,8 @@ struct ReplicaClusterTests {
     @Test("Fewer entries are retained when they are large")
     func fewerLargeEntriesAreRetained() {
         var policy = LogCompactionPolicy(
-            entriesPerCompaction: 100_000, bytesPerCompaction: 256 << 20, retainedEntries: 5000, retainedBytes: 64 << 20, compactedIndex: 0, durable: 0)
+            entriesPerCompaction: 100_000, bytesPerCompaction: 256 << 20, retainedEntries: 5000, retainedBytes: 64 << 20,
+            compactedIndex: 0, durable: 0)
         var compacted: UInt64 = 0
         for index: UInt64 in 1...2000 {
             policy.recordAppend(bytes: 1 << 20, upTo: Index(index))
@@ -265,7 +283,8 @@ struct ReplicaClusterTests {
     @Test("The log size at startup counts, and is compacted once enough new bytes follow it")
     func initialLogSizeCountsTowardsCompaction() {
         var policy = LogCompactionPolicy(
-            entriesPerCompaction: 100_000, bytesPerCompaction: 256 << 20, retainedBytes: 64 << 20, compactedIndex: 10, durable: 300, last: 310,
+            entriesPerCompaction: 100_000, bytesPerCompaction: 256 << 20, retainedBytes: 64 << 20, compactedIndex: 10,
+            durable: 300, last: 310,
             bytes: 300 << 20)
         #expect(policy.nextCompaction(committed: 310, at: 0) == nil)
         for index: UInt64 in 311...373 { policy.recordAppend(bytes: 1 << 20, upTo: Index(index)) }

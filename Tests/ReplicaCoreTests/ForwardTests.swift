@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import ReplicaCore
 import Testing
-import Codec
 
 @Suite("Proposal forwarding")
 struct ForwardTests {
@@ -26,13 +26,16 @@ struct ForwardTests {
         settings.minForwardBytesPerMillisecond = 1000
         for (bytes, wait) in [(100, 200), (10_000_000, 10_000)] as [(Int, UInt64)] {
             var core = RaftCore(
-                id: MemberID(1), hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: [MemberID(1), MemberID(2)]),
+                id: MemberID(1), hardState: HardState(), log: TermRuns(),
+                configuration: Configuration(voters: [MemberID(1), MemberID(2)]),
                 changes: [], applied: 0, now: 0, seed: 1)
             var output = CoreOutput()
             core.step(
-                .received(Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: 1, commit: 0))), at: 0, into: &output)
+                .received(Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: 1, commit: 0))), at: 0,
+                into: &output)
             var machine = ReplicaMachine(
-                core: core, policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [], applied: .origin, incarnation: 1,
+                core: core, policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [],
+                applied: .origin, incarnation: 1,
                 settings: settings)
             var times: [UInt64] = []
             func deliver(_ event: ReplicaEvent, at time: UInt64) {
@@ -48,7 +51,11 @@ struct ForwardTests {
             }
             #expect(times == [10], "\(bytes) bytes")
             deliver(.linkLost(MemberID(2)), at: wait)
-            deliver(.received(.raft(Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: 1, commit: 0)), payloads: [])), at: wait + 60)
+            deliver(
+                .received(
+                    .raft(
+                        Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: 1, commit: 0)), payloads: [])
+                ), at: wait + 60)
             deliver(.tick, at: wait + 60)
             #expect(times == [10, wait + 60], "\(bytes) bytes")
         }
@@ -82,7 +89,10 @@ struct ForwardTests {
             {
                 for _ in 0..<50_000 {
                     cluster.step()
-                    if cluster.members[follower].pendingWrites.contains(where: { $0.entries.contains { $0.payload.request == 1 } }) { return 1 }
+                    if cluster.members[follower].pendingWrites.contains(where: { $0.entries.contains { $0.payload.request == 1 } }
+                    ) {
+                        return 1
+                    }
                     if cluster.network.contains(where: { if case .message(.forward) = $0 { true } else { false } }) { return 2 }
                 }
                 return nil as Int?
@@ -122,7 +132,9 @@ struct ForwardTests {
         cluster.handle(leader, .proposed([Cluster.set(1)]))
         while !cluster.members[leader].pendingWrites.isEmpty { cluster.persist(leader) }
         for message in cluster.network {
-            if case .message(let packet) = message, packet.to == cluster.members[witness].id { cluster.handle(witness, .received(packet)) }
+            if case .message(let packet) = message, packet.to == cluster.members[witness].id {
+                cluster.handle(witness, .received(packet))
+            }
         }
         while !cluster.members[witness].pendingWrites.isEmpty { cluster.persist(witness) }
         cluster.network = []
@@ -297,7 +309,8 @@ struct ForwardTests {
             .raft(
                 Message(
                     from: peer, to: core.id, term: Term(core.term.value + 1),
-                    body: .append(previous: LogPosition(index: Index(previous), term: 1), entries: entries, commit: 5)), payloads: payloads)
+                    body: .append(previous: LogPosition(index: Index(previous), term: 1), entries: entries, commit: 5)),
+                payloads: payloads)
         }
         for message: PeerMessage in [
             .forward(from: MemberID(55), to: core.id, term: core.term, number: first, payloads: payloads),
@@ -331,7 +344,8 @@ struct ForwardTests {
         }
         let undecodable = [
             keys { $0.kind = 9 }, keys { $0.version = 2 }, keys { $0.operation = 99 }, keys { $0.options = [64] },
-            change { $0.version = 2 }, change { $0.operation = 99 }, change { $0.path = Array("/0".utf8) }, change { $0.path = [] },
+            change { $0.version = 2 }, change { $0.operation = 99 }, change { $0.path = Array("/0".utf8) },
+            change { $0.path = [] },
             change { $0.value += Array("\nweight 3".utf8) },
         ]
         for payload in undecodable { #expect(CommandCodec.decode(payload) == nil && MembershipCodec.decode(payload) == nil) }
@@ -342,7 +356,10 @@ struct ForwardTests {
         ]
         let number: UInt64 = 7 << 24 | 1
         cluster.handle(
-            leader, .received(.forward(from: peer, to: core.id, term: core.term, number: number, payloads: undecodable + long + [Cluster.set(79)])))
+            leader,
+            .received(
+                .forward(
+                    from: peer, to: core.id, term: core.term, number: number, payloads: undecodable + long + [Cluster.set(79)])))
         let isAcknowledged = cluster.network.contains { packet in
             if case .message(.forwarded(_, peer, _, number)) = packet { true } else { false }
         }

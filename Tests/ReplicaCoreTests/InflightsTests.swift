@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import Testing
-import Codec
 
 @testable import ReplicaCore
 
@@ -28,10 +28,12 @@ struct InflightsTests {
 
         init() {
             let core = RaftCore(
-                id: id, hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: [id, peer]), changes: [], applied: 0,
+                id: id, hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: [id, peer]), changes: [],
+                applied: 0,
                 now: 1000, seed: 1)
             machine = ReplicaMachine(
-                core: core, policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [], applied: .origin, incarnation: 1,
+                core: core, policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [],
+                applied: .origin, incarnation: 1,
                 settings: settings)
             now = core.wakeUp ?? 0
             handle(.tick)

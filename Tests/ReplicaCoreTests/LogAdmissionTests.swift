@@ -1,9 +1,9 @@
-import V2Store
+import Codec
+import MVCC
 import Raft
 import ReplicaCore
-import MVCC
 import Testing
-import Codec
+import V2Store
 
 @Suite("Entries that must not reach the log")
 struct LogAdmissionTests {

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// Drives the `ReplicaMachine` of a single voter. The test completes its disk writes.
 struct ReplicaHarness {
@@ -12,14 +12,19 @@ struct ReplicaHarness {
 
     static let id = MemberID(0xab)
 
-    init(policy: LogCompactionPolicy, hardState: HardState = HardState(), last: LogPosition = .origin, applied: LogPosition = .origin) {
+    init(
+        policy: LogCompactionPolicy, hardState: HardState = HardState(), last: LogPosition = .origin,
+        applied: LogPosition = .origin
+    ) {
         var log = TermRuns()
         log.append(count: last.index.value, term: last.term)
         machine = ReplicaMachine(
             core: RaftCore(
-                id: ReplicaHarness.id, hardState: hardState, log: log, configuration: Configuration(voters: [ReplicaHarness.id]), changes: [],
+                id: ReplicaHarness.id, hardState: hardState, log: log, configuration: Configuration(voters: [ReplicaHarness.id]),
+                changes: [],
                 applied: applied.index, now: 0, seed: 1),
-            policy: policy, members: [Member(id: ReplicaHarness.id, peerURLs: ["http://h:2380"])], applied: applied, incarnation: 1)
+            policy: policy, members: [Member(id: ReplicaHarness.id, peerURLs: ["http://h:2380"])], applied: applied,
+            incarnation: 1)
     }
 
     mutating func handle(_ event: ReplicaEvent) -> ReplicaEffects {
@@ -29,7 +34,9 @@ struct ReplicaHarness {
     }
 
     /// Returns an elected leader whose no-op entry is durable.
-    static func leader(policy: LogCompactionPolicy = LogCompactionPolicy(entriesPerCompaction: 100, compactedIndex: 0, durable: 0)) -> ReplicaHarness {
+    static func leader(
+        policy: LogCompactionPolicy = LogCompactionPolicy(entriesPerCompaction: 100, compactedIndex: 0, durable: 0)
+    ) -> ReplicaHarness {
         var harness = ReplicaHarness(policy: policy)
         for request in harness.handle(.started).persist {
             for next in harness.handle(.persisted(request.ticket)).persist { _ = harness.handle(.persisted(next.ticket)) }
@@ -55,7 +62,9 @@ struct LogCompactionPolicyTests {
     private static func policy(
         entries: UInt64 = 100, bytes: Int = 1 << 30, retained: UInt64 = 20, compactedIndex: Index = 0, durable: Index = 0
     ) -> LogCompactionPolicy {
-        LogCompactionPolicy(entriesPerCompaction: entries, bytesPerCompaction: bytes, retainedEntries: retained, compactedIndex: compactedIndex, durable: durable)
+        LogCompactionPolicy(
+            entriesPerCompaction: entries, bytesPerCompaction: bytes, retainedEntries: retained, compactedIndex: compactedIndex,
+            durable: durable)
     }
 
     @Test("Compaction waits for the state to be durable, which is requested only once")
@@ -123,7 +132,8 @@ struct LogCompactionPolicyTests {
 
     @Test("On a small disk the log is compacted at the size that the free space allows, and retains half of that")
     func logIsCompactedAtSizeAllowedByFreeSpace() {
-        var harness = ReplicaHarness.leader(policy: LogCompactionPolicy(entriesPerCompaction: 100_000, compactedIndex: 0, durable: 0))
+        var harness = ReplicaHarness.leader(
+            policy: LogCompactionPolicy(entriesPerCompaction: 100_000, compactedIndex: 0, durable: 0))
         for _ in 1...8 {
             _ = harness.write(1)
             _ = harness.handle(.logGrew(bytes: 1 << 20))
@@ -146,7 +156,8 @@ struct LogCompactionPolicyTests {
     @Test("After a restart, the policy resumes from the compacted index")
     func restartResumesFromCompactedIndex() {
         var harness = ReplicaHarness(
-            policy: Self.policy(compactedIndex: 500, durable: 600), hardState: HardState(term: 1, vote: ReplicaHarness.id, commit: 600),
+            policy: Self.policy(compactedIndex: 500, durable: 600),
+            hardState: HardState(term: 1, vote: ReplicaHarness.id, commit: 600),
             last: LogPosition(index: 619, term: 1), applied: LogPosition(index: 600, term: 1))
         #expect(harness.handle(.stateDurable(619)).compactLog == nil)
         for request in harness.handle(.started).persist {

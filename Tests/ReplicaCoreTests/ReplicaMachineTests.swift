@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import Testing
-import Codec
+import V2Store
 
 @Suite("ReplicaMachine with a single voter")
 struct ReplicaMachineTests {
@@ -31,7 +31,8 @@ struct ReplicaMachineTests {
     @Test("Proposals get consecutive indexes, with one persist request per batch")
     func proposalsGetConsecutiveIndexesInOnePersistRequest() throws {
         var harness = ReplicaHarness.leader()
-        let effects = harness.handle(.proposed([ReplicaHarness.payload(7), ReplicaHarness.payload(8), ReplicaHarness.payload(9)]))
+        let effects = harness.handle(
+            .proposed([ReplicaHarness.payload(7), ReplicaHarness.payload(8), ReplicaHarness.payload(9)]))
         #expect(effects.persist.count == 1)
         let request = try #require(effects.persist.first)
         #expect(request.hardState == nil)
@@ -66,7 +67,8 @@ struct ReplicaMachineTests {
     @Test("After a restart, entries of an earlier term commit with the no-op entry of the new term")
     func restartCommitsOldEntriesWithNewNoOp() throws {
         var harness = ReplicaHarness(
-            policy: Self.policy, hardState: HardState(term: 3, vote: ReplicaHarness.id, commit: 5), last: LogPosition(index: 9, term: 3),
+            policy: Self.policy, hardState: HardState(term: 3, vote: ReplicaHarness.id, commit: 5),
+            last: LogPosition(index: 9, term: 3),
             applied: LogPosition(index: 5, term: 3))
         let vote = try #require(harness.handle(.started).persist.first)
         #expect(vote.entries.isEmpty)

@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import Testing
-import Codec
+import V2Store
 
 @Suite("State comparison between members")
 struct StateComparisonTests {

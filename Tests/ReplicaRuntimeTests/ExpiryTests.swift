@@ -1,11 +1,11 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaRuntime
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("Expiration by the leader's clock")
 struct ExpiryTests {

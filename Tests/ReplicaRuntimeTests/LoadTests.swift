@@ -1,4 +1,4 @@
-import V2Store
+import Codec
 import NIOCore
 import Raft
 import ReplicaRuntime
@@ -6,7 +6,7 @@ import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("A replica under load")
 struct LoadTests {

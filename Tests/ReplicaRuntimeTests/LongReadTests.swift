@@ -1,12 +1,12 @@
+import Codec
 import Glibc
-import V2Store
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("Long reads off the apply thread")
 struct LongReadTests {
@@ -56,7 +56,9 @@ struct LongReadTests {
         guard case .found(.directory(_, let small)) = await host.read("/small").outcome else { throw TestReplica.Unexpected() }
         #expect(small.count == 1)
         // A missing key is reported as such, even next to a large directory.
-        guard case .refused(.keyNotFound("/bog")) = await host.read("/bog", recursive: true).outcome else { throw TestReplica.Unexpected() }
+        guard case .refused(.keyNotFound("/bog")) = await host.read("/bog", recursive: true).outcome else {
+            throw TestReplica.Unexpected()
+        }
         #expect(FileOperations.names(in: path + "/member/transfer").isEmpty)
         try await host.stop()
     }
@@ -105,7 +107,9 @@ struct LongReadTests {
         let responses = Shared(0)
         try await host.onLoop {
             for _ in 0..<20 {
-                host.service.read("/big", recursive: true, quorum: false, encoder: TestEncoding()) { _ in responses.change { $0 += 1 } }
+                host.service.read("/big", recursive: true, quorum: false, encoder: TestEncoding()) { _ in
+                    responses.change { $0 += 1 }
+                }
             }
         }
         try await host.stop()
@@ -132,7 +136,9 @@ struct LongReadTests {
         // No event is found, so the watch waits. Events that occur during the scan must not be lost.
         let sinks = try await host.onLoop { [5, 6, 7].map { _ in Sink() } }
         for sink in sinks {
-            sink.token = try await host.onLoop { host.service.watch("/next", recursive: false, isStream: true, since: 2, sink: sink) }
+            sink.token = try await host.onLoop {
+                host.service.watch("/next", recursive: false, isStream: true, since: 2, sink: sink)
+            }
         }
         var indexes: [UInt64] = []
         for number in 0..<20 { indexes.append(try await host.write(.set, "/next", "\(number)").index) }
@@ -142,7 +148,9 @@ struct LongReadTests {
         for sink in sinks {
             try await eventually { !sink.events.isEmpty }
             let received = sink.events.map(\.index)
-            #expect(received == Array(indexes.suffix(received.count)) || received.count == 1 && indexes.contains(received[0]), "\(received)")
+            #expect(
+                received == Array(indexes.suffix(received.count)) || received.count == 1 && indexes.contains(received[0]),
+                "\(received)")
         }
 
         let gone = try await host.watch("/none", since: 3)
@@ -160,7 +168,9 @@ struct LongReadTests {
         try await fill(host, 4000, expiration: soon)
         try await eventually(seconds: 30) { stream.events.count { $0.action == .expire } >= 1 }
         var between: [UInt64] = []
-        while stream.events.count(where: { $0.action == .expire }) < 4000 { between.append(try await host.write(.set, "/w", "1").index) }
+        while stream.events.count(where: { $0.action == .expire }) < 4000 {
+            between.append(try await host.write(.set, "/w", "1").index)
+        }
         let expired = stream.events.filter { $0.action == .expire }
         #expect(expired.count == 4000 && Set(expired.map(\.path)).count == 4000)
         #expect(expired.map(\.index) == expired.map(\.index).sorted())
@@ -202,7 +212,9 @@ struct LongReadTests {
         let host = try await TestReplica(path)
         func key(_ number: Int) -> [UInt8] { Array("k\(100_000 + number)".utf8) }
         for start in stride(from: 0, to: 12_000, by: 1000) {
-            let puts = (start..<start + 1000).map { MVCC.Operation.put(PutRequest(key: key($0), value: Array("\($0 % 977)".utf8))) }
+            let puts = (start..<start + 1000).map {
+                MVCC.Operation.put(PutRequest(key: key($0), value: Array("\($0 % 977)".utf8)))
+            }
             _ = await host.change(.operation(.txn(Txn(success: puts))))
         }
         var sorted = RangeRequest(KeyRange(Array("k".utf8), .before(Array("l".utf8))))
@@ -213,7 +225,9 @@ struct LongReadTests {
 
         let responses = Shared<[MVCCResult<OperationResult>]>([])
         try await host.onLoop {
-            for _ in 0..<3 { host.service.read(txn, isSerializable: false) { response in responses.change { $0.append(response) } } }
+            for _ in 0..<3 {
+                host.service.read(txn, isSerializable: false) { response in responses.change { $0.append(response) } }
+            }
             let token = host.service.read(txn, isSerializable: true) { response in responses.change { $0.append(response) } }
             host.service.withdraw(token)
         }
@@ -224,7 +238,8 @@ struct LongReadTests {
         }
         #expect(changes > 3)
         for response in responses.value {
-            guard case .done(.txn(true, let results), let revision) = response, results.count == 3, case .range(let first) = results[0],
+            guard case .done(.txn(true, let results), let revision) = response, results.count == 3,
+                case .range(let first) = results[0],
                 case .range(let second) = results[1]
             else { throw TestReplica.Unexpected() }
             #expect(results[2] == results[0] && first.count == 12_000 && first.keyValues.count == 1)

@@ -1,8 +1,8 @@
-import V2Store
 import NIOCore
 import ReplicaRuntime
 import TestSupport
 import Testing
+import V2Store
 
 /// A callback may re-enter the service immediately, as a client connection does when it closes during a write.
 @Suite("Re-entering the service from callbacks")
@@ -30,7 +30,9 @@ struct ReentrancyTests {
         let violations = try await host.onLoop { clients.violations }
         #expect(violations.isEmpty, "seed \(seed)")
         let (callbackCount, callCounts) = try await host.onLoop { (clients.callbackCount, clients.callCounts) }
-        #expect(callbackCount > 500 && callCounts.allSatisfy { $0 > 10 }, "seed \(seed): \(callbackCount) callbacks, \(callCounts) calls")
+        #expect(
+            callbackCount > 500 && callCounts.allSatisfy { $0 > 10 },
+            "seed \(seed): \(callbackCount) callbacks, \(callCounts) calls")
         let (received, last) = try await host.onLoop { (clients.persistentSinks.map(\.indices), host.service.status.keysIndex) }
         #expect(received.count == 5)
         for indices in received {
@@ -64,7 +66,8 @@ struct ReentrancyTests {
             }
             for token in tokens.dropFirst(4) { host.service.withdraw(token) }
             host.service.withdraw(tokens[7])
-            host.service.withdraw(host.service.read("/k0", recursive: false, quorum: false) { _ in completed.change { $0 += 100 } })
+            host.service.withdraw(
+                host.service.read("/k0", recursive: false, quorum: false) { _ in completed.change { $0 += 100 } })
             return Array(tokens.prefix(4))
         }
         try await host.write(.set, "/last")

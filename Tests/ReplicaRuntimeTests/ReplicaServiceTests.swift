@@ -1,4 +1,4 @@
-import V2Store
+import Codec
 import NIOCore
 import Raft
 import ReplicaRuntime
@@ -6,7 +6,7 @@ import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("A replica on a real directory")
 struct ReplicaServiceTests {
@@ -94,7 +94,9 @@ struct ReplicaServiceTests {
         let before = try await first.everything()
         try await first.stop()
         let data = DataDirectory(path: path)
-        for file in [data.stateDatabase, data.stateDatabase + "-wal", data.stateDatabase + "-shm"] { try FileOperations.remove(file) }
+        for file in [data.stateDatabase, data.stateDatabase + "-wal", data.stateDatabase + "-shm"] {
+            try FileOperations.remove(file)
+        }
         let second = try await TestReplica(path)
         let after = try await second.everything()
         #expect(after.nodes == before.nodes && after.index == before.index)

@@ -1,10 +1,10 @@
-import V2Store
 import NIOCore
 import NIOPosix
 import ReplicaRuntime
 import Storage
 import TestSupport
 import Testing
+import V2Store
 
 @Suite("A single voter that has just become the leader", .serialized)
 struct SingleVoterReadTests {
@@ -23,7 +23,9 @@ struct SingleVoterReadTests {
         let source = DataDirectory(path: host.path)
         try FileOperations.makeDirectories(crashed.member)
         // Copy the old state database, then a log that has one more write.
-        for suffix in ["", "-wal"] { try Files.write(try Files.read(source.stateDatabase + suffix), to: crashed.stateDatabase + suffix) }
+        for suffix in ["", "-wal"] {
+            try Files.write(try Files.read(source.stateDatabase + suffix), to: crashed.stateDatabase + suffix)
+        }
         try await host.write(.set, "/key", "new")
         for suffix in ["-wal", ""] { try Files.write(try Files.read(source.log + suffix), to: crashed.log + suffix) }
         try await host.stop()

@@ -1,13 +1,13 @@
-import V2Store
+import Codec
+import MVCC
 import NIOCore
 import NIOPosix
 import Raft
 import ReplicaRuntime
-import MVCC
 import Storage
 import Synchronization
 import Testing
-import Codec
+import V2Store
 
 extension TreePath: ExpressibleByStringLiteral {
     public init(stringLiteral text: String) { self.init(text) }
@@ -95,7 +95,9 @@ final class TestReplica: Sendable {
     func read(_ path: TreePath, recursive: Bool = false, quorum: Bool = false) async -> ReadResult {
         await withCheckedContinuation { continuation in
             loop.execute {
-                self.service.read(path, recursive: recursive, quorum: quorum, encoder: TestEncoding()) { continuation.resume(returning: $0) }
+                self.service.read(path, recursive: recursive, quorum: quorum, encoder: TestEncoding()) {
+                    continuation.resume(returning: $0)
+                }
             }
         }
     }

@@ -46,10 +46,13 @@ struct ConnectionTests {
         #expect(!error.isCorruption && !error.isDiskFull)
     }
 
-    @Test("A full disk or quota is transient; a failed fsync never is", arguments: [
-        (Int32(13), Int32(0), true), (778, 28, true), (778, 122, true), (4874, 28, true), (4874, 0, true), (778, 5, false), (778, 30, false), (1034, 28, false),
-        (1034, 122, false), (1290, 28, false), (1034, 5, false),
-    ])
+    @Test(
+        "A full disk or quota is transient; a failed fsync never is",
+        arguments: [
+            (Int32(13), Int32(0), true), (778, 28, true), (778, 122, true), (4874, 28, true), (4874, 0, true), (778, 5, false),
+            (778, 30, false), (1034, 28, false),
+            (1034, 122, false), (1290, 28, false), (1034, 5, false),
+        ])
     func outOfSpaceIsTransientUnlessSyncFailed(code: Int32, systemError: Int32, isFull: Bool) {
         #expect(SQLiteError(extendedCode: code, message: "", file: "f", systemError: systemError).isDiskFull == isFull)
     }

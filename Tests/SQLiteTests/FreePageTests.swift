@@ -13,23 +13,31 @@ struct FreePageTests {
     }
 
     /// A reader keeps its snapshot until it ends, regardless of concurrent checkpoints.
-    @Test("Readers keep their snapshots across random writes, rollbacks and checkpoints, and the file has the final state", arguments: 1...12)
+    @Test(
+        "Readers keep their snapshots across random writes, rollbacks and checkpoints, and the file has the final state",
+        arguments: 1...12)
     func readersKeepSnapshotsAcrossRandomWritesAndCheckpoints(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         let writer = try Connection(path, as: .durableWriter)
         try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
         func sum(_ connection: Connection) throws -> String? {
-            try connection.text("SELECT group_concat(id || ':' || length(value) || ':' || hex(substr(value, -4))) FROM (SELECT * FROM t ORDER BY id)")
+            try connection.text(
+                "SELECT group_concat(id || ':' || length(value) || ':' || hex(substr(value, -4))) FROM (SELECT * FROM t ORDER BY id)"
+            )
         }
         var readers: [(connection: Connection, seen: String?)] = []
         for _ in 0..<300 {
-            let (from, count, bytes) = (Int.random(in: 0..<400, using: &generator), Int.random(in: 1...60, using: &generator), Int.random(in: 0...6000, using: &generator))
+            let (from, count, bytes) = (
+                Int.random(in: 0..<400, using: &generator), Int.random(in: 1...60, using: &generator),
+                Int.random(in: 0...6000, using: &generator)
+            )
             switch Int.random(in: 0..<10, using: &generator) {
             case 0..<3:
                 // Some transactions exceed the cache and spill before they commit.
                 let rows = bytes < 200 ? 2000 : count
                 try writer.execute(
-                    "WITH RECURSIVE n(i) AS (SELECT \(from) UNION ALL SELECT i + 1 FROM n WHERE i < \(from + rows)) INSERT OR REPLACE INTO t SELECT i, randomblob(\(rows == 2000 ? 1500 : bytes)) FROM n")
+                    "WITH RECURSIVE n(i) AS (SELECT \(from) UNION ALL SELECT i + 1 FROM n WHERE i < \(from + rows)) INSERT OR REPLACE INTO t SELECT i, randomblob(\(rows == 2000 ? 1500 : bytes)) FROM n"
+                )
             case 3..<6: try writer.execute("DELETE FROM t WHERE id BETWEEN \(from) AND \(from + count * 40)")
             case 6:
                 try writer.execute("BEGIN IMMEDIATE")
@@ -67,7 +75,9 @@ struct FreePageTests {
         try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, round INTEGER, value BLOB)")
         for round in 1...3 {
             try writer.execute("BEGIN IMMEDIATE")
-            for row in 0..<600 { try writer.execute("INSERT OR REPLACE INTO t VALUES (\(row * 37 % 600), \(round), randomblob(1500))") }
+            for row in 0..<600 {
+                try writer.execute("INSERT OR REPLACE INTO t VALUES (\(row * 37 % 600), \(round), randomblob(1500))")
+            }
             try writer.execute("COMMIT")
             for suffix in ["", "-wal"] { try Files.write(Files.read(path + suffix), to: directory.file("\(round).db" + suffix)) }
             let copy = try Connection(directory.file("\(round).db"), as: profile)

@@ -61,7 +61,9 @@ struct PageChecksumTests {
         #expect(verdict != "ok")
         reader.close()
         let writer = try Connection(copy, as: .stateWriter)
-        let error = #expect(throws: SQLiteError.self) { try writer.execute("DELETE FROM t WHERE id < 290; PRAGMA incremental_vacuum(4)") }
+        let error = #expect(throws: SQLiteError.self) {
+            try writer.execute("DELETE FROM t WHERE id < 290; PRAGMA incremental_vacuum(4)")
+        }
         #expect(error?.isCorruption == true && error?.message == "the checksum of page 2 is wrong", "\(error?.description ?? "")")
     }
 
@@ -142,7 +144,8 @@ struct PageChecksumTests {
     }
 
     @Test(
-        "The sqlite3 shell reads the file", .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
+        "The sqlite3 shell reads the file", .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)")
+    )
     func sqliteShellReadsFile() throws {
         #expect(try Shell.run(path, "PRAGMA integrity_check; SELECT count(*), sum(length(value)) FROM t") == "ok\n301|27000\n")
     }

@@ -37,7 +37,8 @@ struct BootstrapQuorumTests {
         return BootstrapQuorum(bootstrap: BootstrapCluster(clusterID: 0xc, localID: 1, members: members), client: client) { _ in }
     }
 
-    @Test("Enough other members must respond to form a majority with this one", arguments: [(2, 1), (3, 1), (4, 2), (5, 2), (9, 4)])
+    @Test(
+        "Enough other members must respond to form a majority with this one", arguments: [(2, 1), (3, 1), (4, 2), (5, 2), (9, 4)])
     func quorumNeedsMajorityIncludingSelf(count: UInt64, needed: Int) throws {
         #expect(quorum(count).requiredResponses == needed)
         let responses = (0..<needed).map { (url: "\($0)", cluster: running(Int(count))) }
@@ -48,7 +49,9 @@ struct BootstrapQuorumTests {
 
     @Test("A member that has published client URLs has lost its data and cannot bootstrap again")
     func publishedMemberCannotBootstrapAgain() {
-        let text = failure { _ = try quorum(3).hasQuorum([("x", running(3)), ("y", running(3, published: [1, 2]))], isFirst: true) }
+        let text = failure {
+            _ = try quorum(3).hasQuorum([("x", running(3)), ("y", running(3, published: [1, 2]))], isFirst: true)
+        }
         #expect(text == "member 1 has already been bootstrapped")
         // The others have published and this member has not, so it is only late.
         #expect(failure { _ = try quorum(3).hasQuorum([("y", running(3, published: [2, 3]))], isFirst: true) } == nil)
@@ -64,7 +67,9 @@ struct BootstrapQuorumTests {
 
     @Test("A running cluster with another ID aborts startup, but one that is still bootstrapping does not")
     func clusterIDMismatchFailsOnlyForRunningCluster() throws {
-        let text = failure { _ = try quorum(3).hasQuorum([("http://x", running(3, cluster: 0xd, published: [2]))], isFirst: true) }
+        let text = failure {
+            _ = try quorum(3).hasQuorum([("http://x", running(3, cluster: 0xd, published: [2]))], isFirst: true)
+        }
         #expect(text?.hasPrefix("the member at http://x belongs to cluster d, not c; ") == true)
         #expect(text?.contains("use --initial-cluster-state existing") == true)
         let isEnough = try quorum(3).hasQuorum([("http://x", running(3, cluster: 0xd))], isFirst: true)
@@ -106,16 +111,20 @@ struct JoiningTests {
     @Test("An invalid join is rejected with etcd's message")
     func invalidJoinIsRejected() {
         let flags = ["--name=c", Self.advertise, Self.initial]
-        #expect(joining(running(2, published: [1, 2]), flags)?.hasSuffix(" RemovedMemberIDs:[]}: member count is unequal") == true)
+        #expect(
+            joining(running(2, published: [1, 2]), flags)?.hasSuffix(" RemovedMemberIDs:[]}: member count is unequal") == true)
         let other = ["--name=c", "--initial-advertise-peer-urls=http://127.0.0.1:9", Self.initial.replacing(":3", with: ":9")]
         #expect(
             joining(running(3, published: [1, 2]), other)?.hasSuffix(
                 #"PeerURLs: no match found for existing member (3, [http://127.0.0.1:3]), last resolver error (resolved urls: "http://127.0.0.1:3" != "http://127.0.0.1:9")"#
             ) == true)
-        #expect(joining(running(3, published: [1, 2, 3]), flags)?.hasPrefix("member 3 has already been bootstrapped, and its data") == true)
+        #expect(
+            joining(running(3, published: [1, 2, 3]), flags)?.hasPrefix("member 3 has already been bootstrapped, and its data")
+                == true)
         for version in ["3.6.0", "2.3.0", "x"] {
             #expect(
-                joining(running(3, published: [1, 2], version: version), flags)?.hasPrefix("incompatible with current running cluster") == true)
+                joining(running(3, published: [1, 2], version: version), flags)?.hasPrefix(
+                    "incompatible with current running cluster") == true)
         }
     }
 }
@@ -134,8 +143,10 @@ struct PeersJoinTests {
         #expect(added?.members.map(\.name) == ["a", "b", "machine3"])
         let unknown = try join("machine4", 4).membership(in: cluster)
         #expect(unknown == nil)
-        #expect(failure { _ = try join("b", 2).membership(in: cluster) }?.hasPrefix("member 2 has already been bootstrapped") == true)
-        #expect(failure { _ = try join("x", 2).membership(in: cluster) } == #"http://127.0.0.1:2 belongs to the member named "b""#)
+        #expect(
+            failure { _ = try join("b", 2).membership(in: cluster) }?.hasPrefix("member 2 has already been bootstrapped") == true)
+        #expect(
+            failure { _ = try join("x", 2).membership(in: cluster) } == #"http://127.0.0.1:2 belongs to the member named "b""#)
         #expect(
             failure { _ = try join("b", 4).membership(in: cluster) }?.hasPrefix(
                 #"the cluster has a member named "b" at http://127.0.0.1:2; choose another -name"#) == true)

@@ -74,7 +74,8 @@ struct BootstrapTests {
         ])
         #expect(outcome.code == nil)
         let bootstrap = try outcome.configuration.bootstrapCluster(hostEnvironment: .memory())
-        #expect(bootstrap.members.map { MemberIdentity.text($0.id) } == ["11796896800e7f4d", "4a84c8889f5d7a35", "b3a64181bea306fb"])
+        #expect(
+            bootstrap.members.map { MemberIdentity.text($0.id) } == ["11796896800e7f4d", "4a84c8889f5d7a35", "b3a64181bea306fb"])
         #expect(bootstrap.members.map(\.name) == ["a", "c", "b"])
         #expect(MemberIdentity.text(bootstrap.localID) == "b3a64181bea306fb")
         #expect(MemberIdentity.text(bootstrap.clusterID) == "917ad5c333e2593")
@@ -132,7 +133,9 @@ struct BootstrapTests {
         #expect(two.code == nil, "\(two.lines)")
         let twice = LaunchResult(["--name=a", Self.advertise + advertised, "--initial-cluster=a=\(advertised),b=\(listed)"])
         #expect(twice.lines.last?.hasSuffix("has duplicate url") == true, "\(twice.lines)")
-        let listening = LaunchResult(["--listen-client-urls=http://[::1]:1,http://[0::1]:1", "--advertise-client-urls=http://a:1"])
+        let listening = LaunchResult([
+            "--listen-client-urls=http://[::1]:1,http://[0::1]:1", "--advertise-client-urls=http://a:1",
+        ])
         #expect(listening.configuration.listenClientURLs.count == 1)
     }
 
@@ -189,7 +192,8 @@ struct BootstrapTests {
             LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": names, "d/member": member])).lines.last
         }
         for files in [["log.db"], ["snap", "wal"]] {
-            #expect(last(["member", "proxy"], files) == "C | etcdmain: invalid datadir. Both member and proxy directories exist.")
+            #expect(
+                last(["member", "proxy"], files) == "C | etcdmain: invalid datadir. Both member and proxy directories exist.")
         }
         #expect(last(["member"], ["snap", "wal"])?.contains("holds files of etcd") == true)
         let stray = LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": ["stray"]]))

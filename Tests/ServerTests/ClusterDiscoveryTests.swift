@@ -22,7 +22,8 @@ struct ClusterDiscoveryTests {
             "--discovery=\(Self.url)", "--name=test2", "--initial-advertise-peer-urls=http://localhost:22380",
         ]).configuration
         let bootstrap = try configuration.bootstrapCluster(ServerConfiguration.cluster(of: values), hostEnvironment: .memory())
-        #expect(MemberIdentity.text(bootstrap.clusterID) == "ae0d4a553ba2d8dd" && MemberIdentity.text(bootstrap.localID) == ids[1])
+        #expect(
+            MemberIdentity.text(bootstrap.clusterID) == "ae0d4a553ba2d8dd" && MemberIdentity.text(bootstrap.localID) == ids[1])
     }
 
     @Test("Each registration must consist of one name and its URLs")
@@ -50,7 +51,9 @@ struct ClusterDiscoveryTests {
         // A process that may become a proxy need not advertise client URLs.
         let listening = ["--listen-client-urls=http://127.0.0.1:1", "--discovery=\(Self.url)"]
         #expect(LaunchResult(listening).code == nil)
-        #expect(LaunchResult(listening + ["--discovery-fallback=exit"]).lines.first?.contains("--advertise-client-urls is required") == true)
+        #expect(
+            LaunchResult(listening + ["--discovery-fallback=exit"]).lines.first?.contains("--advertise-client-urls is required")
+                == true)
         #expect(LaunchResult(["--listen-client-urls=http://127.0.0.1:1", "--proxy=on"]).code == nil)
         let limit = LaunchResult(["--proxy-dial-timeout=0"])
         #expect(limit.lines.last == LaunchResult.verifying("--proxy-dial-timeout must be between 1 and 86400000 (set to 0)"))
@@ -62,7 +65,9 @@ struct ClusterDiscoveryTests {
             let stored = HostEnvironment.memory(directories: ["d": ["proxy"] + others, "d/member": ["snap"]])
             let outcome = LaunchResult(["--data-dir=d", "--initial-cluster=x=y"], hostEnvironment: stored)
             #expect(outcome.code == nil && outcome.configuration.isProxy)
-            #expect(outcome.notices.contains("N | etcdmain: the server is already initialized as proxy before, starting as etcd proxy..."))
+            #expect(
+                outcome.notices.contains(
+                    "N | etcdmain: the server is already initialized as proxy before, starting as etcd proxy..."))
         }
         let member = HostEnvironment.memory(directories: ["d": ["member"], "d/member": ["log.db"]])
         #expect(!LaunchResult(["--data-dir=d", "--proxy=on"], hostEnvironment: member).configuration.isProxy)
@@ -97,12 +102,17 @@ struct ClusterDiscoveryTests {
 
     @Test("An unresolvable target is skipped, a scheme mismatch is an error, and ports must match")
     func srvTargetsAreValidated() throws {
-        let found = try cluster(Self.targets("https", ["gone.example.test"] + Self.three), own: "https://infra2.example.test:2380")
-        #expect(found.text == "0=https://infra0.example.test:2380,1=https://infra1.example.test:2380,me=https://infra2.example.test:2380")
+        let found = try cluster(
+            Self.targets("https", ["gone.example.test"] + Self.three), own: "https://infra2.example.test:2380")
+        #expect(
+            found.text
+                == "0=https://infra0.example.test:2380,1=https://infra1.example.test:2380,me=https://infra2.example.test:2380")
         #expect(found.notices.first?.text.contains("gone.example.test: no such host") == true)
         #expect(found.notices.last?.text == "got bootstrap from DNS for etcd-server at me=https://infra2.example.test:2380")
-        #expect(throws: SRVCluster.failure(
-            "bootstrap at https://infra0.example.test:2380 from DNS for etcd-server has scheme mismatch with expected peer http://mine:2380")
+        #expect(
+            throws: SRVCluster.failure(
+                "bootstrap at https://infra0.example.test:2380 from DNS for etcd-server has scheme mismatch with expected peer http://mine:2380"
+            )
         ) { try cluster(Self.targets("https", Self.three), own: "http://mine:2380") }
         #expect(try !cluster(Self.targets("http", Self.three), own: "http://mine:2381").text.contains("me="))
         #expect(throws: SRVCluster.failure("lookup unknown: no such host")) {
@@ -115,11 +125,13 @@ struct ClusterDiscoveryTests {
     func srvMembersGetEtcdIDs() throws {
         let text = try cluster(Self.targets("https", Self.three), own: "https://infra0.example.test:2380").text
         let configuration = LaunchResult([
-            "--name=me", "--initial-advertise-peer-urls=https://infra0.example.test:2380", "--initial-cluster-token=etcd-cluster-1",
+            "--name=me", "--initial-advertise-peer-urls=https://infra0.example.test:2380",
+            "--initial-cluster-token=etcd-cluster-1",
             "--discovery-srv=example.test",
         ]).configuration
         let bootstrap = try configuration.bootstrapCluster(InitialCluster(parsing: text), hostEnvironment: .memory())
-        #expect(bootstrap.members.map { MemberIdentity.text($0.id) } == ["2603c73885989684", "454dbb2a383a8dda", "6fb8ca03653f5717"])
+        #expect(
+            bootstrap.members.map { MemberIdentity.text($0.id) } == ["2603c73885989684", "454dbb2a383a8dda", "6fb8ca03653f5717"])
         #expect(MemberIdentity.text(bootstrap.clusterID) == "58d1c91619ea60b9")
         #expect(MemberIdentity.text(bootstrap.localID) == "454dbb2a383a8dda")
     }

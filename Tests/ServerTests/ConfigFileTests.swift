@@ -53,10 +53,12 @@ struct ConfigFileTests {
 
     @Test("A byte order mark, UTF-16 and CRLF line ends are accepted", arguments: ["\n", "\r\n"])
     func bomUTF16AndCRLFAreAccepted(newline: String) throws {
-        let text = ["name: é", "heartbeat-interval: 20", "log-outputs: [stdout]", "cors: 'http://a:1'", ""].joined(separator: newline)
+        let text = ["name: é", "heartbeat-interval: 20", "log-outputs: [stdout]", "cors: 'http://a:1'", ""].joined(
+            separator: newline)
         let units = Array(text.utf16)
         for bytes in [
-            Array(text.utf8), [0xef, 0xbb, 0xbf] + Array(text.utf8), [0xff, 0xfe] + units.flatMap { [UInt8($0 & 0xff), UInt8($0 >> 8)] },
+            Array(text.utf8), [0xef, 0xbb, 0xbf] + Array(text.utf8),
+            [0xff, 0xfe] + units.flatMap { [UInt8($0 & 0xff), UInt8($0 >> 8)] },
             [0xfe, 0xff] + units.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xff)] },
         ] as [[UInt8]] {
             let path = FileManager.default.temporaryDirectory.path + "/etclite-config-\(UUID().uuidString)"
@@ -92,7 +94,9 @@ struct ConfigFileTests {
             cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]
             """
         ).configuration
-        #expect(nested.clientTLS.certificateFile == "/c" && nested.clientTLS.keyFile == "/k" && nested.clientTLS.trustedCAFile == "/t")
+        #expect(
+            nested.clientTLS.certificateFile == "/c" && nested.clientTLS.keyFile == "/k" && nested.clientTLS.trustedCAFile == "/t"
+        )
         #expect(nested.clientTLS.requiresCertificate && !nested.clientAutoTLS && nested.peerAutoTLS)
         #expect(nested.peerTLS.revocationFile == "/r" && nested.peerTLS.trustsAnyServer)
         #expect(nested.peerTLS.cipherSuites.map(\.name) == ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"])

@@ -4,7 +4,9 @@ import Testing
 
 @Suite("File descriptor budget")
 struct FileDescriptorBudgetTests {
-    @Test("Every use gets a share, and the total stays within the limit", arguments: [151, 190, 256, 1024, 4096, 65_536, 1 << 20, .max] as [UInt64])
+    @Test(
+        "Every use gets a share, and the total stays within the limit",
+        arguments: [151, 190, 256, 1024, 4096, 65_536, 1 << 20, .max] as [UInt64])
     func everyUseGetsShareWithinLimit(limit: UInt64) {
         let budget = FileDescriptorBudget(limit: limit)
         #expect(budget.clients >= 40 && budget.peers >= 20 && budget.metrics >= 4)

@@ -16,7 +16,9 @@ struct GatewayTests {
     @Test("Flags parse in both forms, and positional arguments are ignored")
     func flagsParseAndPositionalsAreIgnored() {
         #expect(options() == GatewayOptions())
-        let given = options("x", "--endpoints", "a:1, b:2", "--listen-addr=:9", "--retry-delay", "1m1.5s", "--insecure-discovery", "--discovery-srv=d")
+        let given = options(
+            "x", "--endpoints", "a:1, b:2", "--listen-addr=:9", "--retry-delay", "1m1.5s", "--insecure-discovery",
+            "--discovery-srv=d")
         #expect(given?.endpoints == ["a:1", "b:2"] && given?.listenAddress == ":9" && given?.retryMilliseconds == 61_500)
         #expect(given?.isInsecureDiscoveryAllowed == true && given?.discoveryDomain == "d")
     }
@@ -26,12 +28,18 @@ struct GatewayTests {
         #expect(errorLine("--bogus") == "Error: unknown flag: --bogus")
         #expect(errorLine("--endpoints") == "Error: flag needs an argument: --endpoints")
         for value in ["5", "-1s", "0", "1000h"] {
-            #expect(errorLine("--retry-delay", value)?.hasPrefix("Error: invalid argument \"\(value)\" for \"--retry-delay\" flag: ") == true)
+            #expect(
+                errorLine("--retry-delay", value)?.hasPrefix("Error: invalid argument \"\(value)\" for \"--retry-delay\" flag: ")
+                    == true)
         }
-        #expect(GatewayLaunch(["--endpoints", "start", "--retry-delay=1s", "start", "--listen-addr=:1"]) == GatewayLaunch(["start", "--endpoints=start", "--retry-delay=1s", "--listen-addr=:1"]))
+        #expect(
+            GatewayLaunch(["--endpoints", "start", "--retry-delay=1s", "start", "--listen-addr=:1"])
+                == GatewayLaunch(["start", "--endpoints=start", "--retry-delay=1s", "--listen-addr=:1"]))
         #expect(GatewayLaunch(["--endpoints", "start"]) == GatewayLaunch([]))
         #expect(GatewayLaunch([]) == .exit(code: 0, stdout: GatewayLaunch.usage, stderr: ""))
-        if case .exit(let code, let stdout, _) = GatewayLaunch(["start", "--help"]) { #expect(code == 0 && stdout.contains("--retry-delay")) }
+        if case .exit(let code, let stdout, _) = GatewayLaunch(["start", "--help"]) {
+            #expect(code == 0 && stdout.contains("--retry-delay"))
+        }
     }
 
     @Test("An endpoint needs a port but no scheme")

@@ -9,7 +9,8 @@ struct JSONLogTests {
     private func line(_ text: String, _ metadata: Logger.Metadata = [:]) -> String {
         String(
             decoding: JSONLogLine.bytes(
-                level: .warning, label: "etcdserver", text: text, metadata: metadata, seconds: 1_795_248_453, microseconds: 88), as: UTF8.self)
+                level: .warning, label: "etcdserver", text: text, metadata: metadata, seconds: 1_795_248_453, microseconds: 88),
+            as: UTF8.self)
     }
 
     @Test("A line has etcd's field names, the time in UTC, and then the metadata")
@@ -19,7 +20,9 @@ struct JSONLogTests {
                 == #"{"level":"warn","ts":"2026-11-21T08:07:33.000088Z","logger":"etcdserver","msg":"slow","took":"5ms"}"# + "\n")
     }
 
-    @Test("Any text yields one valid JSON object", arguments: ["a\"b\\c", "new\nline\u{0}\u{1f}\t\u{7f}", "é漢🎉", "{\"level\":\"x\"}"])
+    @Test(
+        "Any text yields one valid JSON object",
+        arguments: ["a\"b\\c", "new\nline\u{0}\u{1f}\t\u{7f}", "é漢🎉", "{\"level\":\"x\"}"])
     func anyTextYieldsOneValidObject(text: String) throws {
         let line = line(text)
         #expect(line.split(separator: "\n").count == 1 && line.hasSuffix("}\n"))
@@ -31,11 +34,14 @@ struct JSONLogTests {
     func startupErrorsUseConfiguredFormat() throws {
         let file = HostEnvironment.memory(files: ["/c.yml": "log-format: json\nheartbeat-interval: 0\n"])
         for outcome in [
-            LaunchResult(["--log-format=json", "--heartbeat-interval=0"]), LaunchResult(["--heartbeat-interval=0"], environment: ["ETCD_LOGGER": "zap"]),
+            LaunchResult(["--log-format=json", "--heartbeat-interval=0"]),
+            LaunchResult(["--heartbeat-interval=0"], environment: ["ETCD_LOGGER": "zap"]),
             LaunchResult(["--config-file=/c.yml"], hostEnvironment: file),
         ] {
             #expect(outcome.code == 1)
-            let lines = outcome.stderr.split(separator: "\n").map { try? JSONDecoder().decode([String: String].self, from: Data($0.utf8)) }
+            let lines = outcome.stderr.split(separator: "\n").map {
+                try? JSONDecoder().decode([String: String].self, from: Data($0.utf8))
+            }
             #expect(lines.allSatisfy { $0 != nil }, "\(outcome.stderr)")
             #expect(lines.last??["msg"]?.hasPrefix("error verifying flags, --heartbeat-interval must be >0") == true)
         }

@@ -14,7 +14,8 @@ struct LineWriterTests {
         init(nonBlocking: Bool = false) throws {
             try #require(pipe(&ends) == 0)
             if nonBlocking { try #require(fcntl(ends[1], F_SETFL, O_WRONLY | Int32(O_NONBLOCK)) == 0) }
-            try #require(fcntl(ends[1], 1031 /* F_SETPIPE_SZ */, 4096) >= 4096)
+            let setPipeSize: Int32 = 1031  // F_SETPIPE_SZ
+            try #require(fcntl(ends[1], setPipeSize, 4096) >= 4096)
         }
 
         deinit { for end in ends { close(end) } }
@@ -112,7 +113,9 @@ struct LineWriterTests {
         #expect(pipe.lines(upTo: "here") == ["missing 3", "here"])
     }
 
-    @Test("Setting the threshold by etcd's level names affects all loggers at once", .serialized, arguments: [("DEBUG", true), ("5", true), ("E", false), ("WARN", nil)])
+    @Test(
+        "Setting the threshold by etcd's level names affects all loggers at once", .serialized,
+        arguments: [("DEBUG", true), ("5", true), ("E", false), ("WARN", nil)])
     func thresholdChangesAllLoggers(name: String, showsDebug: Bool?) throws {
         let before = LogThreshold.current
         defer { LogThreshold.current = before }

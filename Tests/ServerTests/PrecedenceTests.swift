@@ -24,7 +24,8 @@ struct PrecedenceTests {
         #expect(outcome.configuration.heartbeatMilliseconds == 30)
         #expect(outcome.configuration.snapshotCount == 100_000)
         let ignored = [
-            "flag --name", "environment variable ETCD_NAME", "flag --snapshot-count", "environment variable ETCD_HEARTBEAT_INTERVAL",
+            "flag --name", "environment variable ETCD_NAME", "flag --snapshot-count",
+            "environment variable ETCD_HEARTBEAT_INTERVAL",
             "environment variable ETCD_CLIENT_CERT_AUTH",
         ]
         #expect(

@@ -81,12 +81,15 @@ struct ProtectionTests {
         ] {
             #expect(outcome.code == 1 && outcome.stderr.contains("would be ignored"), "\(outcome.stderr)")
         }
-        #expect(start(Self.encrypted + "client-cert-auth: true", ["--client-cert-auth"]).configuration.clientTLS.requiresCertificate)
+        #expect(
+            start(Self.encrypted + "client-cert-auth: true", ["--client-cert-auth"]).configuration.clientTLS.requiresCertificate)
     }
 
     @Test(arguments: [
-        ("127.0.0.1", "127.0.0.1", true), ("localhost", "127.0.0.1", true), ("0.0.0.0", "127.0.0.1", true), ("127.0.0.2", "0.0.0.0", true),
-        ("127.0.0.1", "", true), ("::ffff:127.0.0.1", "127.0.0.1", true), ("127.0.0.2", "127.0.0.1", false), ("192.0.2.55", "0.0.0.0", false),
+        ("127.0.0.1", "127.0.0.1", true), ("localhost", "127.0.0.1", true), ("0.0.0.0", "127.0.0.1", true),
+        ("127.0.0.2", "0.0.0.0", true),
+        ("127.0.0.1", "", true), ("::ffff:127.0.0.1", "127.0.0.1", true), ("127.0.0.2", "127.0.0.1", false),
+        ("192.0.2.55", "0.0.0.0", false),
     ])
     func gatewayRecognisesItsOwnAddress(endpoint: String, listener: String, isOwn: Bool) {
         #expect(GatewayProgram.reaches(endpoint, listenerOn: listener) == isOwn)

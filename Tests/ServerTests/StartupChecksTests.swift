@@ -1,8 +1,8 @@
 import ClientAPI
+import Codec
 import Discovery
 import PeerTransport
 import Testing
-import Codec
 
 @testable import Server
 
@@ -187,15 +187,20 @@ struct StartupChecksTests {
     @Test(
         "The auto-compaction flags set the v3 history retention",
         arguments: [
-            ([], .all), (["--auto-compaction-retention=2"], .seconds(7200)), (["--auto-compaction-retention=1m30.5s"], .seconds(91)),
-            (["--auto-compaction-retention=-5"], .all), (["--auto-compaction-mode=revision", "--auto-compaction-retention=1000"], .revisions(1000)),
+            ([], .all), (["--auto-compaction-retention=2"], .seconds(7200)),
+            (["--auto-compaction-retention=1m30.5s"], .seconds(91)),
+            (["--auto-compaction-retention=-5"], .all),
+            (["--auto-compaction-mode=revision", "--auto-compaction-retention=1000"], .revisions(1000)),
             (["--auto-compaction-mode=revision"], .all),
         ] as [([String], CompactionRetention)])
     func compactionFlagsSetRetention(flags: [String], kept: CompactionRetention) {
         #expect(LaunchResult(flags).configuration.compactionRetention == kept)
     }
 
-    @Test("The quota flag sets the quota, and a negative value disables it", arguments: [([], 0), (["--quota-backend-bytes=16777216"], 16_777_216), (["--quota-backend-bytes=-1"], 0)] as [([String], UInt64)])
+    @Test(
+        "The quota flag sets the quota, and a negative value disables it",
+        arguments: [([], 0), (["--quota-backend-bytes=16777216"], 16_777_216), (["--quota-backend-bytes=-1"], 0)]
+            as [([String], UInt64)])
     func quotaFlagSetsQuotaUnlessNegative(flags: [String], bytes: UInt64) {
         #expect(LaunchResult(flags).configuration.quotaBytes == bytes)
     }
@@ -248,8 +253,11 @@ struct LegacyAddressTests {
     func largestWriteFitsFrameAndRow() throws {
         #expect(LaunchResult(["--max-request-body-bytes=66055992"]).configuration.limits.maxRequestBodyBytes == 66_055_992)
         let limits = PeerLimits()
-        let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0, count: limits.maxEntryBytes - EntryPayload.empty.size))
-        #expect(PeerMessageCodec.maxSize(of: .forward(from: .none, to: .none, term: 1, number: 1, payloads: [payload])) <= limits.maxFrameBytes - 8)
+        let payload = EntryPayload(
+            kind: .keys, value: [UInt8](repeating: 0, count: limits.maxEntryBytes - EntryPayload.empty.size))
+        #expect(
+            PeerMessageCodec.maxSize(of: .forward(from: .none, to: .none, term: 1, number: 1, payloads: [payload])) <= limits
+                .maxFrameBytes - 8)
         // An event row holds two values. SQLite's default length limit is a compile-time option.
         #expect(2 * limits.maxEntryBytes < 1_000_000_000)
     }

@@ -6,18 +6,30 @@ import Testing
 struct TLSOptionTests {
     private static let pair = ["--cert-file=/c", "--key-file=/k", "--peer-cert-file=/pc", "--peer-key-file=/pk"]
     private static let encrypted = [
-        "--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://127.0.0.1:1", "--listen-peer-urls=https://127.0.0.1:2",
+        "--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://127.0.0.1:1",
+        "--listen-peer-urls=https://127.0.0.1:2",
         "--initial-advertise-peer-urls=https://127.0.0.1:2", "--initial-cluster=default=https://127.0.0.1:2",
     ]
 
-    @Test("Inconsistent TLS options are rejected at startup", arguments: [
-        (["--cert-file=/c"], "KeyFile and CertFile must both be present[key: , cert: /c]"),
-        (["--peer-key-file=/k"], "KeyFile and CertFile must both be present[key: /k, cert: ]"),
-        (["--cipher-suites=TLS_NULL"], "unexpected TLS cipher suite \"TLS_NULL\""),
-        (["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"], "min version (TLS1.3) is greater than max version (TLS1.2)"),
-        (["--tls-min-version=TLS1.3", "--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"], "cipher suites cannot be configured when only TLS1.3 is enabled"),
-        (["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"], "AllowedCN and AllowedHostname are mutually exclusive (cn=\"a\", hostname=\"b\")"),
-    ])
+    @Test(
+        "Inconsistent TLS options are rejected at startup",
+        arguments: [
+            (["--cert-file=/c"], "KeyFile and CertFile must both be present[key: , cert: /c]"),
+            (["--peer-key-file=/k"], "KeyFile and CertFile must both be present[key: /k, cert: ]"),
+            (["--cipher-suites=TLS_NULL"], "unexpected TLS cipher suite \"TLS_NULL\""),
+            (
+                ["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"],
+                "min version (TLS1.3) is greater than max version (TLS1.2)"
+            ),
+            (
+                ["--tls-min-version=TLS1.3", "--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"],
+                "cipher suites cannot be configured when only TLS1.3 is enabled"
+            ),
+            (
+                ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"],
+                "AllowedCN and AllowedHostname are mutually exclusive (cn=\"a\", hostname=\"b\")"
+            ),
+        ])
     func inconsistentTLSOptionsAreRejected(flags: [String], message: String) {
         let outcome = LaunchResult(flags)
         #expect(outcome.code == 1)
@@ -43,24 +55,39 @@ struct TLSOptionTests {
     @Test("Given certificates override auto TLS, and ignored options cause warnings")
     func ignoredTLSOptionsCauseWarnings() {
         let outcome = LaunchResult(Self.encrypted + Self.pair + ["--auto-tls", "--peer-auto-tls"])
-        #expect(!outcome.configuration.clientAutoTLS && !outcome.configuration.peerAutoTLS && !outcome.configuration.peerTLS.trustsAnyServer)
+        #expect(
+            !outcome.configuration.clientAutoTLS && !outcome.configuration.peerAutoTLS
+                && !outcome.configuration.peerTLS.trustsAnyServer)
         #expect(outcome.notices.contains("W | embed: ignoring client auto TLS since certs given"))
         #expect(outcome.notices.contains("W | embed: ignoring peer auto TLS since certs given"))
-        let mixed = ["--listen-client-urls=https://127.0.0.1:1,http://localhost:2379", "--advertise-client-urls=https://127.0.0.1:1"]
+        let mixed = [
+            "--listen-client-urls=https://127.0.0.1:1,http://localhost:2379", "--advertise-client-urls=https://127.0.0.1:1",
+        ]
         let clear = LaunchResult(["--client-cert-auth"] + mixed + Self.pair)
         #expect(
             clear.notices.contains(
-                "W | embed: The scheme of client url http://localhost:2379 is HTTP while peer key/cert files are presented. Ignored key/cert files."))
+                "W | embed: The scheme of client url http://localhost:2379 is HTTP while peer key/cert files are presented. Ignored key/cert files."
+            ))
         #expect(clear.notices.contains { $0.contains("is HTTP while client cert auth (--client-cert-auth) is enabled") })
-        let restrictions = ["--client-crl-file=/r", "--client-cert-allowed-hostname=h", "--peer-crl-file=/r", "--peer-cert-allowed-cn=n"]
-        let restricted = LaunchResult(Self.encrypted + Self.pair + restrictions + ["--trusted-ca-file=/ca", "--peer-client-cert-auth"]).notices
-        #expect(restricted.contains("W | embed: --peer-client-cert-auth without --peer-trusted-ca-file accepts certificates from every CA that the system trusts"))
+        let restrictions = [
+            "--client-crl-file=/r", "--client-cert-allowed-hostname=h", "--peer-crl-file=/r", "--peer-cert-allowed-cn=n",
+        ]
+        let restricted = LaunchResult(
+            Self.encrypted + Self.pair + restrictions + ["--trusted-ca-file=/ca", "--peer-client-cert-auth"]
+        ).notices
+        #expect(
+            restricted.contains(
+                "W | embed: --peer-client-cert-auth without --peer-trusted-ca-file accepts certificates from every CA that the system trusts"
+            ))
     }
 
     @Test("A plaintext peer port causes a warning unless it is on loopback")
     func plaintextPeerPortCausesWarning() {
         let flags = { (url: String) in
-            ["--listen-peer-urls=\(url)", "--initial-advertise-peer-urls=http://127.0.0.1:2", "--initial-cluster=default=http://127.0.0.1:2"]
+            [
+                "--listen-peer-urls=\(url)", "--initial-advertise-peer-urls=http://127.0.0.1:2",
+                "--initial-cluster=default=http://127.0.0.1:2",
+            ]
         }
         for url in ["http://127.0.0.1:2", "http://localhost:2", "http://[::1]:2"] {
             #expect(!LaunchResult(flags(url)).notices.contains { $0.contains("without TLS") }, "\(url)")

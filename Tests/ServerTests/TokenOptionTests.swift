@@ -9,7 +9,9 @@ struct TokenOptionTests {
     @Test("JWT options set the signing method, key files and TTL")
     func jwtOptionsSetKeysAndTTL() {
         let tokens = LaunchResult(["--auth-token=jwt,pub-key=/p,priv-key=/k,sign-method=RS256,ttl=1h30m"]).configuration.tokens
-        #expect(tokens.method == "RS256" && tokens.publicKeyFile == "/p" && tokens.privateKeyFile == "/k" && tokens.secondsToLive == 5400)
+        #expect(
+            tokens.method == "RS256" && tokens.publicKeyFile == "/p" && tokens.privateKeyFile == "/k"
+                && tokens.secondsToLive == 5400)
         #expect(LaunchResult(["--auth-token=simple"]).configuration.tokens == TokenOptions())
         #expect(LaunchResult(["--auth-token-ttl=7"]).configuration.tokenSeconds == 7)
     }
@@ -22,13 +24,17 @@ struct TokenOptionTests {
         let authority = try TestAuthority()
         for name in ["one", "other"] { try authority.issue(name).write(to: directory, as: name) }
         func tokens(_ certificate: String) -> TokenOptions {
-            LaunchResult(["--auth-token=jwt,pub-key=\(directory)/\(certificate).pem,priv-key=\(directory)/one-key.pem,sign-method=ES256"]).configuration.tokens
+            LaunchResult([
+                "--auth-token=jwt,pub-key=\(directory)/\(certificate).pem,priv-key=\(directory)/one-key.pem,sign-method=ES256"
+            ]).configuration.tokens
         }
         #expect(try tokens("one").makeProvider() != nil)
         #expect(throws: StartupError.self) { try tokens("other").makeProvider() }
     }
 
-    @Test("Invalid options abort startup with etcd's message", arguments: ["JWT", "jwt", "jwt,sign-method=none", "jwt,sign-method", "jwt,ttl=1,ttl=2"])
+    @Test(
+        "Invalid options abort startup with etcd's message",
+        arguments: ["JWT", "jwt", "jwt,sign-method=none", "jwt,sign-method", "jwt,ttl=1,ttl=2"])
     func invalidTokenOptionsAreRejected(text: String) {
         let outcome = LaunchResult(["--auth-token=\(text)"])
         #expect(outcome.code == 1 && outcome.lines.last?.hasSuffix("auth: invalid auth options") == true, "\(outcome.lines)")
@@ -37,7 +43,8 @@ struct TokenOptionTests {
     @Test("Durations are parsed as in Go")
     func durationsParseAsInGo() {
         let cases: [(String, Int64?)] = [
-            ("0", 0), ("1.5s", 1_500_000_000), (".5s", 500_000_000), ("1.s", 1_000_000_000), ("1h2m", 3_720_000_000_000), ("-1ms", -1_000_000), ("5", nil),
+            ("0", 0), ("1.5s", 1_500_000_000), (".5s", 500_000_000), ("1.s", 1_000_000_000), ("1h2m", 3_720_000_000_000),
+            ("-1ms", -1_000_000), ("5", nil),
             ("", nil), ("s", nil), ("10µs", 10_000), ("50ns", 50),
         ]
         for (text, nanoseconds) in cases { #expect(OptionValue.nanoseconds(text) == nanoseconds, "\(text)") }

@@ -1,10 +1,10 @@
-import V2Store
-import Raft
+import Codec
 import MVCC
+import Raft
 import Simulation
 import Storage
 import Testing
-import Codec
+import V2Store
 
 @Suite("Checkers detect violations")
 struct CheckerTests {
@@ -94,11 +94,14 @@ struct CheckerTests {
         let expected = outcome(2, [MVCCEvent(state)])
         try checker.applied(entry, expected, withPrevious: false, by: one)
         try checker.applied(entry, expected, withPrevious: true, by: two)
-        #expect(throws: Violation.self) { try checker.applied(entry, outcome(3, [MVCCEvent(state)]), withPrevious: false, by: two) }
+        #expect(throws: Violation.self) {
+            try checker.applied(entry, outcome(3, [MVCCEvent(state)]), withPrevious: false, by: two)
+        }
         #expect(throws: Violation.self) { try checker.applied(entry, outcome(2, []), withPrevious: false, by: two) }
 
         func checkEvents(_ events: [MVCCEvent], from first: Int64 = 2, next: Int64 = 3) throws {
-            try checker.checkWatchEvents(events, from: first, next: next, in: KeyRange([1]), withPrevious: true, compacted: 0, by: one)
+            try checker.checkWatchEvents(
+                events, from: first, next: next, in: KeyRange([1]), withPrevious: true, compacted: 0, by: one)
         }
         try checkEvents([MVCCEvent(state)])
         try checkEvents([], from: 3, next: 4)

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import Simulation
 import Storage
 import Testing
-import Codec
+import V2Store
 
 @Suite("A state database whose process is killed during a checkpoint")
 struct CheckpointKillTests {
@@ -20,7 +20,9 @@ struct CheckpointKillTests {
             for index: UInt64 in 1...400 {
                 var command = Command(.set, TreePath("/key/\(index)"))
                 command.value = [UInt8](repeating: 0x76, count: 500)
-                _ = try stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index)))
+                _ = try stateMachine.apply(
+                    LogEntry(
+                        index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index)))
             }
             try store.write(#require(stateMachine.freeze()))
             disk.crash("/sim/m", afterCalls: calls, seed: calls, keep: .unsynced)
@@ -28,9 +30,11 @@ struct CheckpointKillTests {
             #expect(disk.hasCrashed("/sim/m"))
 
             let size = FileOperations.size(Self.path + "-wal") ?? 0
-            let next = try StateWriter(Self.path, historyEvents: 1000, wal: WALFile.inspect(Self.path + "-wal", afterPowerLoss: false))
+            let next = try StateWriter(
+                Self.path, historyEvents: 1000, wal: WALFile.inspect(Self.path + "-wal", afterPowerLoss: false))
             #expect(next.state == store.state && next.durable == .origin)
-            #expect(size > 100_000 && FileOperations.size(Self.path + "-wal") == size, "a verification would have emptied the WAL")
+            #expect(
+                size > 100_000 && FileOperations.size(Self.path + "-wal") == size, "a verification would have emptied the WAL")
             #expect(try next.checkpointIfDue(force: true))
             #expect(next.durable == store.state.applied)
             try next.close()

@@ -13,9 +13,11 @@ struct LinearizabilityTests {
     func readsConcurrentWithWriteMayNotGoBack() {
         let write = [operation(.set("a"), .done, 0, 1), operation(.set("b"), .done, 10, 100)]
         #expect(
-            Linearizability.check(write + [operation(.read, .value("a"), 20, 30), operation(.read, .value("b"), 40, 50)]) == .legal)
+            Linearizability.check(write + [operation(.read, .value("a"), 20, 30), operation(.read, .value("b"), 40, 50)])
+                == .legal)
         #expect(
-            Linearizability.check(write + [operation(.read, .value("b"), 20, 30), operation(.read, .value("a"), 40, 50)]) == .illegal)
+            Linearizability.check(write + [operation(.read, .value("b"), 20, 30), operation(.read, .value("a"), 40, 50)])
+                == .illegal)
     }
 
     @Test("A read that misses a completed write is illegal")

@@ -1,8 +1,8 @@
+import Codec
 import Raft
 import Simulation
 import Storage
 import Testing
-import Codec
 
 @Suite("The log under power loss")
 struct PowerLossTests {
@@ -17,7 +17,9 @@ struct PowerLossTests {
     }
 
     /// After a kill, the next start sees writes that were never synced, and a follower would acknowledge them.
-    @Test("Entries seen at startup survive a power loss, even if a kill came between their write and their sync", arguments: UInt64(1)...40)
+    @Test(
+        "Entries seen at startup survive a power loss, even if a kill came between their write and their sync",
+        arguments: UInt64(1)...40)
     func entriesSeenAtStartSurvivePowerLoss(seed: UInt64) throws {
         try FileSystem.$simulated.withValue(SimulatedDisk.files) {
             let disk = SimulatedDisk(seed: seed)
@@ -25,7 +27,9 @@ struct PowerLossTests {
             try FileOperations.synchronize("/sim/m")
             func append(_ store: LogStore) throws {
                 let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0x76, count: 3000), request: 0)
-                try store.write(HardState(term: 1, vote: MemberID(1), commit: 0), [LogEntry(index: store.tail.position.index.next, term: 1, payload: payload)])
+                try store.write(
+                    HardState(term: 1, vote: MemberID(1), commit: 0),
+                    [LogEntry(index: store.tail.position.index.next, term: 1, payload: payload)])
             }
             do {
                 let store = try LogStore(Self.path)
@@ -55,7 +59,8 @@ struct PowerLossTests {
                     var entries: [LogEntry] = []
                     let term = Term(acknowledged.term.value + 1)
                     if random.happens(30) {
-                        let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0x76, count: random.below(60)), request: 0)
+                        let payload = EntryPayload(
+                            kind: .keys, value: [UInt8](repeating: 0x76, count: random.below(60)), request: 0)
                         entries = [LogEntry(index: acknowledged.last.next, term: term, payload: payload)]
                     }
                     try store.write(HardState(term: term, vote: MemberID(1), commit: 0), entries)

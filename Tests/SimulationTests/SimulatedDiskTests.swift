@@ -123,7 +123,9 @@ struct SimulatedDiskTests {
         let writer = try Connection(path, as: profile)
         defer { writer.close() }
         func insert(_ rows: Int) throws {
-            try writer.execute("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < \(rows)) INSERT INTO t SELECT randomblob(1500) FROM n")
+            try writer.execute(
+                "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < \(rows)) INSERT INTO t SELECT randomblob(1500) FROM n"
+            )
         }
         let sum = "SELECT count(*) || hex(substr(group_concat(value, ''), -8)) FROM (SELECT value FROM t ORDER BY rowid)"
         try writer.execute("CREATE TABLE t(value BLOB)")

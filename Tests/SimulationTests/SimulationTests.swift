@@ -36,9 +36,11 @@ struct SimulationTests {
         #expect(rollbacks > 1)
     }
 
-    @Test("With the leader's disk or all disks full, a majority with space serves clients and there is no election storm", arguments: [
-        (FaultKind.fullLeader, "full leaders that had detected it"), (.allFull, "periods with all disks full"),
-    ])
+    @Test(
+        "With the leader's disk or all disks full, a majority with space serves clients and there is no election storm",
+        arguments: [
+            (FaultKind.fullLeader, "full leaders that had detected it"), (.allFull, "periods with all disks full"),
+        ])
     func fullDisksCauseNoOutageOrElectionStorm(kind: FaultKind, countName: String) {
         var settings = SimulationSettings()
         settings.safetyPhase = 150_000_000

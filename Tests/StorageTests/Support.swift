@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
-import Codec
+import V2Store
 
 extension TreePath: ExpressibleByStringLiteral {
     public init(stringLiteral text: String) { self.init(text) }
@@ -39,7 +39,9 @@ enum Logs {
     /// The WAL's size up to the end of the last commit; preallocated space may follow.
     static func walBytes(_ path: String) throws -> Int {
         let verdict = try WALFile.inspect(path + "-wal")
-        guard case .intact(let frames) = verdict else { throw StorageError.rejected("the WAL of \(path) is not intact: \(verdict)") }
+        guard case .intact(let frames) = verdict else {
+            throw StorageError.rejected("the WAL of \(path) is not intact: \(verdict)")
+        }
         return 32 + frames * frameBytes
     }
 
@@ -93,7 +95,8 @@ final class StateFixture {
         self.historyEvents = historyEvents
         store = try StateWriter(path, historyEvents: historyEvents)
         reader = try StateReader(path: path, as: .reader)
-        stateMachine = try StateMachine(reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
+        stateMachine = try StateMachine(
+            reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
     }
 
     /// Freezes the write buffer, unless one is already frozen.
@@ -127,7 +130,8 @@ final class StateFixture {
         store = try StateWriter(path, historyEvents: historyEvents)
         reader = try StateReader(path: path, as: .reader)
         let watched = stateMachine.watched
-        stateMachine = try StateMachine(reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
+        stateMachine = try StateMachine(
+            reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
         stateMachine.watched = watched
     }
 

@@ -1,7 +1,8 @@
 import NIOSSL
-@testable import TLS
 import TestCertificates
 import Testing
+
+@testable import TLS
 
 @Suite("Admission of verified certificates")
 struct AdmissionTests {
@@ -19,7 +20,9 @@ struct AdmissionTests {
         try #require(try NIOSSLCertificate.fromPEMBytes(Array(pair.certificate.utf8)).first)
     }
 
-    private func rejection(_ policy: TLSPolicy, _ pair: TestAuthority.Pair, from address: String? = "127.0.0.1", isOutbound: Bool = false) throws -> String? {
+    private func rejection(
+        _ policy: TLSPolicy, _ pair: TestAuthority.Pair, from address: String? = "127.0.0.1", isOutbound: Bool = false
+    ) throws -> String? {
         switch policy.checkAdmission(try certificate(pair), from: address, isOutbound: isOutbound) {
         case .admitted: nil
         case .rejected(let reason): reason
@@ -59,7 +62,10 @@ struct AdmissionTests {
         #expect(try rejection(policy, authority.issue("x", hosts: ["10.0.0.1"]), isOutbound: true) == nil)
         #expect(try rejection(policy, authority.issue("x", hosts: ["localhost"])) == "undecided")
 
-        guard case .needsDNSLookup(let local) = policy.checkAdmission(try certificate(authority.issue("x", hosts: ["localhost"])), from: "127.0.0.1") else {
+        guard
+            case .needsDNSLookup(let local) = policy.checkAdmission(
+                try certificate(authority.issue("x", hosts: ["localhost"])), from: "127.0.0.1")
+        else {
             Issue.record("expected a DNS lookup to be needed")
             return
         }
@@ -95,7 +101,9 @@ struct AdmissionTests {
     @Test("A certificate outside its validity period is rejected, as on a resumed session")
     func certificateOutsideValidityPeriodIsRejected() throws {
         let policy = try TLSPolicy(directory.settings)
-        #expect(try rejection(policy, authority.issue("late", days: -5 ... -1))?.hasPrefix("tls: certificate CN=late has expired") == true)
+        #expect(
+            try rejection(policy, authority.issue("late", days: -5 ... -1))?.hasPrefix("tls: certificate CN=late has expired")
+                == true)
         #expect(try rejection(policy, authority.issue("early", days: 1...5)) != nil)
     }
 

@@ -15,7 +15,9 @@ final class CertificateDirectory {
 
     deinit { try? FileManager.default.removeItem(atPath: path) }
 
-    func write(_ text: String, _ name: String) throws { try text.write(toFile: "\(path)/\(name)", atomically: true, encoding: .utf8) }
+    func write(_ text: String, _ name: String) throws {
+        try text.write(toFile: "\(path)/\(name)", atomically: true, encoding: .utf8)
+    }
 
     /// Settings that use `leaf.pem`, `leaf-key.pem` and the CA in `ca.pem`.
     var settings: TLSSettings {
@@ -99,7 +101,8 @@ struct CertificateFileTests {
     func validityWarningsNameFileSubjectAndDate() throws {
         try authority.issue("late", days: -5 ... -1).write(to: certificates.path, as: "leaf")
         let late = try TLSPolicy(certificates.settings).validityWarnings()
-        #expect(late.count == 1 && late[0].contains("leaf.pem: certificate CN=late has expired: it was valid until 20"), "\(late)")
+        #expect(
+            late.count == 1 && late[0].contains("leaf.pem: certificate CN=late has expired: it was valid until 20"), "\(late)")
         try authority.issue("early", days: 1...5).write(to: certificates.path, as: "leaf")
         let early = try TLSPolicy(certificates.settings).validityWarnings()
         #expect(early.count == 1 && early[0].contains("certificate CN=early is not valid yet: it is valid from 20"), "\(early)")
@@ -163,7 +166,9 @@ struct CertificateFileTests {
         try certificates.write(next.certificate, "ca.pem")
         try certificates.write(next.revocations([mallory]), "crl.pem")
         let first = policy.poll()
-        #expect(first.renewed?.contains("ca.pem") == true && first.renewed?.contains("crl.pem") == true && first.failure == nil, "\(first)")
+        #expect(
+            first.renewed?.contains("ca.pem") == true && first.renewed?.contains("crl.pem") == true && first.failure == nil,
+            "\(first)")
         #expect(policy.metrics.caExpires != expires)
         let certificate = try #require(try NIOSSLCertificate.fromPEMBytes(Array(mallory.certificate.utf8)).first)
         guard case .rejected(let reason) = policy.checkAdmission(certificate, from: nil), reason.contains("revoked") else {
@@ -177,7 +182,9 @@ struct CertificateFileTests {
         try certificates.write("half", "ca.pem")
         try authority.issue("machine1").write(to: certificates.path, as: "leaf")
         let third = policy.poll()
-        #expect(third.renewed?.contains("CN=machine1") == true && third.renewed?.contains("ca.pem") == false && third.failure == nil, "\(third)")
+        #expect(
+            third.renewed?.contains("CN=machine1") == true && third.renewed?.contains("ca.pem") == false && third.failure == nil,
+            "\(third)")
         #expect(policy.poll().failure?.contains("ca.pem") == true)
     }
 
@@ -190,7 +197,9 @@ struct CertificateFileTests {
         // A CA with the same name and a different key.
         try certificates.write(TestAuthority().certificate, "ca.pem")
         let outcome = policy.poll()
-        #expect(outcome.renewed?.contains("ca.pem") == true && outcome.failure?.contains("crl.pem: the signature does not match") == true, "\(outcome)")
+        #expect(
+            outcome.renewed?.contains("ca.pem") == true
+                && outcome.failure?.contains("crl.pem: the signature does not match") == true, "\(outcome)")
         #expect(policy.poll() == .unchanged)
     }
 

@@ -38,7 +38,8 @@ package final class TestAuthority: Sendable {
         }
         let now = Date()
         let certificate = try Certificate(
-            version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey), notValidBefore: now + days.lowerBound * 86_400,
+            version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey),
+            notValidBefore: now + days.lowerBound * 86_400,
             notValidAfter: now + days.upperBound * 86_400, issuer: parent?.subject ?? subject, subject: subject,
             signatureAlgorithm: .ecdsaWithSHA256,
             extensions: Certificate.Extensions {
@@ -55,7 +56,8 @@ package final class TestAuthority: Sendable {
     ///   - hosts: DNS names and IPv4 addresses.
     ///   - days: The validity period, in days relative to now.
     package func issue(
-        _ commonName: String, hosts: [String] = [], isForServers: Bool = true, isForClients: Bool = true, days: ClosedRange<Double> = -1...10
+        _ commonName: String, hosts: [String] = [], isForServers: Bool = true, isForClients: Bool = true,
+        days: ClosedRange<Double> = -1...10
     ) throws -> Pair {
         let key = P256.Signing.PrivateKey()
         let serial = Certificate.SerialNumber()
@@ -76,7 +78,8 @@ package final class TestAuthority: Sendable {
                 if !names.isEmpty { SubjectAlternativeNames(names) }
             }, issuerPrivateKey: .init(self.key))
         return Pair(
-            certificate: try certificate.serializeAsPEM().pemString + "\n", key: key.pemRepresentation + "\n", serial: Array(serial.bytes))
+            certificate: try certificate.serializeAsPEM().pemString + "\n", key: key.pemRepresentation + "\n",
+            serial: Array(serial.bytes))
     }
 
     /// Returns a PEM CRL that revokes the given certificates (RFC 5280 §5.1).
@@ -88,7 +91,8 @@ package final class TestAuthority: Sendable {
         func time(_ date: Date) throws -> UTCTime {
             let parts = Calendar(identifier: .gregorian).dateComponents(in: TimeZone(identifier: "UTC") ?? .current, from: date)
             return try UTCTime(
-                year: parts.year ?? 2026, month: parts.month ?? 1, day: parts.day ?? 1, hours: parts.hour ?? 0, minutes: parts.minute ?? 0,
+                year: parts.year ?? 2026, month: parts.month ?? 1, day: parts.day ?? 1, hours: parts.hour ?? 0,
+                minutes: parts.minute ?? 0,
                 seconds: parts.second ?? 0)
         }
         var list = DER.Serializer()

@@ -17,7 +17,9 @@ package struct RandomCommands {
         switch random.below(40) {
         case 0, 1: return .grant(lease: lease(&random), seconds: Int64(random.below(100)))
         case 2: return .revoke(leases: (0...random.below(3)).map { _ in lease(&random) }, isExpiry: random.chance(50))
-        case 3: return .compact(revision: Int64.random(in: compacted...max(compacted, min(current + 1, compacted + 60)), using: &random))
+        case 3:
+            return .compact(
+                revision: Int64.random(in: compacted...max(compacted, min(current + 1, compacted + 60)), using: &random))
         case 4..<26: return .operation(.put(put(&random, key(&random))))
         case 26..<32: return .operation(.delete(delete(&random)))
         case 32: return .operation(.range(range(&random, current: current, compacted: compacted)))
@@ -60,7 +62,9 @@ package struct RandomCommands {
     }
 
     package func range(_ random: inout SeededGenerator, current: Int64, compacted: Int64) -> RangeRequest {
-        func revision() -> Int64 { Int64.random(in: max(0, compacted - 1)...(current + (random.chance(10) ? 1 : 0)), using: &random) }
+        func revision() -> Int64 {
+            Int64.random(in: max(0, compacted - 1)...(current + (random.chance(10) ? 1 : 0)), using: &random)
+        }
         var request = RangeRequest(keyRange(&random))
         if random.chance(50) { request.revision = revision() }
         if random.chance(40) { request.limit = Int64(random.below(6)) }
@@ -78,9 +82,12 @@ package struct RandomCommands {
     private func compare(_ random: inout SeededGenerator, current: Int64) -> Compare {
         let revision = Int64.random(in: 0...current, using: &random)
         let subject: Compare.Subject = random.pick([
-            .version(Int64(random.below(4))), .created(revision), .modified(revision), .lease(Int64(random.below(4))), .value(random.pick(values)),
+            .version(Int64(random.below(4))), .created(revision), .modified(revision), .lease(Int64(random.below(4))),
+            .value(random.pick(values)),
         ])
-        return Compare(random.chance(70) ? KeyRange(key(&random)) : keyRange(&random), random.pick([.equal, .greater, .less, .notEqual]), subject)
+        return Compare(
+            random.chance(70) ? KeyRange(key(&random)) : keyRange(&random), random.pick([.equal, .greater, .less, .notEqual]),
+            subject)
     }
 
     /// - Parameter written: The ranges written by other operations that may also execute. No key is written twice, except by an
@@ -103,7 +110,9 @@ package struct RandomCommands {
                 case 4..<6:
                     let request = delete(&random)
                     if request.range.end != .open {
-                        if keys.contains(where: { key in request.range.contains(key) && inside.contains { $0.contains(key) } }) { continue }
+                        if keys.contains(where: { key in request.range.contains(key) && inside.contains { $0.contains(key) } }) {
+                            continue
+                        }
                         inside.append(request.range)
                     }
                     operations.append(.delete(request))
@@ -115,6 +124,9 @@ package struct RandomCommands {
             branches.append(operations)
             written += inside
         }
-        return .txn(Txn(compares: (0..<random.below(3)).map { _ in compare(&random, current: current) }, success: branches[0], failure: branches[1]))
+        return .txn(
+            Txn(
+                compares: (0..<random.below(3)).map { _ in compare(&random, current: current) }, success: branches[0],
+                failure: branches[1]))
     }
 }

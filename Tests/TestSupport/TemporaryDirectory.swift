@@ -63,7 +63,9 @@ package enum Files {
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC, 0o600)
         guard descriptor >= 0 else { throw SystemCallError(call: "open \(path)", code: errno) }
         defer { close(descriptor) }
-        guard Glibc.write(descriptor, bytes, bytes.count) == bytes.count else { throw SystemCallError(call: "write", code: errno) }
+        guard Glibc.write(descriptor, bytes, bytes.count) == bytes.count else {
+            throw SystemCallError(call: "write", code: errno)
+        }
     }
 
     package static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }

@@ -1,5 +1,5 @@
-import V2Store
 import Testing
+import V2Store
 
 @Suite("v2 store: delete")
 struct DeleteTests {
@@ -10,9 +10,10 @@ struct DeleteTests {
         let event = try fixture.expectSuccess(.delete, "/d/f")
         let removed = TreeNode(isDirectory: false, created: 1, modified: 2)
         #expect(
-            event == Event(
-                .delete, index: 2, path: "/d/f", node: removed, previous: .file("x", created: 1, expiration: 5000),
-                time: 1000))
+            event
+                == Event(
+                    .delete, index: 2, path: "/d/f", node: removed, previous: .file("x", created: 1, expiration: 5000),
+                    time: 1000))
         #expect(fixture.paths == ["/d"])
         try fixture.set("/d/g")
         try fixture.expectSuccess(.delete, "/d/g") {

@@ -1,5 +1,5 @@
-import V2Store
 import Testing
+import V2Store
 
 private func event(
     _ action: Event.Action, _ path: TreePath, isDirectory: Bool = false, isRefresh: Bool = false

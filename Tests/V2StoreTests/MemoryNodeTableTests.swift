@@ -1,5 +1,5 @@
-import V2Store
 import Testing
+import V2Store
 
 @Suite("In-memory node table")
 struct MemoryNodeTableTests {

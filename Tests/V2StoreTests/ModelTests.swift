@@ -1,6 +1,6 @@
-import V2Store
 import TestSupport
 import Testing
+import V2Store
 
 @Suite("v2 store compared with a naive model")
 struct ModelTests {

@@ -1,5 +1,5 @@
-import V2Store
 import Testing
+import V2Store
 
 @Suite("Limits on key length and depth")
 struct PathLimitsTests {
@@ -18,7 +18,9 @@ struct PathLimitsTests {
     @Test("Apply ignores the limits, because a log from an older version may exceed them")
     func applyIgnoresLimits() {
         var tree = KeyTree(table: MemoryNodeTable(), index: 3)
-        guard case .success = tree.apply(Command(.set, deep(TreePath.maxSegments + 50)), at: 0, watched: WatchedPaths()) else { return #expect(Bool(false)) }
+        guard case .success = tree.apply(Command(.set, deep(TreePath.maxSegments + 50)), at: 0, watched: WatchedPaths()) else {
+            return #expect(Bool(false))
+        }
         guard case .success = tree.get(deep(TreePath.maxSegments + 50), recursive: false) else { return #expect(Bool(false)) }
     }
 
@@ -30,7 +32,9 @@ struct PathLimitsTests {
         #expect(!Command(.createInOrder, long(TreePath.maxBytes - 20)).isWithinLimits)
         #expect(Command(.set, deep(TreePath.maxSegments)).isWithinLimits)
         var tree = KeyTree(table: MemoryNodeTable(), index: 3)
-        guard case .success(let event) = tree.apply(Command(.createInOrder, .root), at: 0, watched: WatchedPaths()) else { return #expect(Bool(false)) }
+        guard case .success(let event) = tree.apply(Command(.createInOrder, .root), at: 0, watched: WatchedPaths()) else {
+            return #expect(Bool(false))
+        }
         #expect(event.path.bytes.count == 21)
     }
 }

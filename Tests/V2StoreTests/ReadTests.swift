@@ -1,5 +1,5 @@
-import V2Store
 import Testing
+import V2Store
 
 @Suite("v2 store: listings and hidden keys")
 struct ReadTests {

@@ -1,5 +1,5 @@
-import V2Store
 import Testing
+import V2Store
 
 @Suite("v2 store: set")
 struct SetTests {
@@ -69,9 +69,10 @@ struct CreateTests {
         var fixture = TreeFixture()
         let file = try fixture.expectSuccess(.create, "/a/b", "x") { $0.expiration = 5000 }
         #expect(
-            file == Event(
-                .create, index: 1, path: "/a/b", node: .file("x", created: 1, expiration: 5000), previous: nil,
-                time: 1000))
+            file
+                == Event(
+                    .create, index: 1, path: "/a/b", node: .file("x", created: 1, expiration: 5000), previous: nil,
+                    time: 1000))
         let directory = try fixture.expectSuccess(.create, "/a/c", "ignored") { $0.isDirectory = true }
         #expect(directory.node == .directory(created: 2))
         #expect(fixture.paths == ["/a", "/a/b", "/a/c"])

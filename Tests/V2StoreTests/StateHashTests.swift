@@ -1,6 +1,6 @@
-import V2Store
 import TestSupport
 import Testing
+import V2Store
 
 @Suite("State hash")
 struct StateHashTests {
@@ -53,11 +53,12 @@ struct StateHashTests {
         vary { $0.expiration = nil }
         vary { $0.expiration = 0 }
         vary { $0.expiration = -3 }
-        let digests = Set(variants.map { variant in
-            var hash = StateHash()
-            hash.add(variant.0, variant.1)
-            return hash.hex
-        })
+        let digests = Set(
+            variants.map { variant in
+                var hash = StateHash()
+                hash.add(variant.0, variant.1)
+                return hash.hex
+            })
         #expect(digests.count == variants.count)
     }
 

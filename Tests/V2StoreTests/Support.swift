@@ -1,5 +1,5 @@
-import V2Store
 import Testing
+import V2Store
 
 extension TreePath: ExpressibleByStringLiteral {
     public init(stringLiteral text: String) { self.init(text) }

@@ -1,6 +1,6 @@
-import V2Store
 import TestSupport
 import Testing
+import V2Store
 
 private func event(
     _ action: Event.Action, _ path: TreePath, isRefresh: Bool = false, below: [TreePath] = []

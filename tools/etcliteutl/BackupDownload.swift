@@ -36,7 +36,8 @@ struct BackupDownload {
             guard head.status == 200 else {
                 var reason: [UInt8] = []
                 for try await chunk in body where reason.count < 4096 { reason += chunk }
-                throw RecoveryError.inaccessible("\(endpoint): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))")
+                throw RecoveryError.inaccessible(
+                    "\(endpoint): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))")
             }
             let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
             var received: UInt64 = 0

@@ -20,7 +20,8 @@ struct Simulator {
         while UInt64(report.seeds) < arguments.seeds, report.hours < arguments.hours ?? .infinity, failed.count < maxFailures {
             while arguments.isLongOnly, !World.isLong(seed: seed) { seed += 1 }
             let trace: ((String) -> Void)? = arguments.isTraced ? { printLine($0) } : nil
-            let outcome = World.run(seed: seed, settings: arguments.settings, tracesMessages: arguments.tracesMessages, trace: trace)
+            let outcome = World.run(
+                seed: seed, settings: arguments.settings, tracesMessages: arguments.tracesMessages, trace: trace)
             report.add(outcome)
             if arguments.isVerbose {
                 let elapsed = seconds(since: start)

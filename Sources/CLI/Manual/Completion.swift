@@ -51,8 +51,12 @@ struct Completion {
     private var walk: String {
         scopes.flatMap { scope in
             values(at: scope).map { patterns, kind in
-                "            " + patterns.map { Self.quoted("\(scope.path) \($0)") }.joined(separator: "|") + ") want=\(Self.quoted(kind)) ;;"
-            } + scope.commands.map { "            \(Self.quoted("\(scope.path) \($0.name)"))) place=\(Self.quoted("\(scope.path)/\($0.name)")) ;;" }
+                "            " + patterns.map { Self.quoted("\(scope.path) \($0)") }.joined(separator: "|")
+                    + ") want=\(Self.quoted(kind)) ;;"
+            }
+                + scope.commands.map {
+                    "            \(Self.quoted("\(scope.path) \($0.name)"))) place=\(Self.quoted("\(scope.path)/\($0.name)")) ;;"
+                }
         }.joined(separator: "\n")
     }
 
@@ -62,7 +66,8 @@ struct Completion {
         let cases = scopes.map { scope in
             let words = scope.commands.map(\.name) + scope.words
             let options = scope.options.flatMap(\.names)
-            return "        \(Self.quoted(scope.path))) words=\(Self.quoted(words.joined(separator: " "))) options=\(Self.quoted(options.joined(separator: " "))) ;;"
+            return
+                "        \(Self.quoted(scope.path))) words=\(Self.quoted(words.joined(separator: " "))) options=\(Self.quoted(options.joined(separator: " "))) ;;"
         }
         return """
             # bash completion for \(names.joined(separator: ", "))
@@ -167,16 +172,21 @@ struct Completion {
                 let condition = "-n 'test (\(function)_place) = \"\(scope.path)\"'"
                 for option in scope.options { lines.append("complete -c \(name) \(condition) \(Self.fishOption(option))") }
                 for command in scope.commands {
-                    lines.append("complete -c \(name) \(condition) -a \(Self.quoted(command.name)) -d \(Self.quoted(command.summary))")
+                    lines.append(
+                        "complete -c \(name) \(condition) -a \(Self.quoted(command.name)) -d \(Self.quoted(command.summary))")
                 }
-                if !scope.words.isEmpty { lines.append("complete -c \(name) \(condition) -a \(Self.quoted(scope.words.joined(separator: " ")))") }
+                if !scope.words.isEmpty {
+                    lines.append("complete -c \(name) \(condition) -a \(Self.quoted(scope.words.joined(separator: " ")))")
+                }
             }
         }
         return lines.joined(separator: "\n") + "\n"
     }
 
     private static func fishOption(_ option: ProgramManual.Option) -> String {
-        let names = option.names.map { $0.hasPrefix("--") ? "-l \($0.dropFirst(2))" : $0.count == 2 ? "-s \($0.dropFirst())" : "-o \($0.dropFirst())" }
+        let names = option.names.map {
+            $0.hasPrefix("--") ? "-l \($0.dropFirst(2))" : $0.count == 2 ? "-s \($0.dropFirst())" : "-o \($0.dropFirst())"
+        }
         let value =
             switch option.value {
             case .none: ""

@@ -29,7 +29,9 @@ extension ProgramManual {
         let fullName = path.isEmpty ? command.name : path + " " + command.name
         if !command.commands.isEmpty { return command.commands.flatMap { Self.lines(of: $0, under: fullName) } }
         let operands = command.operands.trimmedBlanks
-        var lines = [".TP", "\\fB\(escaped(fullName))\\fR" + (operands.isEmpty ? "" : " " + escaped(operands)), Self.text(command.summary)]
+        var lines = [
+            ".TP", "\\fB\(escaped(fullName))\\fR" + (operands.isEmpty ? "" : " " + escaped(operands)), Self.text(command.summary),
+        ]
         guard !command.options.isEmpty else { return lines }
         lines.append(".RS")
         for option in command.options { lines += Self.lines(of: option) }
@@ -45,7 +47,9 @@ extension ProgramManual {
         var lines = [".SH \"\(escaped(section.title.uppercased()))\""]
         for paragraph in section.text {
             if section.isPreformatted {
-                lines += [".PP", ".nf"] + paragraph.split(separator: "\n", omittingEmptySubsequences: false).map { text(String($0)) } + [".fi"]
+                lines +=
+                    [".PP", ".nf"] + paragraph.split(separator: "\n", omittingEmptySubsequences: false).map { text(String($0)) }
+                    + [".fi"]
             } else {
                 lines += [".PP", text(paragraph)]
             }

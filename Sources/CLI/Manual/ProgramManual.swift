@@ -78,7 +78,8 @@ package struct ProgramManual: Sendable {
 
     package init(
         name: String, aliases: [String] = [], summary: String, version: String, chapter: Int, synopsis: [String],
-        options: [(title: String, options: [Option])] = [], commands: [Command] = [], sections: [Section] = [], seeAlso: [String] = []
+        options: [(title: String, options: [Option])] = [], commands: [Command] = [], sections: [Section] = [],
+        seeAlso: [String] = []
     ) {
         self.name = name
         self.aliases = aliases

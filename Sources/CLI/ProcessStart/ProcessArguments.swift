@@ -1,7 +1,7 @@
 #if canImport(Glibc)
-import Glibc
+    import Glibc
 #elseif canImport(Musl)
-import Musl
+    import Musl
 #endif
 
 /// The command-line arguments of the process.
@@ -23,7 +23,8 @@ package enum ProcessArguments {
     }
 
     /// The error message for when `all` is nil.
-    package static let unavailableMessage = "cannot read the command line: it is empty, and /proc/self/cmdline is empty or unreadable\n"
+    package static let unavailableMessage =
+        "cannot read the command line: it is empty, and /proc/self/cmdline is empty or unreadable\n"
 
     private static func contents(of path: String) -> [UInt8]? {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)

@@ -1,5 +1,5 @@
-import V2Store
 import MVCC
+import V2Store
 
 /// The entry that a leader logs instead of a request that an alarm forbids: an empty entry with the request's number, and the
 /// alarm in `operation`. Every version applies it as a no-op.

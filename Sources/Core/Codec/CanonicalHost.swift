@@ -10,7 +10,8 @@ package enum CanonicalHost {
             let last = bytes.lastIndex(of: UInt8(ascii: ":")), last > colon
         else { return url }
         let scheme = lowercased(bytes[..<colon])
-        guard scheme == "http" || scheme == "https", let port = UInt16(String(decoding: bytes[(last + 1)...], as: UTF8.self)) else {
+        guard scheme == "http" || scheme == "https", let port = UInt16(String(decoding: bytes[(last + 1)...], as: UTF8.self))
+        else {
             return url
         }
         var host = bytes[(colon + 3)..<last]
@@ -91,7 +92,9 @@ package enum CanonicalHost {
             gap = offset
         }
         guard let gap else { return groups(text[...]).flatMap { $0.count == 8 ? $0 : nil } }
-        guard let head = groups(text[..<gap]), let tail = groups(text[(gap + 2)...]), head.count + tail.count < 8 else { return nil }
+        guard let head = groups(text[..<gap]), let tail = groups(text[(gap + 2)...]), head.count + tail.count < 8 else {
+            return nil
+        }
         return head + [UInt16](repeating: 0, count: 8 - head.count - tail.count) + tail
     }
 

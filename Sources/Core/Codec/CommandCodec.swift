@@ -1,5 +1,5 @@
-import V2Store
 import Raft
+import V2Store
 
 /// Encodes a v2 store command as an entry payload, version 1.
 ///

@@ -68,7 +68,8 @@ package enum MVCCCodec {
             value = Array(lines.joined(separator: [UInt8(ascii: "\n")]))
         }
         return EntryPayload(
-            kind: .revisions, version: version, operation: kind.rawValue, path: path, value: value, options: options, time: time, client: client,
+            kind: .revisions, version: version, operation: kind.rawValue, path: path, value: value, options: options, time: time,
+            client: client,
             request: request)
     }
 
@@ -77,7 +78,9 @@ package enum MVCCCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> MVCCCommand? {
-        guard payload.kind == EntryKind.revisions.rawValue, payload.version == version, let kind = Kind(rawValue: payload.operation) else {
+        guard payload.kind == EntryKind.revisions.rawValue, payload.version == version,
+            let kind = Kind(rawValue: payload.operation)
+        else {
             return nil
         }
         if kind == .put, payload.options.isEmpty { return .operation(.put(PutRequest(key: payload.path, value: payload.value))) }

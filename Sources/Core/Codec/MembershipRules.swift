@@ -66,7 +66,8 @@ package enum MembershipRules {
     package static func canonicalURLConflict(_ change: MembershipChange, in members: [Member]) -> MembershipError? {
         let (id, peerURLs): (MemberID, [String])
         switch change {
-        case .add(let member) where !members.contains(where: { $0.id == member.id }): (id, peerURLs) = (member.id, member.peerURLs)
+        case .add(let member) where !members.contains(where: { $0.id == member.id }):
+            (id, peerURLs) = (member.id, member.peerURLs)
         case .update(let member, let urls): (id, peerURLs) = (member, urls)
         case .add, .remove, .publish, .clusterVersion, .alarm: return nil
         }
@@ -129,7 +130,8 @@ package enum MembershipRules {
 extension EntryPayload {
     /// The Raft configuration change that takes effect when the entry is appended. Nil for almost all entries.
     package var configurationChange: ConfigurationChange? {
-        guard kind == EntryKind.membership.rawValue, !MembershipCodec.isVoid(self), let change = MembershipCodec.decode(self) else {
+        guard kind == EntryKind.membership.rawValue, !MembershipCodec.isVoid(self), let change = MembershipCodec.decode(self)
+        else {
             return nil
         }
         return MembershipRules.configurationChange(of: change)

@@ -170,9 +170,12 @@ struct OperationReader {
             (request.order, request.target) = (order, target)
         }
         if flags.contains(.bounds) {
-            guard let minModified = readNumber(), let maxModified = readNumber(), let minCreated = readNumber(), let maxCreated = readNumber()
+            guard let minModified = readNumber(), let maxModified = readNumber(), let minCreated = readNumber(),
+                let maxCreated = readNumber()
             else { return nil }
-            (request.minModified, request.maxModified, request.minCreated, request.maxCreated) = (minModified, maxModified, minCreated, maxCreated)
+            (request.minModified, request.maxModified, request.minCreated, request.maxCreated) = (
+                minModified, maxModified, minCreated, maxCreated
+            )
         }
         return request
     }
@@ -298,7 +301,9 @@ private struct RangeFlags: OptionSet {
         if request.limit != 0 { insert(.limit) }
         if request.revision != 0 { insert(.revision) }
         if request.order != .none || request.target != .key { insert(.order) }
-        if request.minModified != 0 || request.maxModified != 0 || request.minCreated != 0 || request.maxCreated != 0 { insert(.bounds) }
+        if request.minModified != 0 || request.maxModified != 0 || request.minCreated != 0 || request.maxCreated != 0 {
+            insert(.bounds)
+        }
     }
 
     init?(known raw: UInt8?) {

@@ -25,8 +25,10 @@ package enum PeerMessage: Equatable, Sendable {
         switch self {
         case .raft(let message, _): message.to
         case .stateReport(_, let to, _): to
-        case .forward(_, let to, _, _, _), .forwarded(_, let to, _, _), .outcomeRequest(_, let to, _, _), .outcome(_, let to, _, _, _),
-            .leaseRequest(_, let to, _, _, _, _), .leaseResponse(_, let to, _, _, _): to
+        case .forward(_, let to, _, _, _), .forwarded(_, let to, _, _), .outcomeRequest(_, let to, _, _),
+            .outcome(_, let to, _, _, _),
+            .leaseRequest(_, let to, _, _, _, _), .leaseResponse(_, let to, _, _, _):
+            to
         }
     }
 
@@ -34,8 +36,10 @@ package enum PeerMessage: Equatable, Sendable {
         switch self {
         case .raft(let message, _): message.from
         case .stateReport(let from, _, _): from
-        case .forward(let from, _, _, _, _), .forwarded(let from, _, _, _), .outcomeRequest(let from, _, _, _), .outcome(let from, _, _, _, _),
-            .leaseRequest(let from, _, _, _, _, _), .leaseResponse(let from, _, _, _, _): from
+        case .forward(let from, _, _, _, _), .forwarded(let from, _, _, _), .outcomeRequest(let from, _, _, _),
+            .outcome(let from, _, _, _, _),
+            .leaseRequest(let from, _, _, _, _, _), .leaseResponse(let from, _, _, _, _):
+            from
         }
     }
 }

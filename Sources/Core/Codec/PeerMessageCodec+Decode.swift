@@ -38,10 +38,13 @@ extension PeerMessageCodec {
             guard let request = reader.readWord(), let outcome = RequestOutcomeCodec.decode(from: &reader) else { return nil }
             return .outcome(from: from, to: to, term: term, request: request, outcome)
         case .leaseRequest:
-            guard let number = reader.readWord(), let lease = reader.readWord(), let renews = readBool(from: &reader) else { return nil }
+            guard let number = reader.readWord(), let lease = reader.readWord(), let renews = readBool(from: &reader) else {
+                return nil
+            }
             return .leaseRequest(from: from, to: to, term: term, number: number, lease: Int64(bitPattern: lease), renews: renews)
         case .leaseResponse:
-            guard let number = reader.readWord(), let kind = reader.readByte(), let granted = reader.readWord(), let remaining = reader.readWord()
+            guard let number = reader.readWord(), let kind = reader.readByte(), let granted = reader.readWord(),
+                let remaining = reader.readWord()
             else { return nil }
             let result: LeaseLookupResult
             switch kind {

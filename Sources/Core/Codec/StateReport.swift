@@ -1,5 +1,5 @@
-import V2Store
 import Raft
+import V2Store
 
 /// A fixed-size summary of a member's state after it applied one entry. Members that applied the same log have equal digests.
 ///

@@ -37,7 +37,8 @@ package enum V2AuthCodec {
         static let revokeRead = "revoke-read"
         static let revokeWrite = "revoke-write"
         static let all: Set = [
-            password, roles, role, grantRole, revokeRole, reads, read, writes, write, grant, grantRead, grantWrite, revoke, revokeRead, revokeWrite,
+            password, roles, role, grantRole, revokeRole, reads, read, writes, write, grant, grantRead, grantWrite, revoke,
+            revokeRead, revokeWrite,
         ]
     }
 
@@ -76,7 +77,8 @@ package enum V2AuthCodec {
         case .disable: (operation, path) = (.disable, [])
         }
         return EntryPayload(
-            kind: .access, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time, client: client,
+            kind: .access, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time,
+            client: client,
             request: request)
     }
 
@@ -96,11 +98,14 @@ package enum V2AuthCodec {
         case .createUser, .setUser, .updateUser, .deleteUser:
             guard let name = name(payload.path, after: users) else { return nil }
             switch operation {
-            case .createUser: return .createUser(User(name: name, password: parsed[Keyword.password] ?? [], roles: parsed.list(Keyword.roles, Keyword.role)))
+            case .createUser:
+                return .createUser(
+                    User(name: name, password: parsed[Keyword.password] ?? [], roles: parsed.list(Keyword.roles, Keyword.role)))
             case .setUser: return .setUser(name: name, password: parsed[Keyword.password])
             case .updateUser:
                 return .updateUser(
-                    name: name, password: parsed[Keyword.password], grant: parsed.all(Keyword.grantRole), revoke: parsed.all(Keyword.revokeRole))
+                    name: name, password: parsed[Keyword.password], grant: parsed.all(Keyword.grantRole),
+                    revoke: parsed.all(Keyword.revokeRole))
             default: return .deleteUser(name)
             }
         case .createRole, .updateRole, .deleteRole:

@@ -75,7 +75,8 @@ package enum V3AuthCodec {
             lines.add(Keyword.mark, digest)
         }
         return EntryPayload(
-            kind: .rangeAccess, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time, client: client,
+            kind: .rangeAccess, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time,
+            client: client,
             request: request)
     }
 
@@ -105,7 +106,9 @@ package enum V3AuthCodec {
         case .addRole: return role.map { .addRole($0) }
         case .deleteRole: return role.map { .deleteRole($0) }
         case .grantRange:
-            guard let role, let range = parsed.range, let acts = acts.first(where: { $0.1 == parsed[Keyword.acts] })?.0 else { return nil }
+            guard let role, let range = parsed.range, let acts = acts.first(where: { $0.1 == parsed[Keyword.acts] })?.0 else {
+                return nil
+            }
             return .grantRange(RangePermission(acts, range), to: role)
         case .revokeRange:
             guard let role, let range = parsed.range else { return nil }

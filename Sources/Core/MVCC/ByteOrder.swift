@@ -1,6 +1,8 @@
 extension [UInt8] {
     /// Compares lexicographically, in key order. Returns a negative number, zero or a positive number, like `memcmp`.
-    package func compareBytes(to other: [UInt8]) -> Int { withUnsafeBytes { one in other.withUnsafeBytes { one.compareBytes(to: $0) } } }
+    package func compareBytes(to other: [UInt8]) -> Int {
+        withUnsafeBytes { one in other.withUnsafeBytes { one.compareBytes(to: $0) } }
+    }
 }
 
 extension UnsafeRawBufferPointer {

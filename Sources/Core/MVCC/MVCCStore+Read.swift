@@ -50,7 +50,8 @@ extension MVCCStore {
         case .put, .delete: return nil
         case .range(let request):
             if request.revision <= 0 { return nil }
-            return request.revision > current ? .futureRevision : request.revision < compacted && !request.isInProgress ? .compacted : nil
+            return request.revision > current
+                ? .futureRevision : request.revision < compacted && !request.isInProgress ? .compacted : nil
         case .txn(let txn):
             for operation in branches.nextBranch(of: txn).operations {
                 if let error = rangeError(operation, &branches) { return error }
@@ -73,7 +74,9 @@ extension MVCCStore {
             return result
         }
         if case .single = request.range.end {
-            guard let state = try table.state(of: request.range.start, at: revision, withValue: !request.isKeysOnly) else { return result }
+            guard let state = try table.state(of: request.range.start, at: revision, withValue: !request.isKeysOnly) else {
+                return result
+            }
             result.count = 1
             if request.matchesFilters(state) { result.keyValues = [state] }
             allowance.spend(on: result.keyValues)

@@ -1,5 +1,7 @@
 extension MVCCStore {
-    mutating func apply(_ operation: Operation, _ changes: inout Changes) throws(Table.Failure) -> Result<OperationResult, MVCCError> {
+    mutating func apply(_ operation: Operation, _ changes: inout Changes) throws(Table.Failure) -> Result<
+        OperationResult, MVCCError
+    > {
         switch operation {
         case .range, .delete: break
         case .put(let request):
@@ -42,7 +44,9 @@ extension MVCCStore {
     }
 
     /// Executes an operation that has been validated.
-    mutating func perform(_ operation: Operation, _ branches: inout Branches, _ changes: inout Changes) throws(Table.Failure) -> OperationResult {
+    mutating func perform(_ operation: Operation, _ branches: inout Branches, _ changes: inout Changes) throws(Table.Failure)
+        -> OperationResult
+    {
         switch operation {
         case .range(let request): return .range(changes.wantsRanges ? try readRange(request, &changes.allowance) : RangeResult())
         case .put(let request): return .put(previous: try put(request, &changes))
@@ -76,8 +80,10 @@ extension MVCCStore {
         let needsValue = reportsPrevious || request.keepsValue || changes.wantsPrevious
         let old = try table.state(of: request.key, at: nil, withValue: needsValue)
         let state = KeyValue(
-            key: request.key, value: request.keepsValue ? old?.value ?? [] : request.value, created: old?.created ?? changes.revision,
-            modified: changes.revision, version: (old?.version ?? 0) + 1, lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
+            key: request.key, value: request.keepsValue ? old?.value ?? [] : request.value,
+            created: old?.created ?? changes.revision,
+            modified: changes.revision, version: (old?.version ?? 0) + 1,
+            lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
         try table.put(state, over: old)
         changes.events.append(MVCCEvent(state, previous: changes.wantsPrevious ? old : nil))
         guard reportsPrevious, let old else { return nil }

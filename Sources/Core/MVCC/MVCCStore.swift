@@ -57,7 +57,8 @@ package struct MVCCStore<Table: MVCCTable> {
                 try revokeLease(lease, &changes)
                 revoked.append(lease)
             }
-            return Applied(outcome: revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked)), events: changes.events)
+            return Applied(
+                outcome: revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked)), events: changes.events)
         case .checkpoint(var change):
             change.deadlines = change.deadlines.filter { table.grantedTTL(ofLease: $0.key) != nil }
             table.recordCheckpoint(change)

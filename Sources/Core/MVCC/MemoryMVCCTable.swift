@@ -106,7 +106,8 @@ package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
     package func changes(from first: Int64, upTo last: Int64, in range: KeyRange, wantsPrevious: Bool) -> [MVCCEvent] {
         var found: [(number: Int, event: MVCCEvent)] = []
         for entry in entries[entryIndices(of: range)] {
-            for (index, change) in entry.changes.enumerated() where change.state.modified >= first && change.state.modified <= last {
+            for (index, change) in entry.changes.enumerated()
+            where change.state.modified >= first && change.state.modified <= last {
                 var event = MVCCEvent(change.state, isDeletion: change.isDeletion)
                 if wantsPrevious, change.state.modified > compacted, index > 0, !entry.changes[index - 1].isDeletion {
                     event.previous = entry.changes[index - 1].state

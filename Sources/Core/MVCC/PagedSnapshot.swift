@@ -34,11 +34,16 @@ package final class PagedSnapshot<Interruption: Error>: MVCCTable {
         try states(in: KeyRange(key), at: revision, limit: .none, withValues: withValue).first
     }
 
-    package func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) throws(Interruption) -> [KeyValue] {
+    package func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) throws(Interruption)
+        -> [KeyValue]
+    {
         var (range, remaining, found) = (range, limit, [KeyValue]())
         while !remaining.isExhausted {
             let pageLimit = RangeLimit(keys: min(remaining.keys, pageLimit.keys), bytes: min(remaining.bytes, pageLimit.bytes))
-            guard case .states(let states) = try fetchPage(.states(range, pageLimit, withValues: withValues), revision ?? self.revision) else { break }
+            guard
+                case .states(let states) = try fetchPage(
+                    .states(range, pageLimit, withValues: withValues), revision ?? self.revision)
+            else { break }
             for state in states { remaining.subtract(state) }
             found += states
             guard let last = states.last, pageLimit.isExhausted(by: states), range.end != .single else { break }

@@ -56,7 +56,10 @@ package struct DeleteRequest: Equatable, Sendable {
 package struct Compare: Equatable, Sendable {
     package enum Relation: UInt8, Sendable { case equal, greater, less, notEqual }
     package enum Subject: Equatable, Sendable {
-        case version(Int64), created(Int64), modified(Int64), lease(Int64)
+        case version(Int64)
+        case created(Int64)
+        case modified(Int64)
+        case lease(Int64)
         case value([UInt8])
     }
 

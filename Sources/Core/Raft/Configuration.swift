@@ -17,7 +17,8 @@ package struct Configuration: Hashable, Sendable {
     package func applying(_ change: ConfigurationChange) -> Configuration {
         switch change {
         case .addVoter(let member): Configuration(voters: voters + [member], learners: learners.filter { $0 != member })
-        case .addLearner(let member): voters.contains(member) ? self : Configuration(voters: voters, learners: learners + [member])
+        case .addLearner(let member):
+            voters.contains(member) ? self : Configuration(voters: voters, learners: learners + [member])
         case .remove(let member):
             Configuration(voters: voters.filter { $0 != member }, learners: learners.filter { $0 != member })
         }

@@ -19,8 +19,12 @@ package struct CoreSettings: Hashable, Sendable {
         heartbeatMilliseconds: UInt64 = 100, electionMilliseconds: UInt64 = 1000, maxEntriesPerMessage: Int = 512,
         maxInflightEntries: Int = 8192, preVote: Bool = true, checkQuorum: Bool = true
     ) {
-        precondition(heartbeatMilliseconds > 0 && heartbeatMilliseconds < electionMilliseconds, "raft: the heartbeat interval must be positive and below the election timeout")
-        precondition(maxEntriesPerMessage > 0 && maxInflightEntries >= maxEntriesPerMessage, "raft: maxEntriesPerMessage must be positive and at most maxInflightEntries")
+        precondition(
+            heartbeatMilliseconds > 0 && heartbeatMilliseconds < electionMilliseconds,
+            "raft: the heartbeat interval must be positive and below the election timeout")
+        precondition(
+            maxEntriesPerMessage > 0 && maxInflightEntries >= maxEntriesPerMessage,
+            "raft: maxEntriesPerMessage must be positive and at most maxInflightEntries")
         self.heartbeatMilliseconds = heartbeatMilliseconds
         self.electionMilliseconds = electionMilliseconds
         self.maxEntriesPerMessage = maxEntriesPerMessage

@@ -32,7 +32,9 @@ extension RaftCore {
     /// Tries the voters in turn as transfer targets while the leader is out of space. A target that is also out of space does not
     /// respond.
     mutating func transferForDiskSpace(into output: inout CoreOutput) {
-        guard role == .leader, space != .free, transfer == nil, canBeReplaced, let slot = pickTransferTarget(avoiding: lastDiskSpaceTarget) else {
+        guard role == .leader, space != .free, transfer == nil, canBeReplaced,
+            let slot = pickTransferTarget(avoiding: lastDiskSpaceTarget)
+        else {
             return
         }
         let isFirst = lastDiskSpaceTarget == .none

@@ -9,7 +9,8 @@ extension RaftCore {
     /// A member may not campaign while it is out of disk space or its last term and vote are not yet durable. It would start one
     /// term after another without its own vote ever counting, and the other members would follow it through all of them.
     var isPromotable: Bool {
-        installing == nil && space == .free && durableTermAndVote == termAndVote && configurations.contains { $0.configuration.voters.contains(id) }
+        installing == nil && space == .free && durableTermAndVote == termAndVote
+            && configurations.contains { $0.configuration.voters.contains(id) }
     }
 
     package var isSingleVoter: Bool { configuration.voters.count == 1 && configuration.voters[0] == id }
@@ -75,7 +76,9 @@ extension RaftCore {
 
     /// Counts each voter's response once and ignores non-voters (thesis §3.4).
     mutating func recordVote(granted isGranted: Bool, from member: MemberID, into output: inout CoreOutput) {
-        guard configuration.voters.contains(member), !votesGranted.contains(member), !votesRejected.contains(member) else { return }
+        guard configuration.voters.contains(member), !votesGranted.contains(member), !votesRejected.contains(member) else {
+            return
+        }
         if isGranted { votesGranted.append(member) } else { votesRejected.append(member) }
         if votesGranted.count >= configuration.quorum {
             if role == .preCandidate { startElection(isTransfer: false, into: &output) } else { becomeLeader(into: &output) }
@@ -112,7 +115,9 @@ extension RaftCore {
     /// - Precondition: the message belongs to the current term.
     mutating func handleVote(_ message: Message, last: LogPosition, into output: inout CoreOutput) {
         let isVoteAvailable = vote == message.from || (vote == .none && leader == .none)
-        guard isVoteAvailable, isUpToDate(last), space != .full else { return send(.voteReply(granted: false), to: message.from, into: &output) }
+        guard isVoteAvailable, isUpToDate(last), space != .full else {
+            return send(.voteReply(granted: false), to: message.from, into: &output)
+        }
         vote = message.from
         electionDeadline = now + randomizedElectionTimeout()
         sendWhenDurable(.voteReply(granted: true), to: message.from, isDurable: true, into: &output)

@@ -1,7 +1,9 @@
 /// Message dispatch and the follower role (thesis §3.3, §3.5).
 extension RaftCore {
     mutating func receive(_ message: Message, into output: inout CoreOutput) {
-        guard message.to == id, message.from != id, message.from != .none, message.term.value < Limits.maxTermOrIndex else { return }
+        guard message.to == id, message.from != id, message.from != .none, message.term.value < Limits.maxTermOrIndex else {
+            return
+        }
         // A pre-vote carries a future term, which must not be adopted.
         if case .preVote(let last) = message.body { return handlePreVote(message, last: last, into: &output) }
         if message.term < term, !isPreVoteGrant(message.body) { return handleStaleMessage(message, into: &output) }
@@ -118,7 +120,8 @@ extension RaftCore {
         if offset < entries.count {
             let first = entries[offset].position.index
             // Ignore an append that a correct leader would never send.
-            guard first > max(commit, earlyApplyIndex), entries[offset].position.term >= (log.term(at: first.previous) ?? term) else {
+            guard first > max(commit, earlyApplyIndex), entries[offset].position.term >= (log.term(at: first.previous) ?? term)
+            else {
                 return
             }
             if first <= log.last.index { truncate(from: first, into: &output) }

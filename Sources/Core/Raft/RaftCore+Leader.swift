@@ -22,11 +22,21 @@ extension RaftCore {
 
     mutating func propose(_ proposals: [ConfigurationChange?], into output: inout CoreOutput) {
         guard !proposals.isEmpty else { return }
-        guard role == .leader else { return output.rejection = .notLeader(leader) }
-        guard space == .free else { return output.rejection = .noSpace }
-        guard transfer == nil else { return output.rejection = .transferring }
+        guard role == .leader else {
+            output.rejection = .notLeader(leader)
+            return
+        }
+        guard space == .free else {
+            output.rejection = .noSpace
+            return
+        }
+        guard transfer == nil else {
+            output.rejection = .transferring
+            return
+        }
         for case let change? in proposals where proposals.count > 1 || !mayChange(by: change) {
-            return output.rejection = .changePending
+            output.rejection = .changePending
+            return
         }
         let first = log.last.index.next
         appendEntries(proposals, into: &output)

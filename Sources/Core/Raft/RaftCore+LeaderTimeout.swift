@@ -30,7 +30,8 @@ extension RaftCore {
         lastContact = now
         fastRetryUntil = 0
         leaderTimeout = now < conservativeUntil ? settings.electionMilliseconds : settings.earlyTimeoutMilliseconds
-        electionDeadline = now + (usesEarlyTimeout ? leaderTimeout + generator.below(Limits.maxJitterMilliseconds) : randomizedElectionTimeout())
+        electionDeadline =
+            now + (usesEarlyTimeout ? leaderTimeout + generator.below(Limits.maxJitterMilliseconds) : randomizedElectionTimeout())
     }
 
     private mutating func stayConservative(for timeouts: UInt64) {

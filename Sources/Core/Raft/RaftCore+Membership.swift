@@ -34,7 +34,9 @@ extension RaftCore {
     /// slower than the election timeout would leave a one-member cluster leaderless until the second member joins, and the
     /// operator starts that member only after the addition is acknowledged.
     mutating func commitSecondVoter() {
-        guard configurations.count == 2, configurations[0].configuration.voters == [id], configurations[1].index <= durable else { return }
+        guard configurations.count == 2, configurations[0].configuration.voters == [id], configurations[1].index <= durable else {
+            return
+        }
         advanceCommit(to: configurations[1].index)
     }
 

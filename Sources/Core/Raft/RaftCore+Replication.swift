@@ -130,7 +130,9 @@ extension RaftCore {
         }
         var possibleMatch = min(hint.index, previous.previous)
         // Compacted entries cannot be compared, so the next append attempt requests a snapshot.
-        if possibleMatch >= log.compacted.index { possibleMatch = log.lastPosition(upTo: possibleMatch, termAtMost: hint.term).index }
+        if possibleMatch >= log.compacted.index {
+            possibleMatch = log.lastPosition(upTo: possibleMatch, termAtMost: hint.term).index
+        }
         let next = possibleMatch.next
         peers[slot].match = min(peers[slot].match, next.previous)
         peers[slot].becomeProbe(next: next)

@@ -61,13 +61,23 @@ extension RaftCore {
         let position = offer.position
         guard offer.from != id, offer.term.value < Limits.maxTermOrIndex, position.index.value < Limits.maxTermOrIndex,
             position.term <= offer.term
-        else { return output.dropSnapshot = position }
+        else {
+            output.dropSnapshot = position
+            return
+        }
         if offer.term > term { becomeFollower(in: offer.term, of: offer.from, into: &output) }
-        if offer.term == term, !acceptLeader(offer.from, into: &output) { return output.dropSnapshot = position }
-        guard role == .follower, installing == nil else { return output.dropSnapshot = position }
+        if offer.term == term, !acceptLeader(offer.from, into: &output) {
+            output.dropSnapshot = position
+            return
+        }
+        guard role == .follower, installing == nil else {
+            output.dropSnapshot = position
+            return
+        }
         if position.index > commit, !log.contains(position) {
             installing = (position, offer.configuration)
-            return output.installSnapshot = position
+            output.installSnapshot = position
+            return
         }
         // The log already covers the snapshot. Later entries must be kept, because they may have been acknowledged.
         output.dropSnapshot = position

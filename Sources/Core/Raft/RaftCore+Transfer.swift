@@ -26,7 +26,8 @@ extension RaftCore {
 
     mutating func startTransfer(to slot: Int, isForDiskSpace: Bool, isLogged: Bool, into output: inout CoreOutput) {
         let target = peers[slot].id
-        transfer = LeadershipTransfer(target: target, deadline: now + settings.electionMilliseconds, isForDiskSpace: isForDiskSpace, isLogged: isLogged)
+        transfer = LeadershipTransfer(
+            target: target, deadline: now + settings.electionMilliseconds, isForDiskSpace: isForDiskSpace, isLogged: isLogged)
         if isLogged { output.logEvents.append(.transferStarted(to: target)) }
         maybeSendTimeoutNow(to: slot, into: &output)
     }

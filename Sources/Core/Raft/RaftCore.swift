@@ -179,7 +179,8 @@ package struct RaftCore: Sendable {
         case .snapshotSent(let member, let position, let succeeded):
             finishSnapshot(to: member, position, succeeded: succeeded, into: &output)
         case .snapshotReceived(let from, let term, let position, let configuration):
-            handleSnapshotOffer(SnapshotOffer(from: from, term: term, position: position, configuration: configuration), into: &output)
+            handleSnapshotOffer(
+                SnapshotOffer(from: from, term: term, position: position, configuration: configuration), into: &output)
         case .snapshotInstalled(let position): finishInstallation(position, into: &output)
         case .logCompacted(let position): compactLog(to: position.index)
         }

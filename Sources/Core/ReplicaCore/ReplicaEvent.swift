@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// An input to `ReplicaMachine`.
 package enum ReplicaEvent: Sendable {

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// The source of the payloads for the entries of a persist batch.
 enum PayloadSource {
@@ -42,7 +42,9 @@ extension ReplicaMachine {
 
     /// Returns the entries in `(index, upTo]`, or nil if any of them is no longer cached.
     package func entries(after index: Index, upTo: Index) -> [LogEntry]? {
-        guard index < upTo, let payloads = cache.payloads(from: index.next, count: Int(upTo.value - index.value)) else { return nil }
+        guard index < upTo, let payloads = cache.payloads(from: index.next, count: Int(upTo.value - index.value)) else {
+            return nil
+        }
         var entries: [LogEntry] = []
         entries.reserveCapacity(payloads.count)
         for payload in payloads {
@@ -91,7 +93,10 @@ extension ReplicaMachine {
         }
         // An append that follows held entries would only be rejected.
         guard held[message.to] == nil else { return }
-        guard !fetching.contains(message.to), inflights.hasCapacity(for: message.to) else { return held[message.to] = first }
+        guard !fetching.contains(message.to), inflights.hasCapacity(for: message.to) else {
+            held[message.to] = first
+            return
+        }
         guard let payloads = cache.payloads(from: first, count: entries.count) else {
             fetching.insert(message.to)
             held[message.to] = first
@@ -133,7 +138,9 @@ extension PayloadSource {
             precondition(offset < payloads.count, "replica: a persist batch must match the step's proposals")
             return payloads[offset]
         case .message(let first, let payloads):
-            precondition(index >= first && index.value - first.value < UInt64(payloads.count), "replica: a persist batch must match the received append")
+            precondition(
+                index >= first && index.value - first.value < UInt64(payloads.count),
+                "replica: a persist batch must match the received append")
             return payloads[Int(index.value - first.value)]
         }
     }

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// The path of proposals into the log, whether local or forwarded by a peer, and whether appended here or forwarded to the
 /// leader.
@@ -72,12 +72,15 @@ extension ReplicaMachine {
         while core.role == .leader, let next = changes.next(applied: applied.index) {
             let change = MembershipCodec.decode(next.payload)
             let isRejected = change.map {
-                MembershipRules.rejection(of: $0, in: members) != nil || MembershipRules.canonicalURLConflict($0, in: members) != nil
+                MembershipRules.rejection(of: $0, in: members) != nil
+                    || MembershipRules.canonicalURLConflict($0, in: members) != nil
             }
             let payload = isRejected ?? true ? MembershipCodec.voided(next.payload) : next.payload
             // The core rejects a change until an entry of its term is committed, and during another change or a leadership
             // transfer.
-            guard let first = step(.proposed([payload.configurationChange]), .proposals([payload]), into: &effects) else { return }
+            guard let first = step(.proposed([payload.configurationChange]), .proposals([payload]), into: &effects) else {
+                return
+            }
             changes.removeFirst()
             if next.isLocal { forwards.recordAppended([next.payload], at: first, term: core.term) }
         }

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// The state machine around `RaftCore`. It attaches payloads to log entries, tracks proposals and reads across leader changes,
 /// and decides when to compact the log. It is synchronous and deterministic: it requests writes, messages and snapshots, but
@@ -86,7 +86,11 @@ package struct ReplicaMachine: Sendable {
         case .applied(let position, let requests, let members): handleApplied(position, requests, members, into: &effects)
         case .abandoned(let requests): forwards.abandon(requests)
         case .readRequested(let number):
-            if reads.add(number) { step(.readRequested(context: number), into: &effects) } else { effects.readsFailed.append(number) }
+            if reads.add(number) {
+                step(.readRequested(context: number), into: &effects)
+            } else {
+                effects.readsFailed.append(number)
+            }
         case .leadershipCheckRequested(let number, let index) where core.role == .leader:
             leadershipChecks.add(number, committed: index)
             step(.readRequested(context: number), into: &effects)
@@ -134,7 +138,9 @@ package struct ReplicaMachine: Sendable {
         leadershipChecks.settle(committed: core.committed, isLeading: core.role == .leader, into: &effects)
         let pinned = policy.pinnedFor
         let matched = pinned.isEmpty ? [:] : core.matched(of: pinned)
-        if let target = policy.nextCompaction(committed: core.committed, at: now, matched: matched) { effects.compactLog = target }
+        if let target = policy.nextCompaction(committed: core.committed, at: now, matched: matched) {
+            effects.compactLog = target
+        }
         if policy.wantsDurableState(committed: core.committed) { effects.makeStateDurable = true }
     }
 
@@ -176,7 +182,9 @@ package struct ReplicaMachine: Sendable {
         forwards.handleApplied(position) { log.term(at: $0) }
     }
 
-    private mutating func handleSnapshotInstalled(_ position: LogPosition, _ members: [Member]?, into effects: inout ReplicaEffects) {
+    private mutating func handleSnapshotInstalled(
+        _ position: LogPosition, _ members: [Member]?, into effects: inout ReplicaEffects
+    ) {
         if let members { self.members = members }
         if position.index > applied.index { applied = position }
         step(.snapshotInstalled(position), into: &effects)

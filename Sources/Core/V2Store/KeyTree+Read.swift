@@ -40,7 +40,8 @@ extension KeyTree {
         switch try find(path) {
         case .failure(let error): return .failure(error)
         case .success(let node?) where !node.isDirectory: return .success(.file(node))
-        case .success(let node): return try list(path, recursive: recursive, within: &budget).map { .success(.directory(node, $0)) }
+        case .success(let node):
+            return try list(path, recursive: recursive, within: &budget).map { .success(.directory(node, $0)) }
         }
     }
 

@@ -97,7 +97,9 @@ private struct NodeMixer {
         return mixer.first ^ mixer.second
     }
 
-    static func digest(of key: [UInt8], _ created: Int64, _ modified: Int64, _ version: Int64, _ lease: Int64, _ sum: UInt64) -> StateHash {
+    static func digest(of key: [UInt8], _ created: Int64, _ modified: Int64, _ version: Int64, _ lease: Int64, _ sum: UInt64)
+        -> StateHash
+    {
         var mixer = NodeMixer()
         // No v2 node has a value of this length, so v2 nodes and MVCC keys never produce the same words.
         mixer.absorb(UInt64(key.count), .max)

@@ -93,6 +93,7 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
         mutating func collect(_ queue: WatchQueue<ID>, isTwice: Bool) {
             if queue.isEmpty { return }
             queues += 1
+            // swift-format-ignore: ReplaceForEachWithForLoop
             queue.forEach { ticket, id in watchers.append((ticket, id, isTwice)) }
         }
 

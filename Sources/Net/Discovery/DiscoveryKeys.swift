@@ -62,7 +62,9 @@ struct DiscoveryKeys: Sendable {
         let (size, _) = try await fetch("GET", "/_config/size?quorum=false&recursive=false&sorted=false")
         if size.errorCode == 100 { throw DiscoveryError.sizeKeyNotFound }
         guard let text = size.node?.value else { throw size.errorCode == nil ? DiscoveryError.badEndpoint : size.rejection }
-        guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let count = Int(text), (1...Self.maxClusterSize).contains(count) else {
+        guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let count = Int(text),
+            (1...Self.maxClusterSize).contains(count)
+        else {
             throw DiscoveryError.sizeKeyIsBad
         }
         let (listing, index) = try await fetch("GET", "?quorum=false&recursive=false&sorted=false")
@@ -102,7 +104,9 @@ struct DiscoveryKeys: Sendable {
             throw Unreachable(reason: error.description)
         }
         guard response.status < 500 else { throw Unreachable(reason: "status \(response.status)") }
-        guard let decoded = try? JSONDecoder().decode(KeysResponse.self, from: Data(response.body)) else { throw DiscoveryError.badEndpoint }
+        guard let decoded = try? JSONDecoder().decode(KeysResponse.self, from: Data(response.body)) else {
+            throw DiscoveryError.badEndpoint
+        }
         if decoded.node == nil, decoded.errorCode == nil {
             throw decoded.message.map { DiscoveryError.rejected($0) } ?? .badEndpoint
         }
@@ -116,7 +120,8 @@ struct DiscoveryKeys: Sendable {
         if form != nil { headers.append("Content-Type", "application/x-www-form-urlencoded") }
         let deadlines = HTTPClientDeadlines(connect: .seconds(Self.requestTimeoutSeconds), total: .seconds(seconds))
         let request = HTTPClientRequest(
-            method: method, url: directory.appending(target), headers: headers, body: form.map { Array($0.utf8) }, deadlines: deadlines)
+            method: method, url: directory.appending(target), headers: headers, body: form.map { Array($0.utf8) },
+            deadlines: deadlines)
         do {
             return try await http.response(to: request, maxBodyBytes: Self.maxBodyBytes)
         } catch let error as HTTPClientError {
@@ -132,7 +137,8 @@ struct DiscoveryKeys: Sendable {
         let digits = Array("0123456789ABCDEF")
         return text.utf8.map { byte in
             switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"), UInt8(ascii: "0")...UInt8(ascii: "9"),
+            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+                UInt8(ascii: "0")...UInt8(ascii: "9"),
                 UInt8(ascii: "-"), UInt8(ascii: "."), UInt8(ascii: "_"):
                 String(UnicodeScalar(byte))
             default: "%\(digits[Int(byte >> 4)])\(digits[Int(byte & 0xf)])"

@@ -84,7 +84,9 @@ package struct DiscoveryToken: Sendable {
                     progress.isRegistered = true
                 }
                 progress.report(initialMembers.map(\.id), size: state.size)
-                if initialMembers.count == state.size { return Registrations(values: initialMembers.map(\.value), wasRegistered: wasRegistered) }
+                if initialMembers.count == state.size {
+                    return Registrations(values: initialMembers.map(\.value), wasRegistered: wasRegistered)
+                }
                 failures = 0
                 try await keys.waitForChange(after: state.index)
                 // Avoid a busy loop if the service answers watches immediately.

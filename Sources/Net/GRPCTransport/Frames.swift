@@ -57,7 +57,8 @@ struct FrameHeader {
 
     /// Peeks at the header without consuming it; nil if it is incomplete.
     init?(_ input: ByteBuffer) {
-        guard let start = input.getInteger(at: input.readerIndex, as: UInt64.self), let last = input.getInteger(at: input.readerIndex + 8, as: UInt8.self)
+        guard let start = input.getInteger(at: input.readerIndex, as: UInt64.self),
+            let last = input.getInteger(at: input.readerIndex + 8, as: UInt8.self)
         else { return nil }
         length = Int(start >> 40)
         type = UInt8(truncatingIfNeeded: start >> 32)
@@ -78,17 +79,22 @@ extension ByteBuffer {
 }
 
 extension OutputRawSpan {
-    mutating func append(bigEndian number: some FixedWidthInteger) { withUnsafeBytes(of: number.bigEndian) { append(copying: $0) } }
+    mutating func append(bigEndian number: some FixedWidthInteger) {
+        withUnsafeBytes(of: number.bigEndian) { append(copying: $0) }
+    }
 
     mutating func append(frameHeader length: Int, _ type: UInt8, _ flags: UInt8, _ stream: UInt32) {
-        append(bigEndian: UInt64(truncatingIfNeeded: length) << 40 | UInt64(type) << 32 | UInt64(flags) << 24 | UInt64(stream >> 8))
+        append(
+            bigEndian: UInt64(truncatingIfNeeded: length) << 40 | UInt64(type) << 32 | UInt64(flags) << 24 | UInt64(stream >> 8))
         append(UInt8(truncatingIfNeeded: stream))
     }
 }
 
 extension ByteBuffer {
     mutating func writeFrameHeader(_ length: Int, _ type: UInt8, _ flags: UInt8 = 0, _ stream: UInt32 = 0) {
-        writeWithOutputRawSpan(minimumWritableBytes: FrameHeader.byteCount) { $0.append(frameHeader: length, type, flags, stream) }
+        writeWithOutputRawSpan(minimumWritableBytes: FrameHeader.byteCount) {
+            $0.append(frameHeader: length, type, flags, stream)
+        }
     }
 
     /// Writes the prefix of a gRPC Length-Prefixed-Message: the compressed flag (always 0) and the length.

@@ -47,7 +47,9 @@ extension GRPCConnection {
         if !requestHeaders.isGRPC { return (415, 3, "invalid gRPC request content-type") }
         if !requestHeaders.isPost { return (405, 13, "http2Server.operateHeaders parsed a :method field which should be POST") }
         if let timeout = requestHeaders.timeout, timeout < 0 { return (400, 13, "malformed grpc-timeout") }
-        if requestHeaders.bytes > server.limits.maxHeaderListBytes { return (200, 8, "grpc: received header list larger than max") }
+        if requestHeaders.bytes > server.limits.maxHeaderListBytes {
+            return (200, 8, "grpc: received header list larger than max")
+        }
         return nil
     }
 
@@ -103,7 +105,9 @@ extension GRPCConnection {
 
     /// Sends WINDOW_UPDATE once half of the stream's window is used, unless the client leaves the call's responses unread.
     func replenishWindow(_ call: GRPCCall) {
-        guard call.receivedBytes >= GRPCLimits.streamWindow / 2, call.input == .open, !call.isFull, !call.hasUndelivered else { return }
+        guard call.receivedBytes >= GRPCLimits.streamWindow / 2, call.input == .open, !call.isFull, !call.hasUndelivered else {
+            return
+        }
         writeWindowUpdate(call.id, call.receivedBytes)
         call.receivedBytes = 0
     }
@@ -219,7 +223,11 @@ extension GRPCConnection {
                 next = min(next ?? deadline, deadline)
             } else {
                 // Trailers cannot follow a partly sent message.
-                if call.unsentBytes > 0 { writeReset(call.id, .cancel) } else { writeStatus(of: call, 4, "context deadline exceeded") }
+                if call.unsentBytes > 0 {
+                    writeReset(call.id, .cancel)
+                } else {
+                    writeStatus(of: call, 4, "context deadline exceeded")
+                }
                 cancel(call)
             }
         }

@@ -41,7 +41,8 @@ extension GRPCConnection {
     private func withoutPadding(_ header: FrameHeader, _ payload: ByteBuffer) -> ByteBuffer? {
         guard header.has(FrameFlag.padded) else { return payload }
         var payload = payload
-        guard let padding = payload.readInteger(as: UInt8.self), let content = payload.readSlice(length: payload.readableBytes - Int(padding))
+        guard let padding = payload.readInteger(as: UInt8.self),
+            let content = payload.readSlice(length: payload.readableBytes - Int(padding))
         else { return nil }
         return content
     }
@@ -75,13 +76,21 @@ extension GRPCConnection {
         guard var open = partialHeaderBlock, open.stream == header.stream else { return fail(.protocolError) }
         partialHeaderBlock = nil
         open.frames += 1
-        guard open.frames <= 16, open.block.readableBytes + payload.readableBytes <= server.limits.maxHeaderListBytes else { return fail(.enhanceYourCalm) }
+        guard open.frames <= 16, open.block.readableBytes + payload.readableBytes <= server.limits.maxHeaderListBytes else {
+            return fail(.enhanceYourCalm)
+        }
         open.block.writeImmutableBuffer(payload)
-        if header.has(FrameFlag.endHeaders) { handleHeaderBlock(open.stream, open.flags, open.block) } else { partialHeaderBlock = open }
+        if header.has(FrameFlag.endHeaders) {
+            handleHeaderBlock(open.stream, open.flags, open.block)
+        } else {
+            partialHeaderBlock = open
+        }
     }
 
     private func handleWindowUpdate(_ header: FrameHeader, _ payload: ByteBuffer) {
-        guard payload.readableBytes == 4, let word = payload.getInteger(at: payload.readerIndex, as: UInt32.self) else { return fail(.frameSize) }
+        guard payload.readableBytes == 4, let word = payload.getInteger(at: payload.readerIndex, as: UInt32.self) else {
+            return fail(.frameSize)
+        }
         let increment = Int(word & 0x7fff_ffff)
         if header.stream == 0 {
             guard increment > 0 else { return fail(.protocolError) }
@@ -147,7 +156,7 @@ extension GRPCConnection {
                 newWindow = Int(value)
             case FrameSetting.maxFrameSize:
                 guard (16_384...16_777_215).contains(value) else { return fail(.protocolError) }
-                // The value is ignored: larger frames would only delay other calls.
+            // The value is ignored: larger frames would only delay other calls.
             default: break
             }
         }

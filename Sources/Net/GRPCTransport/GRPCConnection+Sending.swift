@@ -20,7 +20,9 @@ extension GRPCConnection {
         call.responseBytes += count
         server.sentBytes &+= UInt64(clamping: count - 5)
         writeResponseHeaders(of: call)
-        if call.unsentBytes == 0, isSocketWritable, count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow), out.readableBytes < GRPCLimits.writeBytes {
+        if call.unsentBytes == 0, isSocketWritable, count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow),
+            out.readableBytes < GRPCLimits.writeBytes
+        {
             sendWindow -= count
             call.sendWindow -= count
             account.recordTransfer(count)
@@ -49,7 +51,8 @@ extension GRPCConnection {
     /// the two header blocks take three bytes together.
     func sendUnaryResponse(_ call: GRPCCall, _ message: ByteBuffer) {
         let count = message.readableBytes + 5
-        guard !call.isClosed, !isClosing, !call.hasSentHeaders, call.pendingStatus == nil, call.input != .open, call.unsentBytes == 0, headerWriter.isFullyIndexed, isSocketWritable,
+        guard !call.isClosed, !isClosing, !call.hasSentHeaders, call.pendingStatus == nil, call.input != .open,
+            call.unsentBytes == 0, headerWriter.isFullyIndexed, isSocketWritable,
             count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow), out.readableBytes < GRPCLimits.writeBytes
         else {
             send(message, isFramed: false, for: call)
@@ -140,7 +143,9 @@ extension GRPCConnection {
     /// Writes the trailers, which end the stream.
     func writeStatus(of call: GRPCCall, _ status: Int, _ message: String) {
         if call.hasSentHeaders {
-            writeHeaders(call.id, FrameFlag.endHeaders | FrameFlag.endStream) { writer, out in writer.writeTrailers(status, message, into: &out) }
+            writeHeaders(call.id, FrameFlag.endHeaders | FrameFlag.endStream) { writer, out in
+                writer.writeTrailers(status, message, into: &out)
+            }
         } else {
             writeTrailersOnly(call.id, status, message, http: 200)
         }

@@ -321,7 +321,10 @@ final class GRPCConnection: ChannelDuplexHandler {
     private func keepAlive() {
         let (interval, timeout) = (server.limits.keepAliveSeconds, server.limits.keepAliveTimeoutSeconds)
         // A PING would not reach a client that reads nothing; `writeTimeoutSeconds` covers that case.
-        guard interval > 0, timeout > 0, isSocketWritable, !isClosing else { return silentSeconds = 0 }
+        guard interval > 0, timeout > 0, isSocketWritable, !isClosing else {
+            silentSeconds = 0
+            return
+        }
         defer { silentSeconds += 1 }
         if silentSeconds - interval >= timeout { return socket.close() }
         guard silentSeconds == interval else { return }

@@ -20,7 +20,9 @@ package struct BrowserPolicy {
     /// The CORS header lines for this request; empty if its origin is not allowed.
     package func fields(for request: HTTPRequest) -> ByteBuffer {
         guard let origins else { return anyOriginHeaders }
-        guard let origin = request.bytes(of: .origin), origins.contains(Self.withoutDefaultPort(origin)) else { return ByteBuffer() }
+        guard let origin = request.bytes(of: .origin), origins.contains(Self.withoutDefaultPort(origin)) else {
+            return ByteBuffer()
+        }
         return Self.corsHeaders(origin: origin)
     }
 
@@ -50,7 +52,8 @@ package struct BrowserPolicy {
 
     /// Browsers omit the default port from an origin, while etcd's `--cors` required a port.
     private static func withoutDefaultPort(_ origin: [UInt8]) -> [UInt8] {
-        for (scheme, port) in [("http://", ":80"), ("https://", ":443")] where origin.starts(with: scheme.utf8) && origin.suffix(port.utf8.count).elementsEqual(port.utf8) {
+        for (scheme, port) in [("http://", ":80"), ("https://", ":443")]
+        where origin.starts(with: scheme.utf8) && origin.suffix(port.utf8.count).elementsEqual(port.utf8) {
             return Array(origin.dropLast(port.utf8.count))
         }
         return origin

@@ -1,6 +1,6 @@
+import Codec
 import NIOCore
 import Raft
-import Codec
 
 /// An inbound connection on the peer port. It validates the handshake, then receives messages or a snapshot. The input is
 /// untrusted, and any protocol violation closes the connection. Confined to the event loop.
@@ -92,7 +92,9 @@ final class AcceptedConnection: ChannelDuplexHandler {
         switch phase {
         case .handshaking:
             var reader = ByteReader(body, from: 1)
-            guard kind == .handshake, let handshake = Handshake(from: &reader) else { return failConnection("expected a handshake") }
+            guard kind == .handshake, let handshake = Handshake(from: &reader) else {
+                return failConnection("expected a handshake")
+            }
             handleHandshake(handshake)
         case .messages: handleStreamFrame(kind, body)
         case .snapshot(let receiver): receiver.handleFrame(kind, body)
@@ -138,7 +140,9 @@ final class AcceptedConnection: ChannelDuplexHandler {
             links.handlers.clockReceived(Int64(bitPattern: time), member)
         case .diskSpaceAvailable: links.handlers.event(.diskSpaceAvailable(member))
         case .addresses:
-            guard let addresses = AcceptedConnection.parseAddresses(body) else { return failConnection("malformed addresses frame") }
+            guard let addresses = AcceptedConnection.parseAddresses(body) else {
+                return failConnection("malformed addresses frame")
+            }
             links.handleAddresses(addresses, on: self)
         case .handshake, .handshakeReply, .pong, .snapshotHeader, .snapshotReply, .snapshotChunk, .snapshotEnd:
             failConnection("unexpected frame of kind \(kind.rawValue) on a message stream")

@@ -1,7 +1,7 @@
+import Codec
 import HTTPTransport
 import NIOCore
 import Raft
-import Codec
 
 /// The reason a peer connection ended.
 enum ConnectionEnd: Sendable {

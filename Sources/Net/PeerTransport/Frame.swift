@@ -1,5 +1,5 @@
-import NIOCore
 import Codec
+import NIOCore
 
 /// The type of a frame, stored in the first byte of its body. The raw values are part of the wire format; never renumber them.
 enum FrameKind: UInt8, Sendable {

@@ -1,6 +1,6 @@
+import Codec
 import HTTPTransport
 import Raft
-import Codec
 
 /// The identity that this member presents in every handshake.
 package struct PeerIdentity: Equatable, Sendable {

@@ -48,7 +48,8 @@ enum PeerDialer {
         let encrypting = bootstrap.channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 let handler = try tls.clientHandler(to: url.serverName)
-                let gate = TLSHandshakeGate(handler, tls, completion: channel.eventLoop.makePromise(), timeoutSeconds: timeoutSeconds)
+                let gate = TLSHandshakeGate(
+                    handler, tls, completion: channel.eventLoop.makePromise(), timeoutSeconds: timeoutSeconds)
                 try channel.pipeline.syncOperations.addHandlers([handler, gate])
             }
         }

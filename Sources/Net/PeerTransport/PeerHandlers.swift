@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// A change in the state of a peer or its connections.
 package enum PeerEvent: Equatable, Sendable {

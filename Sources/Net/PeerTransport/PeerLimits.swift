@@ -1,5 +1,5 @@
-import NIOCore
 import Codec
+import NIOCore
 
 /// Limits on the memory and time that peers can make each other spend.
 package struct PeerLimits: Sendable {

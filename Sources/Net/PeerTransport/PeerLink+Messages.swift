@@ -1,6 +1,6 @@
+import Codec
 import NIOCore
 import Raft
-import Codec
 
 /// Sending on the outbound stream to the peer.
 extension PeerLink {

@@ -1,7 +1,7 @@
+import Codec
 import HTTPTransport
 import NIOCore
 import Raft
-import Codec
 
 /// The connection state for one peer: the outbound stream, the inbound stream and reconnection. Messages are dropped, not queued,
 /// while there is no connection. Confined to the event loop.

@@ -1,9 +1,9 @@
+import Codec
 import HTTPTransport
 import NIOCore
 import NIOPosix
 import Raft
 import TLS
-import Codec
 
 /// The transport between this member and all its peers. It may lose, duplicate and reorder messages, never blocks, and makes no
 /// protocol decisions.
@@ -59,7 +59,9 @@ package final class PeerLinks {
     /// The value for `Listener.secondaryProtocol` on the peer port.
     package var secondaryProtocol: SecondaryProtocol {
         SecondaryProtocol(preface: Handshake.preface) { [weak self] channel, _ in
-            guard let self, !self.isClosed, self.accepted.count < PeerLimits.maxAcceptedConnections || self.evictHandshakingConnection() else {
+            guard let self, !self.isClosed,
+                self.accepted.count < PeerLimits.maxAcceptedConnections || self.evictHandshakingConnection()
+            else {
                 throw ChannelError.operationUnsupported
             }
             let connection = AcceptedConnection(links: self)
@@ -75,7 +77,9 @@ package final class PeerLinks {
 
     /// Closes the longest-idle connection that has not completed its handshake, to admit a new one.
     private func evictHandshakingConnection() -> Bool {
-        guard let silent = accepted.values.filter(\.isHandshaking).max(by: { $0.silentSeconds < $1.silentSeconds }) else { return false }
+        guard let silent = accepted.values.filter(\.isHandshaking).max(by: { $0.silentSeconds < $1.silentSeconds }) else {
+            return false
+        }
         silent.close()
         return accepted.count < PeerLimits.maxAcceptedConnections
     }
@@ -227,10 +231,13 @@ package final class PeerLinks {
     func rejection(of handshake: Handshake, expected: MemberID) -> HandshakeRejection? {
         if handshake.protocolVersion != Handshake.protocolVersion {
             return HandshakeRejection(
-                .incompatibleVersion, "incompatible version: protocol \(handshake.protocolVersion), local \(Handshake.protocolVersion)")
+                .incompatibleVersion,
+                "incompatible version: protocol \(handshake.protocolVersion), local \(Handshake.protocolVersion)")
         }
         if handshake.cluster != identity.cluster { return HandshakeRejection(.clusterMismatch, "cluster ID mismatch") }
-        if handshake.to != identity.member || handshake.from != expected || handshake.from == identity.member || handshake.from == .none {
+        if handshake.to != identity.member || handshake.from != expected || handshake.from == identity.member
+            || handshake.from == .none
+        {
             return HandshakeRejection(.toMismatch, "to field mismatch")
         }
         return handlers.accept(handshake)

@@ -40,7 +40,8 @@ package enum PeerLogEvent: Equatable, Sendable {
     package var member: MemberID {
         switch self {
         case .active(let member), .inactive(let member, _), .unreachable(let member, _, _), .unusableURL(let member, _, _),
-            .rejectedBy(let member, _, _, _), .protocolViolation(let member, _), .misdirected(let member), .unsendable(let member),
+            .rejectedBy(let member, _, _, _), .protocolViolation(let member, _), .misdirected(let member),
+            .unsendable(let member),
             .queueFull(let member), .snapshotSending(let member, _, _), .snapshotSent(let member, _, _),
             .snapshotReceiving(let member, _, _), .snapshotReceived(let member, _, _), .snapshotReceiveFailed(let member, _):
             member

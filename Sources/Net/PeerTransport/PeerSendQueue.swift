@@ -1,5 +1,5 @@
-import NIOCore
 import Codec
+import NIOCore
 
 /// The messages waiting to be sent to one peer, in two priorities.
 ///

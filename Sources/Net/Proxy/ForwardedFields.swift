@@ -38,7 +38,8 @@ enum ForwardedFields {
         case .get, .head, .delete, .options: if bodyBytes > 0 { headers.add(name: "Content-Length", value: String(bodyBytes)) }
         case .put, .post, .other: headers.add(name: "Content-Length", value: String(bodyBytes))
         }
-        return HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: request.method), uri: target(of: request), headers: headers)
+        return HTTPRequestHead(
+            version: .http1_1, method: HTTPMethod(rawValue: request.method), uri: target(of: request), headers: headers)
     }
 
     /// The request target, with bytes that RFC 3986 §2 does not allow percent-encoded. etcd accepts such bytes and treats them
@@ -65,7 +66,11 @@ enum ForwardedFields {
         let connectionOptions = connectionOptions(in: headers.map { ($0.name, $0.value) })
         for (name, value) in headers {
             let lowercasedName = name.lowercased()
-            if hopByHop.contains(lowercasedName) || setByProxy.contains(lowercasedName) || connectionOptions.contains(lowercasedName) { continue }
+            if hopByHop.contains(lowercasedName) || setByProxy.contains(lowercasedName)
+                || connectionOptions.contains(lowercasedName)
+            {
+                continue
+            }
             // Defence in depth: the response parser should already reject line breaks in values.
             guard !value.utf8.contains(where: { $0 == 10 || $0 == 13 || $0 == 0 }) else { continue }
             lines.writeString(name)

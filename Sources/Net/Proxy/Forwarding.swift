@@ -143,7 +143,9 @@ final class Forwarding: MemberConnection.ResponseDelegate {
     }
 
     /// Whether this is a response to HEAD, whose `Content-Length` describes a body that is not sent.
-    private func isHeadResponse(_ head: HTTPResponseHead) -> Bool { request.verb == .head && !HTTPStatus(UInt16(head.status.code)).hasNoBody }
+    private func isHeadResponse(_ head: HTTPResponseHead) -> Bool {
+        request.verb == .head && !HTTPStatus(UInt16(head.status.code)).hasNoBody
+    }
 
     private func finish() {
         exchange.endStream()

@@ -51,7 +51,9 @@ final class MemberConnection: ChannelInboundHandler {
 
     /// Sends a request and delivers its response to `delegate`. No other request may be in flight.
     func send(_ head: HTTPRequestHead, _ body: ByteBuffer, for delegate: any ResponseDelegate) {
-        guard let context, context.channel.isActive else { return delegate.requestFailed("connection closed", isUnsent: true, isMemberFault: true) }
+        guard let context, context.channel.isActive else {
+            return delegate.requestFailed("connection closed", isUnsent: true, isMemberFault: true)
+        }
         self.delegate = delegate
         isAwaitingResponse = true
         update = ResponseUpdate()
@@ -65,7 +67,9 @@ final class MemberConnection: ChannelInboundHandler {
         let promise = context.eventLoop.makePromise(of: Void.self)
         promise.futureResult.whenComplete { result in
             timeout.cancel()
-            if case .failure(let error) = result { connection.value.fail("write: \(error)", isMemberFault: !Self.isCausedByRequest(error)) }
+            if case .failure(let error) = result {
+                connection.value.fail("write: \(error)", isMemberFault: !Self.isCausedByRequest(error))
+            }
         }
         context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: promise)
         read()
@@ -106,7 +110,9 @@ final class MemberConnection: ChannelInboundHandler {
         switch unwrapInboundIn(data) {
         case .head(let head):
             update.head = head
-            if head.version != .http1_1 || head.headers[canonicalForm: "connection"].contains(where: { $0.lowercased() == "close" }) {
+            if head.version != .http1_1
+                || head.headers[canonicalForm: "connection"].contains(where: { $0.lowercased() == "close" })
+            {
                 isReusable = false
             }
         case .body(var chunk):
@@ -139,7 +145,9 @@ final class MemberConnection: ChannelInboundHandler {
         delegate?.responseReceived(received)
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { fail("\(error)", isMemberFault: !Self.isCausedByRequest(error)) }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        fail("\(error)", isMemberFault: !Self.isCausedByRequest(error))
+    }
 
     /// Whether NIO rejected the request, or a response that echoes too much of it. The same would happen with any member.
     private static func isCausedByRequest(_ error: any Error) -> Bool {

@@ -94,7 +94,8 @@ final class MemberConnectionPool {
             case .failure(let error):
                 connections.value.remove(boundConnection.value)
                 let isLocalLimit = [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains((error as? IOError)?.errnoCode)
-                completion.value(.failure(isLocalLimit ? .tooMany : .failed(HTTPClientError(dialling: error, to: url).description)))
+                completion.value(
+                    .failure(isLocalLimit ? .tooMany : .failed(HTTPClientError(dialling: error, to: url).description)))
             }
         }
     }

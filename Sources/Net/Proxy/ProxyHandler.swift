@@ -83,7 +83,8 @@ package final class ProxyHandler: HTTPResponder {
         }
         if path == "/v2/config/local/proxy" { return respondWithEndpoints(to: request, on: exchange) }
         if request.allFields.contains(where: { $0.name.lowercased() == "via" && $0.value.contains(via) }) {
-            return Self.reject(exchange, HTTPStatus(UInt16(HTTPResponseStatus.loopDetected.code)), "the request has come back to this proxy")
+            return Self.reject(
+                exchange, HTTPStatus(UInt16(HTTPResponseStatus.loopDetected.code)), "the request has come back to this proxy")
         }
         metrics.recordRequest(request.verb)
         if request.bodyState == .tooLarge {

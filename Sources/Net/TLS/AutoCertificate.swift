@@ -10,7 +10,9 @@ package enum AutoCertificate {
     /// - Parameters:
     ///   - hosts: The host names and IP addresses of the listeners.
     /// - Returns: The paths of the certificate and the key.
-    package static func ensure(in directory: String, hosts: [String], years: Int) throws(TLSError) -> (certificate: String, key: String) {
+    package static func ensure(in directory: String, hosts: [String], years: Int) throws(TLSError) -> (
+        certificate: String, key: String
+    ) {
         let paths = (certificate: directory + "/cert.pem", key: directory + "/key.pem")
         if SecretFile.stamp(paths.certificate) != nil, SecretFile.stamp(paths.key) != nil { return paths }
         try SecretFile.makeDirectory(directory)
@@ -42,7 +44,8 @@ package enum AutoCertificate {
         let now = Date()
         let certificate = try Certificate(
             version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey), notValidBefore: now - 3600,
-            notValidAfter: now + Double(years) * 365 * 86_400, issuer: subject, subject: subject, signatureAlgorithm: .ecdsaWithSHA512,
+            notValidAfter: now + Double(years) * 365 * 86_400, issuer: subject, subject: subject,
+            signatureAlgorithm: .ecdsaWithSHA512,
             extensions: Certificate.Extensions {
                 // A client may use this certificate as its CA, so it needs `keyCertSign`.
                 Critical(KeyUsage(digitalSignature: true, keyEncipherment: true, keyCertSign: true))

@@ -39,7 +39,9 @@ struct CertificateFiles: Sendable {
             let keyPairResult = keyPairSource.reload(force: force) { () throws(TLSError) in
                 let keyPair = try KeyPair(certificate, key)
                 // Every handshake would fail with this certificate, while the previous one may still be valid.
-                if let problem = keyPair.leaf.validityError(at: CertificateTime.now()) { throw TLSError("\(certificate): \(problem)") }
+                if let problem = keyPair.leaf.validityError(at: CertificateTime.now()) {
+                    throw TLSError("\(certificate): \(problem)")
+                }
                 return keyPair
             }
             outcome.record(keyPairResult, Self.describe(keyPair?.leaf, certificate))
@@ -53,7 +55,9 @@ struct CertificateFiles: Sendable {
         if let file = settings.revocationFile {
             // The CAs sign the CRLs, so new CAs require verifying the CRLs again.
             let trustRoots = trustRoots
-            let revocationResult = revocationSource.reload(force: force || hasNewTrustRoots) { () throws(TLSError) in try RevocationList(file: file, trustRoots) }
+            let revocationResult = revocationSource.reload(force: force || hasNewTrustRoots) { () throws(TLSError) in
+                try RevocationList(file: file, trustRoots)
+            }
             outcome.record(revocationResult, "revocation list \(file)")
         }
         return outcome

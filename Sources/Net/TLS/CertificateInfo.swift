@@ -32,7 +32,8 @@ package struct CertificateInfo: Sendable, Equatable {
             notBefore = certificate.notValidBefore
             notAfter = certificate.notValidAfter
             subject = parsed.subject.isEmpty ? "(no subject)" : parsed.subject.description
-            commonName = parsed.subject.lazy.flatMap { $0 }.filter { $0.type == .RDNAttributeType.commonName }
+            commonName =
+                parsed.subject.lazy.flatMap { $0 }.filter { $0.type == .RDNAttributeType.commonName }
                 .compactMap { String($0.value) }.last ?? ""
             var names: [String] = []
             var addresses: [[UInt8]] = []
@@ -64,7 +65,9 @@ package struct CertificateInfo: Sendable, Equatable {
     /// Describes why the certificate is outside its validity period at `now`; nil if it is valid.
     package func validityError(at now: Int) -> String? {
         if now > notAfter { return "certificate \(subject) has expired: it was valid until \(CertificateTime.format(notAfter))" }
-        if now < notBefore { return "certificate \(subject) is not valid yet: it is valid from \(CertificateTime.format(notBefore))" }
+        if now < notBefore {
+            return "certificate \(subject) is not valid yet: it is valid from \(CertificateTime.format(notBefore))"
+        }
         return nil
     }
 

@@ -13,7 +13,9 @@ struct KeyPair: Sendable {
         key = try KeyPair.readKey(in: keyFile)
         leaf = try CertificateInfo(chain[0], in: certificateFile)
         do {
-            _ = try NIOSSLContext(configuration: .makeServerConfiguration(certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(key)))
+            _ = try NIOSSLContext(
+                configuration: .makeServerConfiguration(
+                    certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(key)))
         } catch {
             // Each file is valid on its own, so the combination is at fault.
             throw TLSError(

@@ -24,7 +24,9 @@ struct RevocationCheck {
     private func verify(_ result: NIOSSLVerificationResult, _ certificate: NIOSSLCertificate) -> NIOSSLVerificationResult {
         guard result == .certificateVerified else { return .failed }
         do {
-            guard let reason = list.rejectionMessage(of: try CertificateInfo(certificate, in: nil)) else { return .certificateVerified }
+            guard let reason = list.rejectionMessage(of: try CertificateInfo(certificate, in: nil)) else {
+                return .certificateVerified
+            }
             onRevoked(reason)
         } catch {
             onRevoked("tls: \(error)")

@@ -48,7 +48,10 @@ struct RevocationList: Sendable {
         let issuers = try trusted.filter { try CertificateInfo.der($0.subject) == list.issuer }
         if !issuers.isEmpty {
             guard let algorithm = list.algorithm else { throw TLSError("unsupported signature algorithm") }
-            guard issuers.contains(where: { $0.publicKey.isValidSignature(list.signature, for: list.signedBytes, signatureAlgorithm: algorithm) })
+            guard
+                issuers.contains(where: {
+                    $0.publicKey.isValidSignature(list.signature, for: list.signedBytes, signatureAlgorithm: algorithm)
+                })
             else { throw TLSError("the signature does not match the CA \(issuers[0].subject)") }
         }
         revoked[list.issuer, default: []].formUnion(list.serials)
@@ -67,7 +70,8 @@ private struct SignedList {
     private static let algorithms: [[UInt8]: Certificate.SignatureAlgorithm] = [
         // 1.2.840.10045.4.3.{2,3,4}, 1.2.840.113549.1.1.{11,12,13}, 1.3.101.112
         [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2]: .ecdsaWithSHA256, [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 3]: .ecdsaWithSHA384,
-        [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 4]: .ecdsaWithSHA512, [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 11]: .sha256WithRSAEncryption,
+        [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 4]: .ecdsaWithSHA512,
+        [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 11]: .sha256WithRSAEncryption,
         [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 12]: .sha384WithRSAEncryption,
         [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 13]: .sha512WithRSAEncryption, [0x2b, 0x65, 0x70]: .ed25519,
     ]

@@ -31,7 +31,8 @@ struct TLSContexts: Sendable {
         client.privateKey = .privateKey(keyPair.key)
         clientConfiguration = client
 
-        var server = TLSConfiguration.makeServerConfiguration(certificateChain: client.certificateChain, privateKey: .privateKey(keyPair.key))
+        var server = TLSConfiguration.makeServerConfiguration(
+            certificateChain: client.certificateChain, privateKey: .privateKey(keyPair.key))
         server.trustRoots = files.trustRoots.roots
         if settings.verifiesClientCertificate {
             server.certificateVerification = .noHostnameVerification
@@ -43,7 +44,9 @@ struct TLSContexts: Sendable {
         do {
             self.server = try NIOSSLContext(configuration: server)
         } catch {
-            throw TLSError("\(settings.certificateFile ?? "") and \(settings.trustedCAFile ?? "the system's CA certificates") cannot be used: \(error)")
+            throw TLSError(
+                "\(settings.certificateFile ?? "") and \(settings.trustedCAFile ?? "the system's CA certificates") cannot be used: \(error)"
+            )
         }
     }
 

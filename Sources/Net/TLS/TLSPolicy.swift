@@ -119,7 +119,8 @@ package final class TLSPolicy: Sendable {
         if !isOutbound, let problem = info.validityError(at: CertificateTime.now()) { return .rejected("tls: \(problem)") }
         if !settings.allowedCommonNames.isEmpty, !settings.allowedCommonNames.contains(info.commonName) {
             let names = settings.allowedCommonNames.joined(separator: " or ")
-            return .rejected("tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)")
+            return .rejected(
+                "tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)")
         }
         if !settings.allowedHostnames.isEmpty, !settings.allowedHostnames.contains(where: info.matchesHost) {
             let names = settings.allowedHostnames.joined(separator: " or ")
@@ -148,7 +149,9 @@ package final class TLSPolicy: Sendable {
         _ info: CertificateInfo, from address: String, isCancelled: () -> Bool, resolve: (String) -> [[UInt8]]
     ) -> Admission {
         guard let bytes = IPAddress.bytes(address) else { return .rejected(mismatchMessage(address, info)) }
-        let (hasWildcard, exactNames) = (info.dnsNames.contains { $0.hasPrefix("*.") }, info.dnsNames.filter { !$0.hasPrefix("*.") })
+        let (hasWildcard, exactNames) = (
+            info.dnsNames.contains { $0.hasPrefix("*.") }, info.dnsNames.filter { !$0.hasPrefix("*.") }
+        )
         for name in exactNames.prefix(maxDNSLookups) {
             if isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
             if resolve(name).contains(bytes) { return .admitted(info) }
@@ -208,7 +211,8 @@ package final class TLSPolicy: Sendable {
     package var metrics: TLSMetrics {
         state.withLock {
             TLSMetrics(
-                certificateExpires: $0.contexts.leaf?.notAfter, caExpires: $0.contexts.nextExpiringCA?.notAfter, renewals: $0.renewals,
+                certificateExpires: $0.contexts.leaf?.notAfter, caExpires: $0.contexts.nextExpiringCA?.notAfter,
+                renewals: $0.renewals,
                 failures: $0.failures)
         }
     }

@@ -42,7 +42,9 @@ final class FileTransfer {
 
     func start() {
         let transfer = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        task = exchange.eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in transfer.value.evictIfSlow() }
+        task = exchange.eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
+            transfer.value.evictIfSlow()
+        }
         sendNext()
     }
 

@@ -1,10 +1,10 @@
+import Codec
 import Glibc
 import Logging
 import NIOCore
 import NIOPosix
 import ReplicaRuntime
 import Storage
-import Codec
 
 /// The server's entry point: parses the options, starts the components, serves until a signal arrives, and shuts down gracefully.
 package enum EtcliteServer {

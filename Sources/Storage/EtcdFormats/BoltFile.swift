@@ -32,7 +32,8 @@ package final class BoltFile {
         let offsets = [0] + (9...16).map { 1 << $0 }
         var metas: [Meta] = []
         for offset in offsets where offset + Meta.bytes <= file.bytes {
-            guard let meta = Meta(try file.read(at: offset, count: Meta.bytes)[...]), offset == 0 || offset == meta.pageBytes else { continue }
+            guard let meta = Meta(try file.read(at: offset, count: Meta.bytes)[...]), offset == 0 || offset == meta.pageBytes
+            else { continue }
             metas.append(meta)
         }
         guard let newest = metas.max(by: { $0.transaction < $1.transaction }) else {
@@ -51,9 +52,11 @@ package final class BoltFile {
 
         init?(_ page: ArraySlice<UInt8>) {
             let body = page.dropFirst(16)
-            guard body.littleEndian(at: 0) == magic, body.littleEndian(at: 4) == version, let size: UInt32 = body.littleEndian(at: 8),
+            guard body.littleEndian(at: 0) == magic, body.littleEndian(at: 4) == version,
+                let size: UInt32 = body.littleEndian(at: 8),
                 let root: UInt64 = body.littleEndian(at: 16), let pages: UInt64 = body.littleEndian(at: 40),
-                let transaction: UInt64 = body.littleEndian(at: 48), body.littleEndian(at: 56) == BoltFile.checksum(of: body.prefix(56)),
+                let transaction: UInt64 = body.littleEndian(at: 48),
+                body.littleEndian(at: 56) == BoltFile.checksum(of: body.prefix(56)),
                 512...65536 ~= size
             else { return nil }
             (pageBytes, self.root, self.pages, self.transaction) = (Int(size), root, pages, transaction)
@@ -80,7 +83,9 @@ package final class BoltFile {
             guard pair.isBucket, pair.key.elementsEqual(bucket.utf8) else { continue }
             // The value is the root page and a sequence number that etcd does not use. A small bucket has root 0 and follows
             // inline.
-            guard let root: UInt64 = pair.value.littleEndian(at: 0) else { throw corruption("bucket \(bucket)", "the root page number is missing") }
+            guard let root: UInt64 = pair.value.littleEndian(at: 0) else {
+                throw corruption("bucket \(bucket)", "the root page number is missing")
+            }
             return Cursor(file: self, root == 0 ? try Page(pair.value.dropFirst(16), self) : try page(root))
         }
         return Cursor(file: self, nil)
@@ -93,15 +98,21 @@ package final class BoltFile {
         return nil
     }
 
-    private func corruption(_ location: String, _ reason: String) -> EtcdFormatError { .corrupt(file: file.path, location: location, reason: reason) }
+    private func corruption(_ location: String, _ reason: String) -> EtcdFormatError {
+        .corrupt(file: file.path, location: location, reason: reason)
+    }
 
     private func page(_ number: UInt64) throws(EtcdFormatError) -> Page {
-        guard number > 1, number < UInt64(pageCount) else { throw corruption("page \(number)", "the page number is out of range") }
+        guard number > 1, number < UInt64(pageCount) else {
+            throw corruption("page \(number)", "the page number is out of range")
+        }
         let offset = Int(number) * pageBytes
         var bytes = try file.read(at: offset, count: pageBytes)
         let overflow = Int(bytes[...].littleEndian(at: 12, as: UInt32.self) ?? 0)
         if overflow > 0 {
-            guard overflow < pageCount - Int(number) else { throw corruption("page \(number)", "its overflow pages extend past the end of the file") }
+            guard overflow < pageCount - Int(number) else {
+                throw corruption("page \(number)", "its overflow pages extend past the end of the file")
+            }
             bytes = try file.read(at: offset, count: (overflow + 1) * pageBytes)
         }
         return try Page(bytes[...], self)
@@ -113,7 +124,9 @@ package final class BoltFile {
         let count: Int
 
         init(_ bytes: ArraySlice<UInt8>, _ file: BoltFile) throws(EtcdFormatError) {
-            guard let flags: UInt16 = bytes.littleEndian(at: 8), let count: UInt16 = bytes.littleEndian(at: 10), flags == 1 || flags == 2 else {
+            guard let flags: UInt16 = bytes.littleEndian(at: 8), let count: UInt16 = bytes.littleEndian(at: 10),
+                flags == 1 || flags == 2
+            else {
                 throw file.corruption("page \(bytes.littleEndian(at: 0, as: UInt64.self) ?? 0)", "not a branch or leaf page")
             }
             (self.bytes, isLeaf, self.count) = (bytes, flags == 2, Int(count))
@@ -166,7 +179,9 @@ package final class BoltFile {
                     return Pair(key: key, value: value, isBucket: flags == 1)
                 }
                 pagesLeft -= 1
-                guard let child: UInt64 = page.bytes.littleEndian(at: 16 + element * 16 + 8), pagesLeft > 0, stack.count < Self.maxDepth else {
+                guard let child: UInt64 = page.bytes.littleEndian(at: 16 + element * 16 + 8), pagesLeft > 0,
+                    stack.count < Self.maxDepth
+                else {
                     throw file.corruption("a branch page", "the page references form a cycle")
                 }
                 stack.append((try file.page(child), 0))

@@ -7,7 +7,12 @@ struct BoltFileWriter {
     /// Two meta pages and an empty freelist page.
     private static let headerPages = 3
 
-    private enum Kind: UInt16 { case branch = 1, leaf = 2, meta = 4, freeList = 16 }
+    private enum Kind: UInt16 {
+        case branch = 1
+        case leaf = 2
+        case meta = 4
+        case freeList = 16
+    }
 
     private struct Child {
         var firstKey: [UInt8]
@@ -44,7 +49,9 @@ struct BoltFileWriter {
             var branch = Node()
             for (position, child) in level.enumerated() {
                 // bbolt panics on a branch with a single child, so the last two children stay together.
-                let childFits = branch.fits(for: child.firstKey.count) && (position != level.count - 2 || branch.fits(forBoth: child.firstKey, level[position + 1].firstKey))
+                let childFits =
+                    branch.fits(for: child.firstKey.count)
+                    && (position != level.count - 2 || branch.fits(forBoth: child.firstKey, level[position + 1].firstKey))
                 if !childFits {
                     children.append(write(branch, .branch))
                     branch = Node()
@@ -89,7 +96,9 @@ struct BoltFileWriter {
     /// Encodes a page. A long body continues on overflow pages.
     private static func page(_ number: UInt64, _ kind: Kind, count: Int, _ body: [UInt8]) -> [UInt8] {
         let pages = (Node.headerBytes + body.count + pageBytes - 1) / pageBytes
-        var page = number.littleEndianBytes + kind.rawValue.littleEndianBytes + UInt16(count).littleEndianBytes + UInt32(pages - 1).littleEndianBytes
+        var page =
+            number.littleEndianBytes + kind.rawValue.littleEndianBytes + UInt16(count).littleEndianBytes
+            + UInt32(pages - 1).littleEndianBytes
         page.reserveCapacity(pages * pageBytes)
         page += body
         page += [UInt8](repeating: 0, count: pages * pageBytes - page.count)
@@ -122,7 +131,9 @@ private struct Node {
         isEmpty || Self.headerBytes + (count + 1) * Self.elementBytes + data.count + bytes <= BoltFileWriter.pageBytes
     }
 
-    func fits(forBoth first: [UInt8], _ second: [UInt8]) -> Bool { isEmpty || fits(for: first.count + second.count + Self.elementBytes) }
+    func fits(forBoth first: [UInt8], _ second: [UInt8]) -> Bool {
+        isEmpty || fits(for: first.count + second.count + Self.elementBytes)
+    }
 
     /// Adds a leaf element.
     mutating func add(_ key: [UInt8], _ value: [UInt8], isBucket: Bool = false) {

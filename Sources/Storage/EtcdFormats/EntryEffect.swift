@@ -1,7 +1,7 @@
 import EtcdProto
 import Foundation
-import V2Store
 import MVCC
+import V2Store
 
 /// An entry of etcd's Raft log, translated into etclite commands. etcd validated the request before logging it, so it is not
 /// validated again.
@@ -57,7 +57,9 @@ package enum EntryEffect: Equatable {
         return command
     }
 
-    private static func json(_ attributes: [String: String]) -> String { (try? JSONEncoder().encode(attributes)).map { String(decoding: $0, as: UTF8.self) } ?? "{}" }
+    private static func json(_ attributes: [String: String]) -> String {
+        (try? JSONEncoder().encode(attributes)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
+    }
 
     private static let methods = Set(["PUT", "POST", "DELETE", "QGET", "SYNC"].map { Data($0.utf8) })
 
@@ -100,7 +102,11 @@ package enum EntryEffect: Equatable {
     /// Returns nil for a request that changes no key or lease. Compactions are ignored, because history is not imported.
     private static func command(_ request: Etcdfiles_InternalRaftRequest) -> MVCCCommand? {
         if request.hasPut { return .operation(.put(put(request.put))) }
-        if request.hasDeleteRange { return .operation(.delete(DeleteRequest(KeyRange(key: Array(request.deleteRange.key), rangeEnd: Array(request.deleteRange.rangeEnd))))) }
+        if request.hasDeleteRange {
+            return .operation(
+                .delete(
+                    DeleteRequest(KeyRange(key: Array(request.deleteRange.key), rangeEnd: Array(request.deleteRange.rangeEnd)))))
+        }
         if request.hasTxn { return .operation(.txn(txn(request.txn))) }
         if request.hasLeaseGrant {
             // The log has the TTL as the client sent it. etcd rejects a TTL that is too long, and raises one that is too short.
@@ -117,14 +123,17 @@ package enum EntryEffect: Equatable {
     }
 
     private static func txn(_ message: Etcdserverpb_TxnRequest) -> Txn {
-        Txn(compares: message.compare.map(compare), success: message.success.compactMap(operation), failure: message.failure.compactMap(operation))
+        Txn(
+            compares: message.compare.map(compare), success: message.success.compactMap(operation),
+            failure: message.failure.compactMap(operation))
     }
 
     /// Drops range operations, because their results are not needed.
     private static func operation(_ message: Etcdserverpb_RequestOp) -> MVCC.Operation? {
         switch message.request {
         case .requestPut(let request)?: .put(put(request))
-        case .requestDeleteRange(let request)?: .delete(DeleteRequest(KeyRange(key: Array(request.key), rangeEnd: Array(request.rangeEnd))))
+        case .requestDeleteRange(let request)?:
+            .delete(DeleteRequest(KeyRange(key: Array(request.key), rangeEnd: Array(request.rangeEnd))))
         case .requestTxn(let request)?: .txn(txn(request))
         case .requestRange?, nil: nil
         }

@@ -24,5 +24,7 @@ func decode<Message: SwiftProtobuf.Message>(_ bytes: some Sequence<UInt8>, of pa
 }
 
 func encode(_ message: some SwiftProtobuf.Message) throws(EtcdFormatError) -> [UInt8] {
-    do { return try message.serializedBytes() } catch { throw .rejected("cannot encode \(type(of: message).protoMessageName): \(error)") }
+    do { return try message.serializedBytes() } catch {
+        throw .rejected("cannot encode \(type(of: message).protoMessageName): \(error)")
+    }
 }

@@ -1,5 +1,5 @@
-import EtcdProto
 import Codec
+import EtcdProto
 
 /// A reader for etcd's Raft log in `member/wal`. Each record carries a rolling CRC that covers all earlier records.
 package struct EtcdWAL {
@@ -21,7 +21,9 @@ package struct EtcdWAL {
         self.directory = directory
         // File names begin with a sequence number.
         let names = try InputFile.names(in: directory, endingIn: ".wal")
-        guard !names.isEmpty else { throw .rejected("\(directory) has no WAL files, so all changes since etcd's last snapshot are missing") }
+        guard !names.isEmpty else {
+            throw .rejected("\(directory) has no WAL files, so all changes since etcd's last snapshot are missing")
+        }
         var checksum: UInt32?
         for name in names {
             let file = try InputFile(directory + "/" + name)
@@ -35,7 +37,9 @@ package struct EtcdWAL {
             checksum = records.checksum
         }
         guard lastIndex >= index else {
-            throw .corrupt(file: directory, location: "the end of the WAL", reason: "the latest snapshot is at index \(index), but the log ends at index \(lastIndex)")
+            throw .corrupt(
+                file: directory, location: "the end of the WAL",
+                reason: "the latest snapshot is at index \(index), but the log ends at index \(lastIndex)")
         }
     }
 
@@ -63,7 +67,9 @@ package struct EtcdWAL {
             // A new leader may have overwritten the entry at this index.
             let offset = entry.index - index - 1
             guard offset <= UInt64(entries.count) else {
-                throw .corrupt(file: path, location: "entry \(entry.index)", reason: "the entries after index \(index + UInt64(entries.count)) are missing")
+                throw .corrupt(
+                    file: path, location: "entry \(entry.index)",
+                    reason: "the entries after index \(index + UInt64(entries.count)) are missing")
             }
             entries.removeSubrange(Int(offset)...)
             entries.append(entry)

@@ -26,7 +26,10 @@ final class InputFile {
         do {
             return try FileManager.default.contentsOfDirectory(atPath: directory).filter { $0.hasSuffix(suffix) }.sorted()
         } catch {
-            throw .unreadable(file: directory, reason: access(directory, R_OK | X_OK) == 0 ? "it is not a directory" : String(cString: strerror(errno)).lowercased())
+            throw .unreadable(
+                file: directory,
+                reason: access(directory, R_OK | X_OK) == 0
+                    ? "it is not a directory" : String(cString: strerror(errno)).lowercased())
         }
     }
 
@@ -41,7 +44,9 @@ final class InputFile {
         let read = [UInt8](unsafeUninitializedCapacity: count) { buffer, initialised in
             while filled < count {
                 let bytesRead = pread(descriptor, buffer.baseAddress.map { $0 + filled }, count - filled, off_t(offset + filled))
-                if bytesRead > 0 { filled += bytesRead } else if bytesRead == 0 || errno != EINTR {
+                if bytesRead > 0 {
+                    filled += bytesRead
+                } else if bytesRead == 0 || errno != EINTR {
                     code = bytesRead == 0 ? 0 : errno
                     break
                 }
@@ -49,7 +54,9 @@ final class InputFile {
             initialised = filled
         }
         guard filled == count else {
-            throw .unreadable(file: path, reason: code == 0 ? "the file was truncated while being read" : String(cString: strerror(code)).lowercased())
+            throw .unreadable(
+                file: path,
+                reason: code == 0 ? "the file was truncated while being read" : String(cString: strerror(code)).lowercased())
         }
         return read
     }
@@ -60,7 +67,9 @@ extension ArraySlice<UInt8> {
     func littleEndian<Value: FixedWidthInteger>(at offset: Int, as _: Value.Type = Value.self) -> Value? {
         let size = MemoryLayout<Value>.size
         guard offset >= 0, offset <= count - size else { return nil }
-        return self[(startIndex + offset)..<(startIndex + offset + size)].reversed().reduce(0) { $0 << 8 | Value(truncatingIfNeeded: $1) }
+        return self[(startIndex + offset)..<(startIndex + offset + size)].reversed().reduce(0) {
+            $0 << 8 | Value(truncatingIfNeeded: $1)
+        }
     }
 
     /// Reads a big-endian integer, as etcd writes revisions. Returns nil if it is out of bounds.

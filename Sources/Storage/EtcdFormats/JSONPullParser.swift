@@ -25,7 +25,9 @@ struct JSONPullParser {
         return true
     }
 
-    mutating func expect(_ character: Unicode.Scalar) throws(MalformedJSON) { if !consume(character) { throw MalformedJSON(offset: offset) } }
+    mutating func expect(_ character: Unicode.Scalar) throws(MalformedJSON) {
+        if !consume(character) { throw MalformedJSON(offset: offset) }
+    }
 
     /// Reads the next member name and its colon; returns nil at the end of the object. Call it after `{` and after each value.
     mutating func nextMemberName(isFirst: Bool) throws(MalformedJSON) -> [UInt8]? {
@@ -64,7 +66,9 @@ struct JSONPullParser {
         case UInt8(ascii: "u"):
             var unit = try readCodeUnit()
             // A surrogate pair.
-            if 0xd800..<0xdc00 ~= unit, offset + 1 < text.count, text[offset] == UInt8(ascii: "\\"), text[offset + 1] == UInt8(ascii: "u") {
+            if 0xd800..<0xdc00 ~= unit, offset + 1 < text.count, text[offset] == UInt8(ascii: "\\"),
+                text[offset + 1] == UInt8(ascii: "u")
+            {
                 offset += 2
                 unit = 0x10000 + (unit - 0xd800) << 10 + (try readCodeUnit() & 0x3ff)
             }
@@ -74,7 +78,8 @@ struct JSONPullParser {
     }
 
     private mutating func readCodeUnit() throws(MalformedJSON) -> UInt32 {
-        guard offset + 4 <= text.count, let unit = UInt32(String(decoding: text[offset..<offset + 4], as: UTF8.self), radix: 16) else {
+        guard offset + 4 <= text.count, let unit = UInt32(String(decoding: text[offset..<offset + 4], as: UTF8.self), radix: 16)
+        else {
             throw MalformedJSON(offset: offset)
         }
         offset += 4
@@ -85,7 +90,9 @@ struct JSONPullParser {
     mutating func bareToken() -> ArraySlice<UInt8> {
         _ = peek()
         let start = offset
-        while offset < text.count, ![UInt8(ascii: ","), UInt8(ascii: "}"), UInt8(ascii: "]"), 0x20, 0x0a, 0x0d, 0x09].contains(text[offset]) { offset += 1 }
+        while offset < text.count,
+            ![UInt8(ascii: ","), UInt8(ascii: "}"), UInt8(ascii: "]"), 0x20, 0x0a, 0x0d, 0x09].contains(text[offset])
+        { offset += 1 }
         return text[start..<offset]
     }
 

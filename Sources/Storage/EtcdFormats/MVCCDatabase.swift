@@ -55,7 +55,9 @@ package struct MVCCDatabase {
                 latestChanges[Array(change.key)] = changeKey.isDeletion ? nil : changeKey
                 revision = max(revision, changeKey.revision)
             }
-            guard 0...Int64.max / 2 ~= revision else { throw .corrupt(file: file.path, location: "bucket key", reason: "revision \(revision) is out of range") }
+            guard 0...Int64.max / 2 ~= revision else {
+                throw .corrupt(file: file.path, location: "bucket key", reason: "revision \(revision) is out of range")
+            }
             changes = try ChangeIterator(file)
         }
 
@@ -67,7 +69,8 @@ package struct MVCCDatabase {
                 if changeKey.isDeletion, key.isEmpty { continue }
                 if changeKey.isDeletion { return KeyValue(key: key, modified: revision) }
                 return KeyValue(
-                    key: key, value: Array(change.value), created: change.createRevision, modified: change.modRevision, version: change.version,
+                    key: key, value: Array(change.value), created: change.createRevision, modified: change.modRevision,
+                    version: change.version,
                     lease: leases.contains(change.lease) ? change.lease : 0)
             }
             return nil
@@ -90,14 +93,16 @@ package struct MVCCDatabase {
         mutating func next() throws(EtcdFormatError) -> (ChangeKey, Mvccpb_KeyValue)? {
             guard let pair = try pairs.next() else { return nil }
             guard let revision: Int64 = pair.key.bigEndian(at: 0), let subRevision: Int64 = pair.key.bigEndian(at: 9) else {
-                throw .corrupt(file: path, location: "bucket key", reason: "a key of \(pair.key.count) bytes is not a valid revision")
+                throw .corrupt(
+                    file: path, location: "bucket key", reason: "a key of \(pair.key.count) bytes is not a valid revision")
             }
             // `etcdutl snapshot restore --bump-revision` writes an empty value, which only advances the revision.
             let isDeletion = pair.key.count > 17 || pair.value.isEmpty
             let change: Mvccpb_KeyValue = try decode(pair.value, of: path)
             let numbers = [change.createRevision, change.modRevision, change.version]
             guard isDeletion || numbers.allSatisfy({ 1...Int64.max / 2 ~= $0 }) else {
-                throw .corrupt(file: path, location: "bucket key, revision \(revision)", reason: "a revision or version is out of range")
+                throw .corrupt(
+                    file: path, location: "bucket key, revision \(revision)", reason: "a revision or version is out of range")
             }
             return (ChangeKey(revision: revision, subRevision: subRevision, isDeletion: isDeletion), change)
         }

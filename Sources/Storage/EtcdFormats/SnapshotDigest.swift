@@ -7,7 +7,9 @@ package enum SnapshotDigest {
         // Page sizes are multiples of 512, so this file has no digest.
         if file.bytes % 512 == 0 { return }
         guard file.bytes % 512 == SHA256.byteCount else {
-            throw .corrupt(file: path, location: "the end of the file", reason: "a size of \(file.bytes) bytes is not a whole number of pages plus a digest")
+            throw .corrupt(
+                file: path, location: "the end of the file",
+                reason: "a size of \(file.bytes) bytes is not a whole number of pages plus a digest")
         }
         let end = file.bytes - SHA256.byteCount
         guard try digest(of: file, upTo: end) == (try file.read(at: end, count: SHA256.byteCount)) else {

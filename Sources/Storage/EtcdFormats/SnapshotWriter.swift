@@ -12,7 +12,9 @@ package struct SnapshotWriter {
     private static let chunkBytes = 1 << 20
 
     /// The buckets that etcd creates at its first start, in name order, before and after `key` and `lease`.
-    private static let (bucketsBefore, bucketsAfter) = (["alarm", "auth", "authRoles", "authUsers", "cluster"], ["members", "members_removed", "meta"])
+    private static let (bucketsBefore, bucketsAfter) = (
+        ["alarm", "auth", "authRoles", "authUsers", "cluster"], ["members", "members_removed", "meta"]
+    )
 
     package init() { for name in Self.bucketsBefore { file.endBucket(name) } }
 
@@ -25,7 +27,9 @@ package struct SnapshotWriter {
         var change = Mvccpb_KeyValue()
         change.key = Data(state.key)
         if !isDeletion {
-            (change.createRevision, change.modRevision, change.version, change.lease) = (state.created, state.modified, state.version, state.lease)
+            (change.createRevision, change.modRevision, change.version, change.lease) = (
+                state.created, state.modified, state.version, state.lease
+            )
             change.value = Data(state.value)
         }
         file.put(Self.changeKey(revision, subRevision) + (isDeletion ? [UInt8(ascii: "t")] : []), try encode(change))
@@ -34,7 +38,9 @@ package struct SnapshotWriter {
 
     /// - Parameter compacted: The compaction revision, before which reads are rejected; 0 if the store was never compacted.
     /// - Returns: The bytes to append to the file, and the bytes that then overwrite its start.
-    package mutating func finish(leases: [(id: Int64, seconds: Int64)], compacted: Int64) throws(EtcdFormatError) -> (end: [UInt8], beginning: [UInt8]) {
+    package mutating func finish(leases: [(id: Int64, seconds: Int64)], compacted: Int64) throws(EtcdFormatError) -> (
+        end: [UInt8], beginning: [UInt8]
+    ) {
         file.endBucket("key")
         for (id, seconds) in leases.sorted(by: { UInt64(bitPattern: $0.id) < UInt64(bitPattern: $1.id) }) {
             var lease = Etcdfiles_Lease()
@@ -44,7 +50,9 @@ package struct SnapshotWriter {
         file.endBucket("lease")
         for name in Self.bucketsAfter {
             if name == "meta", compacted > 0 {
-                for key in ["finishedCompactRev", "scheduledCompactRev"] { file.put(Array(key.utf8), Self.changeKey(compacted, 0)) }
+                for key in ["finishedCompactRev", "scheduledCompactRev"] {
+                    file.put(Array(key.utf8), Self.changeKey(compacted, 0))
+                }
             }
             file.endBucket(name)
         }
@@ -52,5 +60,7 @@ package struct SnapshotWriter {
         return (file.takeOutput(), beginning)
     }
 
-    private static func changeKey(_ revision: Int64, _ subRevision: Int64) -> [UInt8] { revision.bigEndianBytes + [UInt8(ascii: "_")] + subRevision.bigEndianBytes }
+    private static func changeKey(_ revision: Int64, _ subRevision: Int64) -> [UInt8] {
+        revision.bigEndianBytes + [UInt8(ascii: "_")] + subRevision.bigEndianBytes
+    }
 }

@@ -1,7 +1,7 @@
+import Codec
 import EtcdProto
 import Foundation
 import V2Store
-import Codec
 
 /// The tree of etcd's v2 store, parsed from a snapshot. The format is Go's JSON encoding of the store's types, unchanged since
 /// etcd 0.4.
@@ -69,7 +69,8 @@ package struct V2StoreSnapshot: Sendable {
             case "ModifiedIndex": open.node.modified = try reader.number()
             case "Value": open.node.value = try reader.string()
             case "ExpireTime": open.node.expiration = Self.nanoseconds(String(decoding: try reader.string(), as: UTF8.self))
-            case "Children" where reader.consume("{"): (open.node.isDirectory, open.isInChildren, open.isFirst) = (true, true, true)
+            case "Children" where reader.consume("{"):
+                (open.node.isDirectory, open.isInChildren, open.isFirst) = (true, true, true)
             default: try reader.skipValue()
             }
             stack.append(open)
@@ -83,7 +84,8 @@ package struct V2StoreSnapshot: Sendable {
         let parts = text.split(separator: ".", maxSplits: 1)
         let digits = parts.count == 2 ? parts[1].prefix { $0.isNumber } : ""
         let whole = parts.count == 2 ? parts[0] + parts[1].dropFirst(digits.count) : parts.first ?? ""
-        guard let date = try? style.parse(String(whole)), let seconds = Int64(exactly: date.timeIntervalSince1970.rounded(.down)) else { return nil }
+        guard let date = try? style.parse(String(whole)), let seconds = Int64(exactly: date.timeIntervalSince1970.rounded(.down))
+        else { return nil }
         let (nanoseconds, multiplyOverflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
         let (time, addOverflow) = nanoseconds.addingReportingOverflow(Int64((digits + "000000000").prefix(9)) ?? 0)
         return multiplyOverflow || addOverflow ? nil : time

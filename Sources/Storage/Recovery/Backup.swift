@@ -11,17 +11,23 @@ package enum Backup {
     ) throws(RecoveryError) -> BackupManifest {
         try requireNotDiverged(ReadOnlyOpen.directory(path))
         let reader = try ReadOnlyOpen.reader(path)
-        let manifest = try mappingStorageErrors { () throws(StorageError) in try BackupFile.make(of: reader, to: file, progress: progress) }
+        let manifest = try mappingStorageErrors { () throws(StorageError) in
+            try BackupFile.make(of: reader, to: file, progress: progress)
+        }
         if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) { onOmittedTail(tail) }
         return manifest
     }
 
     /// Creates a backup from `tree.db` alone, for a directory whose log is unreadable. The latest changes may be missing; the
     /// manifest records the applied index.
-    package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil) throws(RecoveryError) -> BackupManifest {
+    package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil) throws(RecoveryError)
+        -> BackupManifest
+    {
         let directory = try ReadOnlyOpen.directory(path)
         try requireNotDiverged(directory)
-        return try mappingStorageErrors { () throws(StorageError) in try BackupFile.make(ofStateIn: directory, to: file, progress: progress) }
+        return try mappingStorageErrors { () throws(StorageError) in
+            try BackupFile.make(ofStateIn: directory, to: file, progress: progress)
+        }
     }
 
     /// Verifies a backup against its manifest, and returns the manifest and the latest revision.
@@ -58,7 +64,9 @@ package final class IncomingBackup {
     package init(to path: String, isReplacing: Bool = false) throws(RecoveryError) {
         (self.path, self.isReplacing) = (path, isReplacing)
         partial = path + ".partial"
-        guard isReplacing || FileOperations.kind(path) == nil else { throw .rejected("\(path) already exists; choose another name") }
+        guard isReplacing || FileOperations.kind(path) == nil else {
+            throw .rejected("\(path) already exists; choose another name")
+        }
         let partial = partial
         try mappingStorageErrors { () throws(StorageError) in try FileOperations.remove(partial) }
         descriptor = open(partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)

@@ -1,6 +1,6 @@
-import V2Store
 import Raft
 import Storage
+import V2Store
 
 /// Offline compaction: copies a data directory with the same identity and state, but without the applied log entries.
 package enum Compaction {

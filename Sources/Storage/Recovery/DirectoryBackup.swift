@@ -9,7 +9,8 @@ extension Restore {
         let staging = try StagingFile(nextTo: path)
         defer { staging.remove() }
         var notices: [String] = []
-        _ = try Backup.make(of: directory, to: staging.path, progress: progress, onOmittedTail: { notices.append($0.omissionNotice) })
+        _ = try Backup.make(
+            of: directory, to: staging.path, progress: progress, onOmittedTail: { notices.append($0.omissionNotice) })
         var report = try asNewMember().run(staging.path, into: path)
         report.notices += notices
         return report
@@ -42,7 +43,9 @@ private struct StagingFile {
     init(nextTo directory: String) throws(RecoveryError) {
         let directory = DataDirectory(path: directory).path
         // Fail early, before the source is read.
-        guard DirectoryBuilder.isAvailable(directory) else { throw .rejected("\(directory) exists and is not empty; choose another directory") }
+        guard DirectoryBuilder.isAvailable(directory) else {
+            throw .rejected("\(directory) exists and is not empty; choose another directory")
+        }
         path = directory + ".backup-" + String(UInt64.random(in: 0...UInt64.max), radix: 16)
         let path = path
         try mappingStorageErrors { () throws(StorageError) in

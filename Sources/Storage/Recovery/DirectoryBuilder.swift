@@ -6,7 +6,8 @@ import Storage
 struct DirectoryBuilder {
     let path: String
     let partial: DataDirectory
-    private static let memberFiles = ["log.db.end", "diverged"]
+    private static let memberFiles =
+        ["log.db.end", "diverged"]
         + ["log.db", "tree.db"].flatMap { name in ["", "-wal", "-shm", "-journal", "-checkpoint"].map { name + $0 } }
 
     /// Builds the directory with `body`. Removes the partial directory on failure.
@@ -39,7 +40,9 @@ struct DirectoryBuilder {
         let parent = FileOperations.directoryOf(path)
         guard isAvailable(path) else { throw .rejected("\(path) already exists; choose a path that does not exist") }
         guard FileOperations.isDirectory(parent) else { throw .inaccessible("\(parent): no such directory") }
-        guard access(parent, W_OK | X_OK) == 0 else { throw .inaccessible("cannot write to \(parent): \(FileOperations.errorText(errno))") }
+        guard access(parent, W_OK | X_OK) == 0 else {
+            throw .inaccessible("cannot write to \(parent): \(FileOperations.errorText(errno))")
+        }
         // The last step is a rename, which cannot replace a mount point.
         var (targetInfo, parentInfo) = (stat(), stat())
         guard stat(path, &targetInfo) != 0 || stat(parent, &parentInfo) != 0 || targetInfo.st_dev == parentInfo.st_dev else {

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import Storage
-import Codec
+import V2Store
 
 /// The identity and state of a data directory, after applying in memory the entries that are known to be committed.
 package struct DirectoryStatus: Sendable {
@@ -80,7 +80,8 @@ package struct DirectoryStatus: Sendable {
         (nodes, directories) = found.counts
         events = found.events
         (logSchema, treeSchema) = found.schemas
-        files = [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"].compactMap { file in
+        files = [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"].compactMap {
+            file in
             FileOperations.size(file).map { File(name: String(file.dropFirst(directory.path.count + 1)), bytes: $0) }
         }
     }

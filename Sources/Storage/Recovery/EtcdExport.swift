@@ -48,7 +48,9 @@ package enum EtcdExport {
         defer { close(descriptor) }
         func append(_ bytes: [UInt8]) throws(StorageError) { try FileOperations.writeAll(bytes[...], to: descriptor, name: path) }
         func seek(to whence: Int32) throws(StorageError) {
-            guard lseek(descriptor, 0, whence) >= 0 else { throw .failed("cannot write \(path): \(FileOperations.errorText(errno))") }
+            guard lseek(descriptor, 0, whence) >= 0 else {
+                throw .failed("cannot write \(path): \(FileOperations.errorText(errno))")
+            }
         }
         var snapshot = SnapshotWriter()
         try revisions.forEachChange { (state, isDeletion) throws(StorageError) in

@@ -1,7 +1,7 @@
 import EtcdFormats
-import V2Store
 import Raft
 import Storage
+import V2Store
 
 /// Converts etcd's data into an etclite backup: v2 keys with their indexes, and v3 keys with their revisions, versions and
 /// leases.
@@ -27,7 +27,10 @@ struct EtcdImport {
             }
             let snapshots = path + "/member/snap"
             let snapshot = try LatestSnapshot(snapshots)
-            return (try Self.database(in: snapshots, for: snapshot), snapshot, try EtcdWAL(path + "/member/wal", after: snapshot.index))
+            return (
+                try Self.database(in: snapshots, for: snapshot), snapshot,
+                try EtcdWAL(path + "/member/wal", after: snapshot.index)
+            )
         }
     }
 
@@ -40,7 +43,9 @@ struct EtcdImport {
         let digits = String(snapshot.index, radix: 16)
         let received = "\(directory)/\(String(repeating: "0", count: 16 - digits.count))\(digits).snap.db"
         guard FileOperations.exists(received) else {
-            throw .rejected("\(directory)/db is older than the snapshots in the same directory, so the copy is inconsistent. Copy the directory while etcd is stopped")
+            throw .rejected(
+                "\(directory)/db is older than the snapshots in the same directory, so the copy is inconsistent. Copy the directory while etcd is stopped"
+            )
         }
         return try MVCCDatabase(received)
     }
@@ -117,11 +122,13 @@ struct EtcdImport {
                 // Since version 3.5, etcd rejects a TTL update of a directory.
                 if command.operation == .update, systemKeys.isVersion35OrLater, try new.isDirectory(command.path) { continue }
                 try new.apply(command, at: time)
-            case .v2System(let commands): for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
+            case .v2System(let commands):
+                for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
             case .mvcc(let command):
                 guard let database, index > database.applied else { continue }
                 // The log also contains requests that etcd rejected for lack of permission or space.
-                if case .grant = command, !database.hasAlarms {} else if database.isAuthEnabled || database.hasAlarms {
+                if case .grant = command, !database.hasAlarms {
+                } else if database.isAuthEnabled || database.hasAlarms {
                     throw .rejected(
                         "\(database.path) does not contain the last entries of the WAL, and only etcd can determine whether they were rejected: "
                             + "start etcd again, change any key with `ETCDCTL_API=3 etcdctl put`, stop it, and retry")

@@ -1,6 +1,6 @@
-import V2Store
 import MVCC
 import Storage
+import V2Store
 
 /// Reads both stores of a data directory or a backup, after applying the entries that are known to be committed.
 package final class KeyListing {
@@ -69,7 +69,9 @@ extension KeyListing {
 
     /// Returns the current state of a key; nil if it does not exist.
     package func state(of key: [UInt8]) throws(RecoveryError) -> KeyValue? {
-        let response = try mappingStorageErrors { () throws(StorageError) in try stateMachine.read(.range(RangeRequest(KeyRange(key)))) }
+        let response = try mappingStorageErrors { () throws(StorageError) in
+            try stateMachine.read(.range(RangeRequest(KeyRange(key))))
+        }
         guard case .success(.range(let result))? = response else { return nil }
         return result.keyValues.first
     }
@@ -96,7 +98,8 @@ extension KeyListing {
 
     private func states(from start: [UInt8], _ limit: RangeLimit, withValues: Bool) throws(RecoveryError) -> [KeyValue] {
         try mappingStorageErrors { () throws(StorageError) in
-            try stateMachine.states(in: KeyRange(start, .open), at: stateMachine.revisions.current, limit: limit, withValues: withValues)
+            try stateMachine.states(
+                in: KeyRange(start, .open), at: stateMachine.revisions.current, limit: limit, withValues: withValues)
         }
     }
 }

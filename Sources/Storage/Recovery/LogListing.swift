@@ -1,9 +1,9 @@
 import Auth
-import V2Store
-import Raft
-import MVCC
-import Storage
 import Codec
+import MVCC
+import Raft
+import Storage
+import V2Store
 
 /// Lists the entries of a Raft log, with optional filters.
 package struct LogListing: Sendable {

@@ -14,7 +14,8 @@ package enum ReadOnlyOpen {
         for checkedPath in [path, directory.member] where FileOperations.exists(checkedPath) {
             guard access(checkedPath, R_OK | X_OK) == 0 else {
                 throw .inaccessible(
-                    "cannot read \(checkedPath): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
+                    "cannot read \(checkedPath): \(FileOperations.errorText(errno)); run this command as the user that runs the server"
+                )
             }
         }
         guard FileOperations.kind(directory.log) != nil || FileOperations.kind(directory.stateDatabase) != nil else {
@@ -23,7 +24,8 @@ package enum ReadOnlyOpen {
         }
         for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {
             guard access(file, R_OK) == 0 else {
-                throw .inaccessible("cannot read \(file): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
+                throw .inaccessible(
+                    "cannot read \(file): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
             }
         }
         return directory
@@ -65,7 +67,9 @@ package enum ReadOnlyOpen {
     static func validateBackupFile(_ path: String) throws(RecoveryError) {
         if FileOperations.isDirectory(path) {
             let isMemberDirectory = ["wal", "snap"].contains { FileOperations.exists("\(path)/\($0)") }
-            throw .rejected("\(path) is neither a backup nor an etcd data directory" + (isMemberDirectory ? "; it looks like the member subdirectory of one, so use its parent directory" : ""))
+            throw .rejected(
+                "\(path) is neither a backup nor an etcd data directory"
+                    + (isMemberDirectory ? "; it looks like the member subdirectory of one, so use its parent directory" : ""))
         }
         // Without O_NONBLOCK, opening a FIFO would block until it has a writer.
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import Storage
-import Codec
+import V2Store
 
 /// Rebuilds the state database of a data directory from the committed entries of its log, in a new directory.
 ///
@@ -56,7 +56,8 @@ package struct Replay: Sendable {
                 try ReadOnlyOpen.requireStopped(directory)
                 try DivergenceMarker.carryOver(from: directory, to: target)
                 return Report(
-                    directory: new, start: rebuilt.start, replayed: rebuilt.replayed, state: rebuilt.state, isSameAsSource: rebuilt.isSame,
+                    directory: new, start: rebuilt.start, replayed: rebuilt.replayed, state: rebuilt.state,
+                    isSameAsSource: rebuilt.isSame,
                     identity: identity, uncommittedTail: UncommittedTail(committed: source.committed, last: last))
             }, beforeRename: { Failpoint.hit("replay.before-rename") })
     }
@@ -81,7 +82,8 @@ package struct Replay: Sendable {
             let restore = Restore(name: member?.name, peerURLs: member?.peerURLs, token: Restore.randomToken())
             let identity = try restore.run(backup, into: new).identity
             return Report(
-                directory: new, start: rebuilt.start, replayed: rebuilt.replayed, state: rebuilt.state, isSameAsSource: rebuilt.isSame,
+                directory: new, start: rebuilt.start, replayed: rebuilt.replayed, state: rebuilt.state,
+                isSameAsSource: rebuilt.isSame,
                 identity: identity, uncommittedTail: nil)
         }
     }

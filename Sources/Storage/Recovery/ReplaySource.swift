@@ -1,6 +1,6 @@
-import V2Store
 import Raft
 import Storage
+import V2Store
 
 /// The input of a replay: the log of a data directory and, if readable, its state database.
 struct ReplaySource {
@@ -40,7 +40,8 @@ struct ReplaySource {
             throw .rejected("--to \(end): that entry is not known to be committed; choose an index up to \(committed)")
         }
         guard end >= compactedIndex else {
-            throw .rejected("--to \(end): the log was compacted up to index \(compactedIndex); restore a backup from that time instead")
+            throw .rejected(
+                "--to \(end): the log was compacted up to index \(compactedIndex); restore a backup from that time instead")
         }
     }
 
@@ -60,8 +61,10 @@ struct ReplaySource {
             guard store.state == expected else {
                 throw .corrupted(
                     file: directory.stateDatabase, location: "table state",
-                    reason: "the state hash is \(expected.hash.hex) at index \(expected.applied.index), but replaying the log gives "
-                        + "\(store.state.hash.hex) at index \(store.state.applied.index); move the file away to replay without it")
+                    reason:
+                        "the state hash is \(expected.hash.hex) at index \(expected.applied.index), but replaying the log gives "
+                        + "\(store.state.hash.hex) at index \(store.state.applied.index); move the file away to replay without it"
+                )
             }
             isSame = true
         }

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import Storage
-import Codec
+import V2Store
 
 /// Creates a data directory from a backup. The result is a member of a new cluster that has the keys of the old one.
 package struct Restore: Sendable {
@@ -26,7 +26,8 @@ package struct Restore: Sendable {
     /// Returns a token that gives IDs that no other cluster has.
     package static func randomToken() -> String { String(UInt64.random(in: 0...UInt64.max), radix: 16) }
 
-    package init(name: String?, peerURLs: [String]?, otherMembers: [String: [String]] = [:], token: String, indexBump: UInt64 = 0) {
+    package init(name: String?, peerURLs: [String]?, otherMembers: [String: [String]] = [:], token: String, indexBump: UInt64 = 0)
+    {
         self.name = name
         self.peerURLs = peerURLs
         self.otherMembers = otherMembers
@@ -95,14 +96,17 @@ package struct Restore: Sendable {
             directory: path, backup: manifest, identity: identity, keysIndex: manifest.keysIndex + indexBump)
     }
 
-    private func identity(from source: BackupManifest, _ members: [Member], _ peerURLs: [String]) throws(RecoveryError) -> Identity {
+    private func identity(from source: BackupManifest, _ members: [Member], _ peerURLs: [String]) throws(RecoveryError)
+        -> Identity
+    {
         let origin =
             "restored from a backup of member \(source.member) of cluster \(source.cluster) at index \(source.applied.index)"
         let memberID = MemberID(digest(of: source, peerURLs).high)
         let cluster = MemberID(digest(of: source, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
         let newIDs = members.map(\.id) + [cluster]
         guard Set(newIDs).count == newIDs.count, Set(newIDs).isDisjoint(with: [source.member, source.cluster, .none]) else {
-            throw .rejected("this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token")
+            throw .rejected(
+                "this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token")
         }
         return Identity(member: memberID, cluster: cluster, origin: origin)
     }

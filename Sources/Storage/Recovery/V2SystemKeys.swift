@@ -14,7 +14,9 @@ struct V2SystemKeys {
     /// - Returns: True if the command succeeded and so consumed the next index.
     mutating func apply(_ command: Command, at index: UInt64) -> Bool {
         // A member that was removed may still publish its attributes.
-        if command.path.name.elementsEqual("attributes".utf8), command.path.parent.flatMap({ tree.table.node(at: $0) }) == nil { return false }
+        if command.path.name.elementsEqual("attributes".utf8), command.path.parent.flatMap({ tree.table.node(at: $0) }) == nil {
+            return false
+        }
         tree = KeyTree(table: tree.table, index: index)
         if case .success = tree.apply(command, at: 0, watched: WatchedPaths()) { return true }
         return false
@@ -52,5 +54,7 @@ struct V2SystemKeys {
         try? JSONDecoder().decode(Attributes.self, from: Data(string(path).utf8))
     }
 
-    private func string(_ path: String) -> String { String(decoding: tree.table.node(at: TreePath(path))?.value ?? [], as: UTF8.self) }
+    private func string(_ path: String) -> String {
+        String(decoding: tree.table.node(at: TreePath(path))?.value ?? [], as: UTF8.self)
+    }
 }

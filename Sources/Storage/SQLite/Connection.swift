@@ -1,5 +1,5 @@
-import CVFS
 import CSQLite
+import CVFS
 
 /// A connection to one database file. Not Sendable: it is confined to the thread that opened it or took it over.
 package final class Connection {
@@ -194,7 +194,10 @@ package final class Connection {
         let unwrittenBytes = etclite_wal_pages_left(handle)
         guard result == SQLITE_OK || result & 0xff == SQLITE_BUSY else { throw makeError(result, sql: "checkpoint") }
         guard unwrittenBytes == 0 else {
-            throw SQLiteError(extendedCode: SQLITE_IOERR, message: "\(unwrittenBytes) bytes of pages were reported as checkpointed but not written", file: path, sql: "checkpoint")
+            throw SQLiteError(
+                extendedCode: SQLITE_IOERR,
+                message: "\(unwrittenBytes) bytes of pages were reported as checkpointed but not written", file: path,
+                sql: "checkpoint")
         }
         // A concurrent checkpoint by another connection leaves both counts at -1. The result must not be complete in that case.
         return Checkpoint(frames: Int(max(frames, 0)), copied: result == SQLITE_OK ? Int(max(copied, 0)) : Int(copied))
@@ -211,18 +214,24 @@ package final class Connection {
         let extended = handle == nil ? result : sqlite3_extended_errcode(handle)
         if extended == SQLITE_READONLY, !isReadOnly { return readOnlyHeaderError(sql) }
         var message = handle == nil ? String(cString: sqlite3_errstr(result)) : String(cString: sqlite3_errmsg(handle))
-        if extended == SQLITE_IOERR_DATA_CODE { message = "the checksum of page \(etclite_page_checksum_damaged_page()) is wrong" }
+        if extended == pageChecksumErrorCode {
+            message = "the checksum of page \(etclite_page_checksum_damaged_page()) is wrong"
+        }
         let code = extended & 0xff == result & 0xff ? extended : result
         var systemError = handle == nil ? 0 : sqlite3_system_errno(handle)
         // SQLITE_IOERR_WRITE may mean an exceeded disk quota, but the connection does not record that errno.
-        if code == 778, systemError == 0, let handle { systemError = etclite_sqlite_write_errno(handle, sql == "checkpoint" ? 1 : 0) }
+        if code == 778, systemError == 0, let handle {
+            systemError = etclite_sqlite_write_errno(handle, sql == "checkpoint" ? 1 : 0)
+        }
         return SQLiteError(extendedCode: code, message: message, file: path, sql: sql, systemError: systemError)
     }
 
     /// The error for a header whose write version is too high (sqlite.org/fileformat.html, 1.3.3). SQLite would read such a file
     /// but reject every write, on every start. The effect is delayed while page 1 is in the WAL.
     private func readOnlyHeaderError(_ sql: String?) -> SQLiteError {
-        SQLiteError(extendedCode: SQLITE_CORRUPT, message: "the file header allows only a later SQLite version to write", file: path, sql: sql)
+        SQLiteError(
+            extendedCode: SQLITE_CORRUPT, message: "the file header allows only a later SQLite version to write", file: path,
+            sql: sql)
     }
 
     /// Percent-encodes a path for a `file:` URI (sqlite.org/uri.html).
@@ -247,7 +256,7 @@ package final class Connection {
 }
 
 /// `SQLITE_IOERR_DATA`, a macro that Swift does not import: a page's checksum is wrong.
-let SQLITE_IOERR_DATA_CODE: Int32 = 10 | 32 << 8
+let pageChecksumErrorCode: Int32 = 10 | 32 << 8
 
 /// The number of frames in the WAL after the last commit of a connection (sqlite.org/c3ref/wal_hook.html).
 package final class FrameCounter {

@@ -32,7 +32,8 @@ package enum ConnectionProfile: Sendable {
             // Pages are small because each commit writes its last page in full, as does compaction for each page that it frees.
             // The size must be set before the first table is created.
             return common + [
-                "PRAGMA page_size=1024", "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL", "PRAGMA synchronous=FULL", "PRAGMA wal_autocheckpoint=0",
+                "PRAGMA page_size=1024", "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL", "PRAGMA synchronous=FULL",
+                "PRAGMA wal_autocheckpoint=0",
                 "PRAGMA journal_size_limit=-1", "PRAGMA cache_size=-2000",
             ]
         case .stateWriter:
@@ -44,7 +45,8 @@ package enum ConnectionProfile: Sendable {
             // The cache holds the pages of a whole write buffer, which would otherwise be freed and reallocated for each flush.
             // It is emptied when the member is idle.
             return common + [
-                ConnectionProfile.incrementalVacuumPragma, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL", "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
+                ConnectionProfile.incrementalVacuumPragma, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL",
+                "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
                 "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-18000", "PRAGMA cache_spill=6144",
             ]
         case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]

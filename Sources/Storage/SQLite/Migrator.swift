@@ -35,7 +35,8 @@ package enum Migrator {
 
     /// The number of the latest applied migration; 0 for an empty file.
     package static func version(of connection: Connection) throws(SQLiteError) -> Int {
-        let exists = try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'schema_migrations'") ?? 0
+        let exists =
+            try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'schema_migrations'") ?? 0
         guard exists > 0 else { return 0 }
         return Int(try connection.integer("SELECT max(number) FROM schema_migrations") ?? 0)
     }

@@ -21,7 +21,9 @@ package final class RowInserter {
     ///   - columns: The number of columns in the table. Each row supplies all of them.
     ///   - conflict: The upsert clause that follows the values. Without one, a failing row leaves the earlier rows in the table,
     ///     so that SQLite needs no statement journal. The caller must roll back after an error.
-    package init(_ connection: Connection, into table: String, columns: Int, onConflict conflict: String? = nil) throws(SQLiteError) {
+    package init(_ connection: Connection, into table: String, columns: Int, onConflict conflict: String? = nil)
+        throws(SQLiteError)
+    {
         let insert = conflict == nil ? "INSERT OR FAIL INTO" : "INSERT INTO"
         let row = "(" + Array(repeating: "?", count: columns).joined(separator: ", ") + ")"
         let rows = Array(repeating: row, count: Int(Self.rowsPerStatement)).joined(separator: ", ")

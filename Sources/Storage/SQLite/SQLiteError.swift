@@ -50,7 +50,7 @@ package struct SQLiteError: Error, CustomStringConvertible, Sendable {
     private var isFailedSync: Bool { extendedCode == 1034 || extendedCode == 1290 }
 
     /// Whether the file is corrupt or not a database.
-    package var isCorruption: Bool { code == SQLITE_CORRUPT || code == SQLITE_NOTADB || extendedCode == SQLITE_IOERR_DATA_CODE }
+    package var isCorruption: Bool { code == SQLITE_CORRUPT || code == SQLITE_NOTADB || extendedCode == pageChecksumErrorCode }
 
     package var description: String {
         var text = "\(file): \(message) (SQLite \(extendedCode)"

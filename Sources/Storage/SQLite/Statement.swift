@@ -55,7 +55,8 @@ package final class Statement {
         if bytes.count <= Self.inlineBufferBytes, let buffer = inlineBuffer(of: position) {
             buffer.copyMemory(from: base, byteCount: bytes.count)
             // With a nil destructor (SQLITE_STATIC), SQLite does not copy the bytes.
-            return sqlite3_bind_text64(handle, position, buffer.assumingMemoryBound(to: CChar.self), UInt64(bytes.count), nil, UInt8(SQLITE_UTF8))
+            return sqlite3_bind_text64(
+                handle, position, buffer.assumingMemoryBound(to: CChar.self), UInt64(bytes.count), nil, UInt8(SQLITE_UTF8))
         }
         bytesCopied += bytes.count
         return base.withMemoryRebound(to: CChar.self, capacity: bytes.count) { text in
@@ -118,7 +119,10 @@ package final class Statement {
         try bytes.withUnsafeBufferPointer { bytes throws(SQLiteError) in
             defer { sqlite3_bind_null(handle, position) }
             let text = UnsafeRawPointer(bytes.baseAddress)?.assumingMemoryBound(to: CChar.self)
-            try check(bytes.isEmpty ? bind(position, text: bytes) : sqlite3_bind_text64(handle, position, text, UInt64(bytes.count), nil, UInt8(SQLITE_UTF8)))
+            try check(
+                bytes.isEmpty
+                    ? bind(position, text: bytes)
+                    : sqlite3_bind_text64(handle, position, text, UInt64(bytes.count), nil, UInt8(SQLITE_UTF8)))
             try run()
         }
     }

@@ -40,7 +40,8 @@ extension DataDirectory {
         if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
         try FileOperations.requireFile(file, followLinks: false)
         guard !FileReplacement.isPending(file) else {
-            throw .rejected("\(file) was being replaced by a copy when the server crashed; start the server once to finish the replacement")
+            throw .rejected(
+                "\(file) was being replaced by a copy when the server crashed; start the server once to finish the replacement")
         }
         let wal = file + "-wal"
         if FileOperations.kind(wal) != nil { try FileOperations.requireFile(wal, followLinks: false) }
@@ -53,7 +54,9 @@ extension DataDirectory {
         } catch {
             // SQLITE_CANTOPEN
             guard error.code == 14, access(member, W_OK) != 0 else { throw StorageError(error) }
-            throw .rejected("\(file) has a WAL, but \(member) is not writable; copy the directory to a writable location and inspect the copy")
+            throw .rejected(
+                "\(file) has a WAL, but \(member) is not writable; copy the directory to a writable location and inspect the copy"
+            )
         }
         try Schema.require(connection, catalogue)
         if file == stateDatabase, lockHolder == .unlocked, CheckpointMarker(of: file).needsVerification(connection) {

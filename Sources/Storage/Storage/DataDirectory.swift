@@ -56,7 +56,9 @@ package final class DataDirectory {
         }
         for file in [log, log + "-wal", stateDatabase, stateDatabase + "-wal"] where FileOperations.exists(file) {
             guard access(file, R_OK | W_OK) == 0 else {
-                throw .rejected("cannot write to \(file): \(FileOperations.errorText(errno)); it must belong to the user that the server runs as")
+                throw .rejected(
+                    "cannot write to \(file): \(FileOperations.errorText(errno)); it must belong to the user that the server runs as"
+                )
             }
         }
         try lock()

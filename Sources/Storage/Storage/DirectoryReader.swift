@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 /// Reports the progress of a long operation: its stage, the amount done, and the total if known.
 package typealias ProgressReport = (_ stage: String, _ done: UInt64, _ total: UInt64?) -> Void
@@ -26,7 +26,9 @@ package final class DirectoryReader {
     let stateConnection: Connection
 
     package convenience init(_ directory: DataDirectory) throws(StorageError) {
-        let connection = FileOperations.kind(directory.stateDatabase) == nil ? nil : try directory.openReadOnly(directory.stateDatabase, Schema.state)
+        let connection =
+            FileOperations.kind(directory.stateDatabase) == nil
+            ? nil : try directory.openReadOnly(directory.stateDatabase, Schema.state)
         let endMarker = directory.logEndMarker
         try self.init(directory, stateConnection: connection, logConnection: DirectoryReader.openLog(directory))
         try LogEndMarker.require(endMarker, isReachedBy: log)
@@ -61,7 +63,8 @@ package final class DirectoryReader {
         let stored = try StoredState(stateReader)
         historyEvents = stored.historyEvents
         try Verification.compare(
-            applied: stored.state.applied, compactionPoint: log.compactionPoint.position, tail: tail.position, file: directory.stateDatabase, log: log)
+            applied: stored.state.applied, compactionPoint: log.compactionPoint.position, tail: tail.position,
+            file: directory.stateDatabase, log: log)
         committed = try log.knownCommitIndex(stored: stored)
     }
 
@@ -96,7 +99,9 @@ package final class DirectoryReader {
     }
 
     /// The number of entries in the log.
-    package var entryCount: UInt64 { tail.position.index.value - min(log.compactionPoint.position.index.value, tail.position.index.value) }
+    package var entryCount: UInt64 {
+        tail.position.index.value - min(log.compactionPoint.position.index.value, tail.position.index.value)
+    }
 
     /// The number of the latest migration in each file.
     package func schemas() throws(StorageError) -> (log: Int, tree: Int) {
@@ -126,6 +131,7 @@ extension LogContents {
     /// Throws unless the log has every entry after `state`.
     package func requireCoverage(of state: StateMetadata, file: String) throws(StorageError) {
         try Verification.compare(
-            applied: state.applied, compactionPoint: compactionPoint.position, tail: verifiedTail(rows: 1).position, file: file, log: self)
+            applied: state.applied, compactionPoint: compactionPoint.position, tail: verifiedTail(rows: 1).position, file: file,
+            log: self)
     }
 }

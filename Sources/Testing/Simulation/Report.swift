@@ -30,7 +30,10 @@ package struct Report: Sendable {
 
     /// - Parameter seconds: The elapsed real time.
     package func text(seconds: Double) -> String {
-        var lines = ["seeds \(seeds)", "simulated hours \(Report.twoDecimals(hours)), \(Report.twoDecimals(Double(quiet) / 3_600_000_000)) of them quiet"]
+        var lines = [
+            "seeds \(seeds)",
+            "simulated hours \(Report.twoDecimals(hours)), \(Report.twoDecimals(Double(quiet) / 3_600_000_000)) of them quiet",
+        ]
         lines.append("operations completed \(completed), with unknown outcome \(unknown); entries applied \(applied)")
         lines.append("faults \(FaultKind.allCases.reduce(0) { $0 + (faults[$1] ?? 0) })")
         for kind in FaultKind.allCases { if let count = faults[kind], count > 0 { lines.append("  \(kind) \(count)") } }

@@ -1,8 +1,8 @@
-import V2Store
-import Raft
-import MVCC
-import Storage
 import Codec
+import MVCC
+import Raft
+import Storage
+import V2Store
 
 /// All checkers of a run, and the first violation that they found.
 package final class SafetyChecks {
@@ -77,10 +77,12 @@ package final class SafetyChecks {
     }
 
     func checkWatchEvents(
-        _ events: [MVCCEvent], from first: Int64, next: Int64, in range: KeyRange, withPrevious: Bool, compacted: Int64, by member: MemberID
+        _ events: [MVCCEvent], from first: Int64, next: Int64, in range: KeyRange, withPrevious: Bool, compacted: Int64,
+        by member: MemberID
     ) {
         check { () throws(Violation) in
-            try revisions.checkWatchEvents(events, from: first, next: next, in: range, withPrevious: withPrevious, compacted: compacted, by: member)
+            try revisions.checkWatchEvents(
+                events, from: first, next: next, in: range, withPrevious: withPrevious, compacted: compacted, by: member)
         }
         addToDigest(10, member.value, UInt64(bitPattern: next), UInt64(events.count))
     }
@@ -101,5 +103,7 @@ package final class SafetyChecks {
         addToDigest(9, request)
     }
 
-    package func checkFinalState() { check { () throws(Violation) in try acknowledgements.checkFinalState(applied: states.last) } }
+    package func checkFinalState() {
+        check { () throws(Violation) in try acknowledgements.checkFinalState(applied: states.last) }
+    }
 }

@@ -48,11 +48,12 @@ package final class SimulatedDisk {
 
     /// Makes the `count`-th such call from now fail with `SQLITE_IOERR_READ`, `_WRITE` or `_FSYNC`; 0 cancels it.
     package func fail(_ volume: String, _ call: Call, afterCalls count: UInt64) {
-        let code: Int32 = switch call {
-        case .read: 10 | 1 << 8
-        case .write: 10 | 3 << 8
-        case .sync: 10 | 4 << 8
-        }
+        let code: Int32 =
+            switch call {
+            case .read: 10 | 1 << 8
+            case .write: 10 | 3 << 8
+            case .sync: 10 | 4 << 8
+            }
         etclite_disk_fail_after(volume, call.rawValue, count, code)
     }
 

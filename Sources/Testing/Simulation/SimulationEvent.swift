@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import ReplicaCore
-import Codec
 
 /// One incarnation of a member's process. Events for an earlier incarnation are dropped.
 package struct MemberProcess: Hashable, Sendable {

@@ -60,7 +60,9 @@ package struct SimulationSettings: Sendable {
 
     /// A one-line summary of the settings that determine whether elections can complete.
     var text: String {
-        func milliseconds(_ range: ClosedRange<UInt64>) -> String { "\(Double(range.lowerBound) / 1000)-\(Double(range.upperBound) / 1000) ms" }
+        func milliseconds(_ range: ClosedRange<UInt64>) -> String {
+            "\(Double(range.lowerBound) / 1000)-\(Double(range.upperBound) / 1000) ms"
+        }
         return "\(members) members, heartbeat \(core.heartbeatMilliseconds) ms, election \(core.electionMilliseconds) ms, "
             + "\(core.preVote ? "" : "no pre-vote, ")\(core.checkQuorum ? "" : "no check-quorum, ")fsync \(milliseconds(fsync)), "
             + "network \(milliseconds(networkDelay)), \(bytesPerSecond.map { "\($0 / 1_000_000) MB/s, " } ?? "")lost \(lossPercent) %, duplicated \(duplicationPercent) %, late \(stragglerPercent) %"
@@ -93,7 +95,8 @@ package struct SimulationSettings: Sendable {
         logFrames = random.pick([80, 80, 128, 128, 256, 256, 512, 2048])
         faults = FaultKind.allCases.filter { _ in random.happens(50) }
         // A fast client would otherwise produce more history than the checkers can order in reasonable time.
-        safetyPhase = thinkTime.upperBound <= 20_000 ? 30_000_000 : thinkTime.upperBound <= 1_000_000 ? 300_000_000 : 1_200_000_000
+        safetyPhase =
+            thinkTime.upperBound <= 20_000 ? 30_000_000 : thinkTime.upperBound <= 1_000_000 ? 300_000_000 : 1_200_000_000
         if thinkTime.upperBound > 20_000, heartbeat == 100, members <= 5, random.happens(25) {
             quiet = 600_000_000...3_600_000_000
             safetyPhase = 7_200_000_000

@@ -1,6 +1,6 @@
-import V2Store
-import Raft
 import Codec
+import Raft
+import V2Store
 
 /// The clients' operations and results: one history per key, which must be linearizable.
 struct Workload {
@@ -82,7 +82,9 @@ struct Workload {
         return bytes == Workload.bytes(of: name) ? name : "\(name) and \(bytes.count) bytes that no client wrote"
     }
 
-    mutating func begin(_ client: Int, _ key: String, _ action: KeyOperation.Action, on member: MemberID, request: UInt64, at now: UInt64) {
+    mutating func begin(
+        _ client: Int, _ key: String, _ action: KeyOperation.Action, on member: MemberID, request: UInt64, at now: UInt64
+    ) {
         lastOperation += 1
         clients[client].pending = Pending(
             number: lastOperation, action: action, key: key, called: now, member: member, request: request)

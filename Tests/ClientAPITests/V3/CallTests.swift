@@ -2,11 +2,11 @@ import Auth
 import EtcdProto
 import Foundation
 import HTTPTransport
+import MVCC
 import NIOCore
 import NIOEmbedded
 import NIOPosix
 import ReplicaRuntime
-import MVCC
 import SwiftProtobuf
 import Testing
 
@@ -51,12 +51,16 @@ struct CallTests {
         replica.propose(.operation(.put(request)), client: []) { _ in }
     }
 
-    private func open(_ method: String, _ responseStream: CollectingResponseStream, _ caller: V3Caller = V3Caller(address: [])) throws -> any RequestStream {
+    private func open(_ method: String, _ responseStream: CollectingResponseStream, _ caller: V3Caller = V3Caller(address: []))
+        throws -> any RequestStream
+    {
         guard case .stream(let open)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         return open(caller, responseStream)
     }
 
-    private func watch(_ key: String, id: Int64 = 0, since: Int64 = 0, _ change: (inout Etcdserverpb_WatchCreateRequest) -> Void = { _ in }) -> ByteBuffer {
+    private func watch(
+        _ key: String, id: Int64 = 0, since: Int64 = 0, _ change: (inout Etcdserverpb_WatchCreateRequest) -> Void = { _ in }
+    ) -> ByteBuffer {
         var create = Etcdserverpb_WatchCreateRequest()
         (create.key, create.rangeEnd, create.watchID, create.startRevision) = (Data(key.utf8), Data([0]), id, since)
         change(&create)
@@ -106,7 +110,9 @@ struct CallTests {
         let call = try open("/etcdserverpb.Watch/Watch", responseStream)
         var cancel = Etcdserverpb_WatchRequest()
         cancel.cancelRequest.watchID = 4
-        for request in [watch("a", id: 4), watch("a", id: 4), cancel.encoded, cancel.encoded, watch("b", id: 4)] { call.receive(request) }
+        for request in [watch("a", id: 4), watch("a", id: 4), cancel.encoded, cancel.encoded, watch("b", id: 4)] {
+            call.receive(request)
+        }
         let responses = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
         #expect(responses.map(\.watchID) == [4, -1, 4, 4])
         #expect(responses.map(\.created) == [true, true, false, true])
@@ -134,11 +140,15 @@ struct CallTests {
         #expect(replica.openStreams == 0)
     }
 
-    @Test("gRPC health reports SERVING for the server, even on a leaderless learner, and knows no named service", arguments: [false, true])
+    @Test(
+        "gRPC health reports SERVING for the server, even on a leaderless learner, and knows no named service",
+        arguments: [false, true])
     func healthReportsServingOnlyForWholeServer(isLoneLearner: Bool) throws {
         replica.store.isLearner = isLoneLearner
         if isLoneLearner { replica.leader = 0 }
-        guard case .unary(let check)? = services.methods["/grpc.health.v1.Health/Check"]?.handler else { throw V3Error.unknownMethod("Check") }
+        guard case .unary(let check)? = services.methods["/grpc.health.v1.Health/Check"]?.handler else {
+            throw V3Error.unknownMethod("Check")
+        }
         let (checked, watched) = (CollectingResponseStream(), CollectingResponseStream())
         var errors: [V3Error] = []
         for service in ["", "nosuch"] {
@@ -262,7 +272,9 @@ struct CallTests {
         caller.cancel()
         #expect(replica.openStreams == 0)
 
-        guard case .unary(let lock)? = services.methods["/v3lockpb.Lock/Lock"]?.handler else { throw V3Error.unknownMethod("Lock") }
+        guard case .unary(let lock)? = services.methods["/v3lockpb.Lock/Lock"]?.handler else {
+            throw V3Error.unknownMethod("Lock")
+        }
         var request = V3lockpb_LockRequest()
         request.name = Data("l".utf8)
         var grantCount = 0
@@ -271,7 +283,8 @@ struct CallTests {
         #expect(grantCount == 1)
         callers[1].cancel()
         #expect(replica.store.store.table.count(in: KeyRange(Array("l/".utf8), .open), at: nil) == 2)
-        let keys = replica.store.store.table.states(in: KeyRange(Array("l/".utf8), .open), at: nil, limit: .none, withValues: false)
+        let keys = replica.store.store.table.states(
+            in: KeyRange(Array("l/".utf8), .open), at: nil, limit: .none, withValues: false)
         let holder = try #require(keys.min { $0.created < $1.created })
         replica.propose(.revoke(leases: [holder.lease], isExpiry: true), client: []) { _ in }
         #expect(grantCount == 2)
@@ -294,7 +307,9 @@ struct CallTests {
         let responses = try responseStream.takeMessages(as: Etcdserverpb_RangeStreamResponse.self).map(\.rangeResponse)
         #expect(responses.first?.kvs.count == 10)
         #expect(responses.flatMap(\.kvs).map { String(decoding: $0.key, as: UTF8.self) } == (100..<400).map { "k\($0)" })
-        #expect(responses.last?.count == 300 && responses.last?.header.revision == 301 && responses.dropLast().allSatisfy { !$0.hasHeader })
+        #expect(
+            responses.last?.count == 300 && responses.last?.header.revision == 301
+                && responses.dropLast().allSatisfy { !$0.hasHeader })
         #expect(responses.last?.kvs.last?.value == Data("v".utf8))
     }
 
@@ -302,7 +317,9 @@ struct CallTests {
     func largeRangesQueueForMemoryAndSmallOnesDoNot() throws {
         let loop = EmbeddedEventLoop()
         let services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
-        guard case .unary(let range)? = services.methods["/etcdserverpb.KV/Range"]?.handler else { throw V3Error.unknownMethod("Range") }
+        guard case .unary(let range)? = services.methods["/etcdserverpb.KV/Range"]?.handler else {
+            throw V3Error.unknownMethod("Range")
+        }
         for number in 0..<5 { put("k\(number)", String(repeating: "v", count: 700_000)) }
         put("s")
         var results: [String] = []
@@ -385,15 +402,20 @@ struct CallTests {
         let samples = [watch("a"), progress]
         for method in services.methods.values.sorted(by: { $0.name < $1.name }) {
             for round in 0..<200 {
-                var bytes = (0..<Int.random(in: 0..<40, using: &generator)).map { _ in UInt8.random(in: 0...255, using: &generator) }
+                var bytes = (0..<Int.random(in: 0..<40, using: &generator)).map { _ in
+                    UInt8.random(in: 0...255, using: &generator)
+                }
                 if round % 2 == 0 {
                     bytes = Array(samples[round / 2 % samples.count].readableBytesView)
-                    if let index = bytes.indices.randomElement(using: &generator) { bytes[index] = UInt8.random(in: 0...255, using: &generator) }
+                    if let index = bytes.indices.randomElement(using: &generator) {
+                        bytes[index] = UInt8.random(in: 0...255, using: &generator)
+                    }
                 }
                 let (message, caller) = (ByteBuffer(bytes: bytes), V3Caller(address: []))
                 switch method.handler {
                 case .unary(let serve): serve(message, caller) { _ in }
-                case .stream(let open) where method.name != "/etcdserverpb.Maintenance/Snapshot": open(caller, CollectingResponseStream()).receive(message)
+                case .stream(let open) where method.name != "/etcdserverpb.Maintenance/Snapshot":
+                    open(caller, CollectingResponseStream()).receive(message)
                 case .stream: break
                 }
                 caller.cancel()

@@ -7,7 +7,9 @@ import Testing
 /// Tests the v3 JSON gateway over HTTP. The conformance suite records etcd's responses to the same cases.
 @Suite("v3 JSON gateway")
 struct GatewayTests {
-    private func post(_ server: APIServer, _ path: String, _ body: String) throws -> String { try server.send("POST", path, form: body) }
+    private func post(_ server: APIServer, _ path: String, _ body: String) throws -> String {
+        try server.send("POST", path, form: body)
+    }
 
     private func base64(_ plain: String) -> String { Data(plain.utf8).base64EncodedString() }
 
@@ -29,12 +31,18 @@ struct GatewayTests {
         let server = try APIServer()
         for (path, body, status, code, message) in [
             ("/v3/kv/range", "{}", 400, 3, "etcdserver: key is not provided"),
-            ("/v3/kv/range", #"{"key":"YQ==","revision":9}"#, 400, 11, "etcdserver: mvcc: required revision is a future revision"),
+            (
+                "/v3/kv/range", #"{"key":"YQ==","revision":9}"#, 400, 11,
+                "etcdserver: mvcc: required revision is a future revision"
+            ),
             ("/v3/lease/revoke", #"{"ID":7}"#, 404, 5, "etcdserver: requested lease not found"),
             ("/v3/lease/grant", #"{"TTL":9000000001}"#, 400, 11, "etcdserver: too large lease TTL"),
             ("/v3/cluster/member/remove", #"{"ID":7}"#, 404, 5, "etcdserver: member not found"),
             ("/v3/cluster/member/update", #"{"ID":7}"#, 404, 5, "etcdserver: member not found"),
-            ("/v3/maintenance/alarm", #"{"action":"ACTIVATE","alarm":"NOSPACE","memberID":7}"#, 404, 5, "etcdserver: member not found"),
+            (
+                "/v3/maintenance/alarm", #"{"action":"ACTIVATE","alarm":"NOSPACE","memberID":7}"#, 404, 5,
+                "etcdserver: member not found"
+            ),
             ("/v3/lock/lock", #"{"name":"YQ==","lease":7}"#, 500, 2, "etcdserver: requested lease not found"),
         ] {
             let response = try post(server, path, body)
@@ -51,13 +59,20 @@ struct GatewayTests {
         let server = try APIServer()
         func txn(deletingTo end: String) throws -> String {
             let delete = #"{"request_delete_range":{"key":"\#(base64("a"))","range_end":"\#(end)"}}"#
-            return try post(server, "/v3/kv/txn", #"{"success":[\#(delete),{"request_put":{"key":"\#(base64("b"))","value":"\#(base64("new"))"}}]}"#).body
+            return try post(
+                server, "/v3/kv/txn",
+                #"{"success":[\#(delete),{"request_put":{"key":"\#(base64("b"))","value":"\#(base64("new"))"}}]}"#
+            ).body
         }
-        for key in ["a", "b", "c"] { #expect(try post(server, "/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(base64("old"))"}"#).status == 200) }
+        for key in ["a", "b", "c"] {
+            #expect(try post(server, "/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(base64("old"))"}"#).status == 200)
+        }
         #expect(try txn(deletingTo: base64("c")).contains("etcdserver: duplicate key given in txn request"))
         #expect(try txn(deletingTo: base64("\0")).contains(#""deleted":"3""#))
         let remaining = try post(server, "/v3/kv/range", #"{"key":"\#(base64("\0"))","range_end":"\#(base64("\0"))"}"#).body
-        #expect(remaining.contains(#""count":"1""#) && remaining.contains(#""value":"\#(base64("new"))""#) && remaining.contains(#""version":"1""#), "\(remaining)")
+        #expect(
+            remaining.contains(#""count":"1""#) && remaining.contains(#""value":"\#(base64("new"))""#)
+                && remaining.contains(#""version":"1""#), "\(remaining)")
     }
 
     @Test("Several requests in one body get one response line each, in order")
@@ -85,14 +100,21 @@ struct GatewayTests {
         #expect(try post(server, "/v3/kv/put", #"{"key":"a\tb"}"#).status == 400)
     }
 
-    @Test("An unencoded key or invalid JSON is rejected instead of being read as another key", arguments: [
-        (#"{"key":"foo","value":"bar"}"#, "illegal base64 data at input byte 0"), (#"{"key":"Zm9v","value":"hello"}"#, "illegal base64 data at input byte 4"),
-        (#"{"key":"a-_b"}"#, "illegal base64 data at input byte 1"), ("x", "invalid character 'x' looking for beginning of value"),
-        (#"{"key":"Zm9v""#, "unexpected end of JSON input"), (#"{"key":5}"#, "json: expected a string; keys and values are base64"),
-    ])
+    @Test(
+        "An unencoded key or invalid JSON is rejected instead of being read as another key",
+        arguments: [
+            (#"{"key":"foo","value":"bar"}"#, "illegal base64 data at input byte 0"),
+            (#"{"key":"Zm9v","value":"hello"}"#, "illegal base64 data at input byte 4"),
+            (#"{"key":"a-_b"}"#, "illegal base64 data at input byte 1"),
+            ("x", "invalid character 'x' looking for beginning of value"),
+            (#"{"key":"Zm9v""#, "unexpected end of JSON input"),
+            (#"{"key":5}"#, "json: expected a string; keys and values are base64"),
+        ])
     func invalidBase64OrJSONIsRejected(body: String, reason: String) throws {
         let server = try APIServer()
-        #expect(try post(server, "/v3/kv/put", #"{"key":"Zm9v","new":{"value":"a","x":["}"]},"value":"Zm8="}"#).status == 200, "unknown fields are ignored")
+        #expect(
+            try post(server, "/v3/kv/put", #"{"key":"Zm9v","new":{"value":"a","x":["}"]},"value":"Zm8="}"#).status == 200,
+            "unknown fields are ignored")
         let response = try post(server, "/v3/kv/put", body)
         #expect(response.status == 400 && response.contains("\"error\":\"\(reason)\""), "\(response)")
     }
@@ -103,10 +125,13 @@ struct GatewayTests {
         _ = try post(server, "/v3/kv/put", #"{"key":"YQ==","value":"YQ=="}"#)
         try server.onLoop { $0.store.isLearner = true }
         #expect(try post(server, "/v3/kv/range", #"{"key":"YQ==","serializable":true}"#).contains(#""count":"1""#))
-        #expect(try post(server, "/v3/maintenance/status", "{}").status == 200 && post(server, "/v3/cluster/member/list", "{}").status == 200)
+        #expect(
+            try post(server, "/v3/maintenance/status", "{}").status == 200
+                && post(server, "/v3/cluster/member/list", "{}").status == 200)
         for (path, body) in [("kv/range", #"{"key":"YQ=="}"#), ("kv/put", #"{"key":"YQ=="}"#), ("lease/leases", "{}")] {
             let response = try post(server, "/v3/\(path)", body)
-            #expect(response.status == 503 && response.contains("etcdserver: rpc not supported for learner"), "\(path): \(response)")
+            #expect(
+                response.status == 503 && response.contains("etcdserver: rpc not supported for learner"), "\(path): \(response)")
         }
         #expect(try post(server, "/v3/watch", #"{"create_request":{"key":"YQ=="}}"#).status == 503)
     }
@@ -126,7 +151,9 @@ struct GatewayTests {
         let match = try #require(won.firstMatch(of: /"key":"([^"]+)","rev":"(\d+)"/), "\(won)")
         let leader = #"{"key":"\#(match.output.1)","rev":"\#(match.output.2)"}"#
         #expect(try post(server, "/v3/election/proclaim", #"{"leader":\#(leader),"value":"YQ=="}"#).status == 200)
-        let lease = try #require(try post(server, "/v3/kv/range", #"{"key":"\#(match.output.1)"}"#).firstMatch(of: /"lease":"(\d+)"/)).output.1
+        let lease = try #require(
+            try post(server, "/v3/kv/range", #"{"key":"\#(match.output.1)"}"#).firstMatch(of: /"lease":"(\d+)"/)
+        ).output.1
         #expect(lease != "7")
         #expect(try post(server, "/v3/lease/timetolive", #"{"ID":\#(lease)}"#).contains(#""grantedTTL":"60""#))
     }
@@ -142,7 +169,8 @@ struct GatewayTests {
         }
         try alarm("ACTIVATE")
         for (path, body) in [
-            ("kv/put", #"{"key":"YQ=="}"#), ("kv/txn", #"{"success":[{"request_delete_range":{"key":"YQ=="}}]}"#), ("lease/grant", #"{"TTL":60}"#),
+            ("kv/put", #"{"key":"YQ=="}"#), ("kv/txn", #"{"success":[{"request_delete_range":{"key":"YQ=="}}]}"#),
+            ("lease/grant", #"{"TTL":60}"#),
             ("kv/deleterange", #"{"key":"YQ=="}"#), ("lease/revoke", #"{"ID":7}"#), ("kv/compaction", #"{"revision":2}"#),
             ("lock/unlock", #"{"key":"YQ=="}"#),
         ] {
@@ -161,7 +189,8 @@ struct GatewayTests {
         _ = try post(server, "/v3/kv/put", #"{"key":"YQ=="}"#)
         #expect(try post(server, "/v3/maintenance/alarm", #"{"action":"ACTIVATE","alarm":"NOSPACE"}"#).status == 200)
         for (path, body) in [
-            ("kv/put", #"{"key":"YQ=="}"#), ("kv/txn", #"{"failure":[{"request_put":{"key":"YQ=="}}]}"#), ("lease/grant", #"{"TTL":60}"#),
+            ("kv/put", #"{"key":"YQ=="}"#), ("kv/txn", #"{"failure":[{"request_put":{"key":"YQ=="}}]}"#),
+            ("lease/grant", #"{"TTL":60}"#),
         ] {
             #expect(try post(server, "/v3/\(path)", body).status == 429)
         }
@@ -189,7 +218,9 @@ struct GatewayTests {
     func probesReportEachCheckAndHonourExclude() throws {
         let server = try APIServer()
         #expect(try server.send("GET", "/livez").body == "ok\n")
-        #expect(try server.send("GET", "/readyz?verbose").body == "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n")
+        #expect(
+            try server.send("GET", "/readyz?verbose").body
+                == "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n")
         try server.onLoop { $0.leader = 0 }
         #expect(try server.send("GET", "/livez").status == 200)
         let failed = try server.send("GET", "/readyz")

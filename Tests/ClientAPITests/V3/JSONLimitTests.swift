@@ -1,6 +1,6 @@
 import Auth
-import NIOCore
 import MVCC
+import NIOCore
 import TestSupport
 import Testing
 

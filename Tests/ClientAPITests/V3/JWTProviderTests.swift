@@ -38,8 +38,11 @@ struct JWTProviderTests {
         let isShared = method.hasPrefix("HS")
         let pair = Self.pair(method)
         let secret = Array((isShared ? "secret" : pair.privatePEM).utf8)
-        let signer = try JWTProvider(method: method, publicKey: isShared ? nil : Array(pair.publicPEM.utf8), privateKey: secret, ttlSeconds: 10)
-        let verifier = isShared ? signer : try JWTProvider(method: method, publicKey: Array(pair.publicPEM.utf8), privateKey: nil, ttlSeconds: 10)
+        let signer = try JWTProvider(
+            method: method, publicKey: isShared ? nil : Array(pair.publicPEM.utf8), privateKey: secret, ttlSeconds: 10)
+        let verifier =
+            isShared
+            ? signer : try JWTProvider(method: method, publicKey: Array(pair.publicPEM.utf8), privateKey: nil, ttlSeconds: 10)
         let token = try #require(signer.makeToken("a\"b", revision: 7, at: 100))
         #expect(verifier.claims(of: token, at: 109) == JWTProvider.Claims(username: "a\"b", revision: 7, exp: 110))
         #expect(verifier.claims(of: token, at: 110) == nil && (isShared || verifier.makeToken("a", revision: 1, at: 0) == nil))
@@ -49,7 +52,9 @@ struct JWTProviderTests {
         // A token must not choose its own verification algorithm.
         let parts = token.split(separator: ".")
         let none = Data(#"{"alg":"none"}"#.utf8).base64EncodedString().replacing("=", with: "")
-        #expect(verifier.claims(of: "\(none).\(parts[1]).", at: 109) == nil && verifier.claims(of: "\(none).\(parts[1]).\(parts[2])", at: 109) == nil)
+        #expect(
+            verifier.claims(of: "\(none).\(parts[1]).", at: 109) == nil
+                && verifier.claims(of: "\(none).\(parts[1]).\(parts[2])", at: 109) == nil)
     }
 
     @Test("A token from a Go program verifies (signed as in RFC 7515, appendix A.1)")
@@ -57,24 +62,33 @@ struct JWTProviderTests {
         // golang-jwt with the secret `secret`: {"alg":"HS256","typ":"JWT"}.{"exp":4102444800,"revision":3,"username":"root"}
         let signed = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJleHAiOjQxMDI0NDQ4MDAsInJldmlzaW9uIjozLCJ1c2VybmFtZSI6InJvb3QifQ"
         let code = HMAC<SHA256>.authenticationCode(for: Data(signed.utf8), using: SymmetricKey(data: Data("secret".utf8)))
-        let signature = Data(code).base64EncodedString().replacing("+", with: "-").replacing("/", with: "_").replacing("=", with: "")
+        let signature = Data(code).base64EncodedString().replacing("+", with: "-").replacing("/", with: "_").replacing(
+            "=", with: "")
         let key = try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array("secret".utf8), ttlSeconds: 1)
-        #expect(key.claims(of: "\(signed).\(signature)", at: 0) == JWTProvider.Claims(username: "root", revision: 3, exp: 4_102_444_800))
+        #expect(
+            key.claims(of: "\(signed).\(signature)", at: 0)
+                == JWTProvider.Claims(username: "root", revision: 3, exp: 4_102_444_800))
     }
 
     @Test("Missing, mismatched and unreadable keys are rejected")
     func unsuitableKeysAreRejected() {
         func failure(_ method: String, _ publicPEM: String?, _ privatePEM: String?) -> JWTProvider.Failure? {
             do throws(JWTProvider.Failure) {
-                _ = try JWTProvider(method: method, publicKey: publicPEM.map { Array($0.utf8) }, privateKey: privatePEM.map { Array($0.utf8) }, ttlSeconds: 1)
+                _ = try JWTProvider(
+                    method: method, publicKey: publicPEM.map { Array($0.utf8) }, privateKey: privatePEM.map { Array($0.utf8) },
+                    ttlSeconds: 1)
                 return nil
             } catch {
                 return error
             }
         }
         let (one, two) = (Self.pair("ES256"), Self.pair("ES256"))
-        #expect(failure("none", nil, "x") == .unknownMethod && failure("HS256", "x", nil) == .missingKey && failure("ES256", nil, nil) == .missingKey)
-        #expect(failure("ES256", one.publicPEM, two.privatePEM) == .keyMismatch && failure("RS256", nil, one.privatePEM) == .unreadableKey)
+        #expect(
+            failure("none", nil, "x") == .unknownMethod && failure("HS256", "x", nil) == .missingKey
+                && failure("ES256", nil, nil) == .missingKey)
+        #expect(
+            failure("ES256", one.publicPEM, two.privatePEM) == .keyMismatch
+                && failure("RS256", nil, one.privatePEM) == .unreadableKey)
         #expect(failure("ES256", one.publicPEM, one.privatePEM) == nil && failure("ES256", nil, "x") == .unreadableKey)
     }
 }

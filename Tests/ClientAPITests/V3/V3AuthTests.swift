@@ -1,9 +1,9 @@
 import Auth
 import EtcdProto
 import Foundation
+import MVCC
 import NIOCore
 import NIOPosix
-import MVCC
 import TestSupport
 import Testing
 
@@ -52,7 +52,9 @@ struct V3AuthTests {
         try postExpectingOK("auth/user/add", #"{"name":"root","password":"secret"}"#)
         try postExpectingOK("auth/user/grant", #"{"user":"root","role":"root"}"#)
         try postExpectingOK("auth/role/add", #"{"name":"r"}"#)
-        for (key, permType) in [("a", "READ"), ("b", "WRITE"), ("c", "READWRITE")] { try postExpectingOK("auth/role/grant", grant(key, permType)) }
+        for (key, permType) in [("a", "READ"), ("b", "WRITE"), ("c", "READWRITE")] {
+            try postExpectingOK("auth/role/grant", grant(key, permType))
+        }
         try postExpectingOK("auth/user/add", #"{"name":"u","password":"pw"}"#)
         try postExpectingOK("auth/user/grant", #"{"user":"u","role":"r"}"#)
         try postExpectingOK("auth/enable")
@@ -68,8 +70,11 @@ struct V3AuthTests {
         #expect(try errorMessage("kv/range", key("a"), as: user) == "" && errorMessage("kv/range", key("b"), as: user) == denied)
         #expect(try errorMessage("kv/put", key("b"), as: user) == "" && errorMessage("kv/put", key("a"), as: user) == denied)
         #expect(try errorMessage("kv/put", #"{"key":"Yg==","prev_kv":true}"#, as: user) == denied)
-        #expect(try errorMessage("kv/txn", #"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"YQ=="}}]}}]}"#, as: user) == denied)
-        for path in ["auth/user/list", "auth/disable", "auth/status", "cluster/member/remove", "maintenance/transfer-leadership"] {
+        #expect(
+            try errorMessage("kv/txn", #"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"YQ=="}}]}}]}"#, as: user)
+                == denied)
+        for path in ["auth/user/list", "auth/disable", "auth/status", "cluster/member/remove", "maintenance/transfer-leadership"]
+        {
             #expect(try errorMessage(path, "{}", as: user) == denied, "\(path)")
         }
         #expect(try errorMessage("maintenance/hash", "{}", as: user) == "auth: permission denied")
@@ -77,7 +82,9 @@ struct V3AuthTests {
         #expect(try errorMessage("kv/compaction", #"{"revision":1}"#) == "etcdserver: user name is empty")
         #expect(try errorMessage("cluster/member/list", "{}") == "etcdserver: user name is empty")
         #expect(try errorMessage("cluster/member/list", "{}", as: user) == "")
-        #expect(try errorMessage("auth/user/get", #"{"name":"u"}"#, as: user) == "" && errorMessage("auth/user/get", #"{"name":"root"}"#, as: user) == denied)
+        #expect(
+            try errorMessage("auth/user/get", #"{"name":"u"}"#, as: user) == ""
+                && errorMessage("auth/user/get", #"{"name":"root"}"#, as: user) == denied)
         let clients = try server.onLoop { $0.clients.map { String(decoding: $0, as: UTF8.self) } }
         #expect(clients.contains { $0.hasPrefix("u@127.0.0.1:") }, "the log entry records the user")
         try postExpectingOK("auth/disable", as: root)
@@ -91,13 +98,17 @@ struct V3AuthTests {
         #expect(try errorMessage("auth/authenticate", #"{"name":"u","password":"bad"}"#).contains("authentication failed"))
         #expect(try errorMessage("auth/authenticate", #"{"name":"v","password":"pw"}"#).contains("authentication failed"))
         try postExpectingOK("auth/role/revoke", #"{"role":"r","key":"YQ=="}"#, as: root)
-        #expect(try errorMessage("kv/range", key("a"), as: user) == "etcdserver: permission denied" && errorMessage("kv/range", key("c"), as: user) == "")
+        #expect(
+            try errorMessage("kv/range", key("a"), as: user) == "etcdserver: permission denied"
+                && errorMessage("kv/range", key("c"), as: user) == "")
         // The cached result for the old password must not be used.
         try postExpectingOK("auth/user/changepw", #"{"name":"u","password":"new"}"#, as: root)
         #expect(try errorMessage("auth/authenticate", #"{"name":"u","password":"pw"}"#).contains("authentication failed"))
         #expect(try errorMessage("kv/range", key("c"), as: token("u", "new")) == "")
         try postExpectingOK("auth/user/changepw", #"{"name":"u","password":""}"#, as: root)
-        #expect(try errorMessage("auth/authenticate", #"{"name":"u"}"#).contains("authentication failed"), "an empty password never matches")
+        #expect(
+            try errorMessage("auth/authenticate", #"{"name":"u"}"#).contains("authentication failed"),
+            "an empty password never matches")
     }
 
     @Test("A token is accepted in Authorization and in the gateway's metadata headers")
@@ -119,7 +130,8 @@ struct V3AuthTests {
             let field = "Authorization: Basic \(Data(credentials.utf8).base64EncodedString())\r\n"
             #expect(try server.send("DELETE", "/v2/members/7", fields: field).status == status, "\(credentials)")
         }
-        #expect(try server.send("DELETE", "/v2/members/7", fields: "Authorization: \(try token("root", "secret"))\r\n").status == 404)
+        #expect(
+            try server.send("DELETE", "/v2/members/7", fields: "Authorization: \(try token("root", "secret"))\r\n").status == 404)
         #expect(try server.send("GET", "/v2/members").status == 401)
     }
 
@@ -129,7 +141,9 @@ struct V3AuthTests {
         let (root, user) = (try token("root", "secret"), try token("u", "pw"))
         func open(_ name: String) throws -> RawClient {
             let client = try server.client()
-            client.send(APIServer.request("POST", "/v3/watch", form: #"{"create_request":\#(key(name))}"#, fields: "Authorization: \(user)\r\n"))
+            client.send(
+                APIServer.request(
+                    "POST", "/v3/watch", form: #"{"create_request":\#(key(name))}"#, fields: "Authorization: \(user)\r\n"))
             return client
         }
         let denied = try open("b")
@@ -138,18 +152,24 @@ struct V3AuthTests {
         for watch in [first, second] { _ = try watch.receive(through: #""created":true"#) }
         try postExpectingOK("auth/role/revoke", #"{"role":"r","key":"YQ=="}"#, as: root)
         let end = try first.receive(through: "denied")
-        #expect(end.contains(#""canceled":true"#) && end.contains("rpc error: code = PermissionDenied desc = etcdserver: permission denied"), "\(end)")
+        #expect(
+            end.contains(#""canceled":true"#)
+                && end.contains("rpc error: code = PermissionDenied desc = etcdserver: permission denied"), "\(end)")
         try postExpectingOK("kv/put", key("c"), as: root)
         _ = try second.receive(through: #""events""#)
     }
 
     @Test("A JWT is rejected after users or roles change, or if another key signed it")
     func staleOrForeignJWTIsRejected() throws {
-        func key(_ secret: String) throws -> JWTProvider { try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array(secret.utf8), ttlSeconds: 60) }
+        func key(_ secret: String) throws -> JWTProvider {
+            try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array(secret.utf8), ttlSeconds: 60)
+        }
         let tests = try V3AuthTests(key: try key("one"))
         try tests.enableAuth()
         let (root, user) = (try tests.token("root", "secret"), try tests.token("u", "pw"))
-        #expect(try tests.errorMessage("kv/range", tests.key("a"), as: user) == "" && tests.errorMessage("kv/range", tests.key("a"), as: "Bearer \(user)") == "")
+        #expect(
+            try tests.errorMessage("kv/range", tests.key("a"), as: user) == ""
+                && tests.errorMessage("kv/range", tests.key("a"), as: "Bearer \(user)") == "")
         let other = try #require(try key("two").makeToken("root", revision: 99, at: Int64(Date().timeIntervalSince1970)))
         #expect(try tests.errorMessage("kv/range", tests.key("a"), as: other) == "etcdserver: invalid auth token")
         try tests.postExpectingOK("auth/role/add", #"{"name":"s"}"#, as: root)
@@ -168,7 +188,8 @@ struct V3AuthorizerTests {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         authorizer = V3Authorizer(replica, replica, hasher: PasswordHasher(loop: loop), jwt: nil)
         for command: V3AuthCommand in [
-            .addUser(BuiltIn.root, password: [1]), .grantRole(BuiltIn.root, to: BuiltIn.root), .addUser([7], password: nil), .addRole([8]),
+            .addUser(BuiltIn.root, password: [1]), .grantRole(BuiltIn.root, to: BuiltIn.root), .addUser([7], password: nil),
+            .addRole([8]),
             .grantRole([8], to: [7]), .grantRange(RangePermission(.read, KeyRange([9])), to: [8]), .enable,
         ] { replica.changeV3Auth(command, client: Array("root@@".utf8)) { _ in } }
     }
@@ -197,7 +218,9 @@ struct V3AuthorizerTests {
         #expect(authorizer.needsCatchUp(for: caller))
         replica.tokens[SimpleToken.digest(Array(secret.utf8))] = [7]
         #expect(!authorizer.needsCatchUp(for: caller) && error(caller, [9]) == nil)
-        #expect(!authorizer.needsCatchUp(for: V3Caller(address: [], token: Array("\(SimpleToken.random()).\(replica.appliedIndex)".utf8))))
+        #expect(
+            !authorizer.needsCatchUp(
+                for: V3Caller(address: [], token: Array("\(SimpleToken.random()).\(replica.appliedIndex)".utf8))))
     }
 
     @Test("A read result is withheld if the permission was lost during the read")

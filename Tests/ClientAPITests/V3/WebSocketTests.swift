@@ -11,7 +11,8 @@ struct WebSocketTests {
         let mask: [UInt8] = [1, 2, 3, 4]
         let data = Array(text.utf8)
         let length = data.count < 126 ? [UInt8(data.count)] : [126, UInt8(data.count >> 8), UInt8(data.count & 0xff)]
-        return [(isLast ? 0x80 : 0) | kind, 0x80 | length[0]] + length.dropFirst() + mask + data.enumerated().map { $1 ^ mask[$0 & 3] }
+        return [(isLast ? 0x80 : 0) | kind, 0x80 | length[0]] + length.dropFirst() + mask
+            + data.enumerated().map { $1 ^ mask[$0 & 3] }
     }
 
     private func connect(to server: APIServer, receiveBytes: Int32? = nil, seconds: Int = 30) throws -> RawClient {
@@ -38,7 +39,8 @@ struct WebSocketTests {
         configuration.corsOrigins = ["https://good.example"]
         let server = try APIServer(configuration)
         let client = try RawClient(port: server.port)
-        client.send("GET /v3/watch HTTP/1.1\r\nHost: x\r\nOrigin: \(origin)\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n")
+        client.send(
+            "GET /v3/watch HTTP/1.1\r\nHost: x\r\nOrigin: \(origin)\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n")
         #expect(try client.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 \(status) "))
         withExtendedLifetime(server) {}
     }
@@ -102,7 +104,8 @@ struct WebSocketTests {
                 + "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\r\n")
         let head = try client.receive(through: "\r\n\r\n")
         // The example of RFC 6455 §1.3.
-        #expect(head.hasPrefix("HTTP/1.1 101 ") && head.contains("Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"), "\(head)")
+        #expect(
+            head.hasPrefix("HTTP/1.1 101 ") && head.contains("Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"), "\(head)")
         for id in ["", #","watch_id":"7""#] {
             client.send(frame(1, #"{"create_request":{"key":"YQ=="\#(id)}}"#))
             #expect(try client.receive(through: "}}").contains(#""created":true"#))
@@ -116,9 +119,14 @@ struct WebSocketTests {
     @Test("A body is split into objects, and an incomplete remainder is kept")
     func bodyIsSplitIntoObjectsWithRemainder() {
         let body = #"  {"a":"}\"{"} {"b":[{}]}"# + "\n{\"c\""
-        #expect(JSONObjects.split(ByteBuffer(string: body)).map { String(buffer: $0) } == [#"{"a":"}\"{"}"#, #"{"b":[{}]}"#, "{\"c\""])
+        #expect(
+            JSONObjects.split(ByteBuffer(string: body)).map { String(buffer: $0) } == [
+                #"{"a":"}\"{"}"#, #"{"b":[{}]}"#, "{\"c\"",
+            ])
         #expect(JSONObjects.split(ByteBuffer(string: " \n")).isEmpty)
         let escaped = #"{"\u006bey":"Pz8\/","x":"\\u0041\u0022\n"}"#
-        #expect(String(decoding: JSONObjects.withoutNeedlessEscapes(Array(escaped.utf8)), as: UTF8.self) == #"{"key":"Pz8/","x":"\\u0041\u0022\n"}"#)
+        #expect(
+            String(decoding: JSONObjects.withoutNeedlessEscapes(Array(escaped.utf8)), as: UTF8.self)
+                == #"{"key":"Pz8/","x":"\\u0041\u0022\n"}"#)
     }
 }

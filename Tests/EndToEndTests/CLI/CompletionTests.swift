@@ -4,7 +4,9 @@ import Testing
 /// Shell completion, manual pages, and invocation under etcd's program names.
 @Suite("Program names, completion and manual pages", .blocking)
 struct CompletionTests {
-    private static let programs = [("etclite", Program.server), ("etclitectl", Program.client), ("etcliteutl", Program.offlineTool)]
+    private static let programs = [
+        ("etclite", Program.server), ("etclitectl", Program.client), ("etcliteutl", Program.offlineTool),
+    ]
 
     private static func script(_ program: String, for shell: String, in testDir: TestDirectory) throws -> String {
         let run = try Run(program, ["completion", shell])
@@ -19,25 +21,32 @@ struct CompletionTests {
         let list = words.map { "'\($0)'" }.joined(separator: " ")
         let run = try Run(
             "/bin/bash",
-            ["-c", "compopt() { :; }; source \(script); COMP_WORDS=(\(list)); COMP_CWORD=\(words.count - 1); \(function); printf '%s\\n' \"${COMPREPLY[@]}\""])
+            [
+                "-c",
+                "compopt() { :; }; source \(script); COMP_WORDS=(\(list)); COMP_CWORD=\(words.count - 1); \(function); printf '%s\\n' \"${COMPREPLY[@]}\"",
+            ])
         return run.text.split(separator: "\n").map(String.init).sorted()
     }
 
-    @Test("bash completes commands, flags and flag values for the server and the client", .enabled(if: Program.isInstalled("bash"), "needs bash"))
+    @Test(
+        "bash completes commands, flags and flag values for the server and the client",
+        .enabled(if: Program.isInstalled("bash"), "needs bash"))
     func bashCompletesCommandsFlagsAndValues() throws {
         let testDir = try TestDirectory()
         let client = try Self.script(Program.client, for: "bash", in: testDir)
         let server = try Self.script(Program.server, for: "bash", in: testDir)
         for (words, expected) in [
             (["etclitectl", "mem"], ["member"]), (["etclitectl", "member", ""], ["add", "list", "promote", "remove", "update"]),
-            (["etcdctl", "--output", "e"], ["extended"]), (["etcdctl", "-w", "j"], ["json"]), (["etcdctl", "lease", "g"], ["grant"]), (["etcdctl", "-o", "j"], ["json"]),
+            (["etcdctl", "--output", "e"], ["extended"]), (["etcdctl", "-w", "j"], ["json"]),
+            (["etcdctl", "lease", "g"], ["grant"]), (["etcdctl", "-o", "j"], ["json"]),
             (["etcdctl", "--endpoints", "http://x", "set", "--swap"], ["--swap-with-index", "--swap-with-value"]),
             // A flag's value must not be mistaken for a command.
             (["etcdctl", "--endpoints", "member", "ro"], ["role"]), (["etcdctl", "completion", "f"], ["fish"]),
             (["etcdctl", "--endpoints", ""], []),
         ] { #expect(try Self.completions(words, "_etclitectl", client) == expected, "\(words)") }
         for (words, expected) in [
-            (["etcd", "--initial-cluster-s"], ["--initial-cluster-state"]), (["etcd", "--initial-cluster-state", ""], ["existing", "new"]),
+            (["etcd", "--initial-cluster-s"], ["--initial-cluster-state"]),
+            (["etcd", "--initial-cluster-state", ""], ["existing", "new"]),
             (["etclite", "--force-new-cluster", "--listen-m"], ["--listen-metrics-urls"]), (["etclite", "comp"], ["completion"]),
         ] { #expect(try Self.completions(words, "_etclite", server) == expected, "\(words)") }
         let files = try Self.completions(["etcd", "--config-file", testDir.path + "/etclitectl"], "_etclite", server)
@@ -57,7 +66,9 @@ struct CompletionTests {
         }
         guard Program.isInstalled(shell), shell == "fish" else { return }
         let script = try Self.script(Program.client, for: "fish", in: testDir)
-        let run = try Run("/usr/bin/env", ["fish", "-c", "source \(script); complete -C 'etclitectl member '; complete -C 'etcdctl --output j'"])
+        let run = try Run(
+            "/usr/bin/env",
+            ["fish", "-c", "source \(script); complete -C 'etclitectl member '; complete -C 'etcdctl --output j'"])
         for word in ["add", "list", "remove", "update", "json"] { #expect(run.text.contains(word), "\(run.text)") }
     }
 
@@ -67,10 +78,15 @@ struct CompletionTests {
         let program = try #require(Self.programs.first { $0.0 == name }).1
         let path = try Self.script(program, for: "man", in: testDir)
         let text = String(decoding: try Files.read(path), as: UTF8.self)
-        let words = ["etclite": ["initial\\-cluster\\-state", "NOTIFY_SOCKET"], "etclitectl": ["member add", "swap\\-with\\-value"], "etcliteutl": ["\\-\\-bump\\-index"]]
+        let words = [
+            "etclite": ["initial\\-cluster\\-state", "NOTIFY_SOCKET"], "etclitectl": ["member add", "swap\\-with\\-value"],
+            "etcliteutl": ["\\-\\-bump\\-index"],
+        ]
         for word in words[name] ?? [] { #expect(text.contains(word), "\(word)") }
         guard Program.isInstalled("man") else { return }
-        let run = try Run("/usr/bin/env", ["man", "--warnings", "-l", path], environment: ["MANPAGER": "cat", "LC_ALL": "C.UTF-8", "MANWIDTH": "200"])
+        let run = try Run(
+            "/usr/bin/env", ["man", "--warnings", "-l", path],
+            environment: ["MANPAGER": "cat", "LC_ALL": "C.UTF-8", "MANWIDTH": "200"])
         #expect(run.succeeded && !run.text.contains("troff:"), "\(run.text.prefix(500))")
     }
 
@@ -86,12 +102,17 @@ struct CompletionTests {
                 #expect(one.text.replacing("etcdctl", with: "etclitectl") == other.text.replacing("etcdctl", with: "etclitectl"))
             }
         }
-        let port = try Ports.free(), peer = try Ports.free()
-        let url = "http://127.0.0.1:\(port)", peerURL = "http://127.0.0.1:\(peer)"
+        let port = try Ports.free()
+        let peer = try Ports.free()
+        let url = "http://127.0.0.1:\(port)"
+        let peerURL = "http://127.0.0.1:\(peer)"
         let server = try Child(
             testDir("etcd"),
-            ["--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peerURL,
-             "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default=\(peerURL)"], output: testDir("log"))
+            [
+                "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls",
+                peerURL,
+                "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default=\(peerURL)",
+            ], output: testDir("log"))
         #expect(eventually(within: Server.startSeconds) { server.text.contains("ready to serve") })
         #expect(try Run(testDir("etcdctl"), ["--endpoints", url, "set", "/k", "v"]).text == "v\n")
         #expect(try Run(testDir("etcdctl"), ["--endpoints", url, "get", "/k"]).text == "v\n")

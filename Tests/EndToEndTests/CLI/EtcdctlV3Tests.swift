@@ -24,7 +24,9 @@ struct EtcdctlV3Tests {
 
     private static func lines() throws -> [String] {
         let path = Repository.endToEndTests + "/Clients/etcdctl-v3.txt"
-        return String(decoding: try Files.read(path), as: UTF8.self).split(separator: "\n").map(String.init).filter { !$0.hasPrefix("#") }
+        return String(decoding: try Files.read(path), as: UTF8.self).split(separator: "\n").map(String.init).filter {
+            !$0.hasPrefix("#")
+        }
     }
 
     /// A client with its own server.
@@ -46,7 +48,8 @@ struct EtcdctlV3Tests {
                     "--initial-cluster", "m=\(advertised[1])",
                 ], output: directory + ".log")
             let isReady = eventually(within: Server.startSeconds) {
-                (try? Run(Program.client, ["--endpoints", url, "endpoint", "health"], environment: ["ETCDCTL_API": "3"]))?.succeeded ?? false
+                (try? Run(Program.client, ["--endpoints", url, "endpoint", "health"], environment: ["ETCDCTL_API": "3"]))?
+                    .succeeded ?? false
             }
             guard isReady else { throw Failure("\(program) did not start: \(server.text)") }
         }
@@ -56,13 +59,17 @@ struct EtcdctlV3Tests {
             let run = try Run(
                 "bash", ["-c", EtcdctlV3Tests.prelude + line],
                 environment: ["CLIENT": client, "URL": "http://127.0.0.1:\(port)", "ETCDCTL_API": "3"])
-            let text = run.text.split(separator: "\n", omittingEmptySubsequences: false).filter { !$0.hasPrefix("{\"level\"") }.joined(separator: "\n")
+            let text = run.text.split(separator: "\n", omittingEmptySubsequences: false).filter { !$0.hasPrefix("{\"level\"") }
+                .joined(separator: "\n")
             // Mask versions: etclite reports the etcd version that it emulates.
-            return text.replacing("127.0.0.1:\(port)", with: "SERVER").replacing(/3\.\d\.\d+/, with: "VERSION") + "\(run.termination)"
+            return text.replacing("127.0.0.1:\(port)", with: "SERVER").replacing(/3\.\d\.\d+/, with: "VERSION")
+                + "\(run.termination)"
         }
     }
 
-    @Test("etclitectl matches the output and exit status of etcdctl on etcd, and both clients do so on etclite", arguments: ["etcd", Program.server])
+    @Test(
+        "etclitectl matches the output and exit status of etcdctl on etcd, and both clients do so on etclite",
+        arguments: ["etcd", Program.server])
     func outputAndExitStatusMatchEtcdctl(on server: String) throws {
         let testDir = try TestDirectory()
         // The help text shows the name that the program was invoked with.
@@ -70,7 +77,9 @@ struct EtcdctlV3Tests {
         let advertised = ["http://127.0.0.1:\(try Ports.free())", "http://127.0.0.1:\(try Ports.free())"]
         let theirs = try ClientServerPair(client: "etcdctl", server: "etcd", testDir("one"), advertised: advertised)
         var ours = [try ClientServerPair(client: testDir("etcdctl"), server: server, testDir("other"), advertised: advertised)]
-        if server == Program.server { ours.append(try ClientServerPair(client: "etcdctl", server: server, testDir("third"), advertised: advertised)) }
+        if server == Program.server {
+            ours.append(try ClientServerPair(client: "etcdctl", server: server, testDir("third"), advertised: advertised))
+        }
         for line in try Self.lines() {
             let expected = try theirs.runLine(line)
             for pair in ours {
@@ -89,7 +98,9 @@ struct EtcdctlV3Tests {
         return run.text
     }
 
-    @Test("A snapshot that etcdctl saves from etclite is restored with its revisions, and its history is compacted as in every restore")
+    @Test(
+        "A snapshot that etcdctl saves from etclite is restored with its revisions, and its history is compacted as in every restore"
+    )
     func snapshotSavedByEtcdctlIsRestored() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -118,7 +129,10 @@ struct EtcdctlV3Tests {
         for key in ["/from/a", "/from/b", "/other"] { try etcdctl(source, "put", key, "1") }
         let mirror = try Child(
             "etcdctl",
-            ["--endpoints=127.0.0.1:\(source.port)", "--dial-timeout=20s", "make-mirror", "--prefix=/from/", "--dest-prefix=/to/", "127.0.0.1:\(target.port)"],
+            [
+                "--endpoints=127.0.0.1:\(source.port)", "--dial-timeout=20s", "make-mirror", "--prefix=/from/",
+                "--dest-prefix=/to/", "127.0.0.1:\(target.port)",
+            ],
             environment: ["ETCDCTL_API": "3"], output: testDir("mirror.log"))
         defer { mirror.kill() }
         let client = V3JSONClient(port: target.port)

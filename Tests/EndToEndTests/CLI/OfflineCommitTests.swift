@@ -1,8 +1,8 @@
+import Codec
 import Foundation
-import V2Store
 import Storage
 import Testing
-import Codec
+import V2Store
 
 @Suite("Offline commands on members of a cluster", .blocking)
 struct OfflineCommitTests {

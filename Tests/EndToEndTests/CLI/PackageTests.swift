@@ -8,9 +8,12 @@ struct PackageTests {
     private static let bin = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
     private static let hasShell = Program.isInstalled("bash") && Program.isInstalled("gzip")
 
-    private static func install(_ arguments: [String]) throws -> Run { try Run("/bin/bash", [root + "/tools/install", "--bin", bin] + arguments) }
+    private static func install(_ arguments: [String]) throws -> Run {
+        try Run("/bin/bash", [root + "/tools/install", "--bin", bin] + arguments)
+    }
 
-    @Test("tools/install installs programs, manual pages and completions under the prefix, is idempotent, and can add etcd's names",
+    @Test(
+        "tools/install installs programs, manual pages and completions under the prefix, is idempotent, and can add etcd's names",
         .enabled(if: hasShell, "needs bash and gzip"))
     func installIsIdempotentAndSupportsEtcdNames() throws {
         let testDir = try TestDirectory()
@@ -31,39 +34,50 @@ struct PackageTests {
         #expect(wrong.termination == .exit(2) && wrong.text.contains("--nosuch"))
     }
 
-    @Test("The package has the expected contents, and a member starts from it with the command of its systemd unit",
-        .enabled(if: hasShell && Program.isInstalled("dpkg-deb") && Program.isInstalled("strip"), "needs bash, dpkg-deb and strip"))
+    @Test(
+        "The package has the expected contents, and a member starts from it with the command of its systemd unit",
+        .enabled(
+            if: hasShell && Program.isInstalled("dpkg-deb") && Program.isInstalled("strip"), "needs bash, dpkg-deb and strip"))
     func packageIsCompleteAndStartsServer() throws {
         let testDir = try TestDirectory()
         let quick = ["DPKG_DEB_COMPRESSOR_TYPE": "gzip", "DPKG_DEB_COMPRESSOR_LEVEL": "1", "ETCLITE_PACKAGE_LOCAL": "yes"]
         let run = try Run(
-            "/bin/bash", [Self.root + "/tools/package", "--bin", Self.bin, "--output", testDir.path, "--etcd-names"], environment: quick,
+            "/bin/bash", [Self.root + "/tools/package", "--bin", Self.bin, "--output", testDir.path, "--etcd-names"],
+            environment: quick,
             seconds: 300)
         #expect(run.succeeded, "\(run.text)")
         let file = try #require(Files.names(testDir.path).first { $0.hasPrefix("etclite_") && $0.hasSuffix(".deb") })
         let control = try Run("dpkg-deb", ["--field", testDir(file)]).text
-        for line in ["Package: etclite\n", "Depends: libc6 (>= ", "libsqlite3-0 (>= ", "Conflicts: etcd, etcd-server, etcd-client\n"] {
+        for line in [
+            "Package: etclite\n", "Depends: libc6 (>= ", "libsqlite3-0 (>= ", "Conflicts: etcd, etcd-server, etcd-client\n",
+        ] {
             #expect(control.contains(line), "\(control)")
         }
         let image = testDir("image")
         #expect(try Run("dpkg-deb", ["--raw-extract", testDir(file), image]).succeeded)
         for path in [
-            "usr/bin/etclite", "usr/bin/etcd", "usr/bin/etcdctl", "usr/share/man/man8/etclite.8.gz", "usr/lib/sysusers.d/etclite.conf",
+            "usr/bin/etclite", "usr/bin/etcd", "usr/bin/etcdctl", "usr/share/man/man8/etclite.8.gz",
+            "usr/lib/sysusers.d/etclite.conf",
             "etc/etclite/etclite.yml", "usr/share/doc/etclite/copyright", "DEBIAN/postinst", "DEBIAN/md5sums",
         ] { #expect(Files.exists(image + "/" + path), "\(path)") }
-        for script in ["postinst", "prerm", "postrm"] { #expect(try Run("/bin/sh", ["-n", image + "/DEBIAN/" + script]).succeeded) }
+        for script in ["postinst", "prerm", "postrm"] {
+            #expect(try Run("/bin/sh", ["-n", image + "/DEBIAN/" + script]).succeeded)
+        }
 
         // Run the unit's command with this test's directories.
         let unit = String(decoding: try Files.read(image + "/usr/lib/systemd/system/etclite.service"), as: UTF8.self)
         let command = try #require(unit.firstMatch(of: /\nExecStart=(.*)\n/)).1.split(separator: " ").map(String.init)
         #expect(command == ["/usr/bin/etclite", "--config-file", "/etc/etclite/etclite.yml"])
         let configuration = String(decoding: try Files.read(image + "/etc/etclite/etclite.yml"), as: UTF8.self)
-        let port = try Ports.free(), peer = try Ports.free()
+        let port = try Ports.free()
+        let peer = try Ports.free()
         let url = "http://127.0.0.1:\(port)"
         let urls = "listen-client-urls: \(url)\nadvertise-client-urls: \(url)\nlisten-peer-urls: http://127.0.0.1:\(peer)\n"
-        try Files.write(Array((configuration.replacing("/var/lib/etclite", with: testDir("data")) + urls).utf8), to: testDir("etclite.yml"))
+        try Files.write(
+            Array((configuration.replacing("/var/lib/etclite", with: testDir("data")) + urls).utf8), to: testDir("etclite.yml"))
         let server = try Child(image + command[0], ["--config-file", testDir("etclite.yml")], output: testDir("log"))
-        #expect(eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
+        #expect(
+            eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
         #expect(!server.text.contains("unknown key"), "\(server.text)")
         #expect(try Run(image + "/usr/bin/etcdctl", ["--endpoints", url, "set", "/k", "v"]).text == "v\n")
         #expect(Files.exists(testDir("data") + "/member/log.db"))
@@ -74,16 +88,21 @@ struct PackageTests {
     func exampleConfigurationHasOnlyKnownKeys() throws {
         let testDir = try TestDirectory()
         let text = String(decoding: try Files.read(Self.root + "/tools/packaging/etclite.yml"), as: UTF8.self)
-        let all = text.split(separator: "\n").map { line in line.firstMatch(of: /^#([a-z-]+: .*)$/).map { String($0.1) } ?? String(line) }
+        let all = text.split(separator: "\n").map { line in
+            line.firstMatch(of: /^#([a-z-]+: .*)$/).map { String($0.1) } ?? String(line)
+        }
         let url = "http://127.0.0.1:\(try Ports.free())"
         let lines =
             all.filter { !$0.contains("192.168.") } + [
                 "listen-peer-urls: http://127.0.0.1:\(try Ports.free())", "initial-cluster: node-1=http://localhost:2380",
                 "listen-client-urls: \(url)", "advertise-client-urls: \(url)",
             ]
-        try Files.write(Array(lines.joined(separator: "\n").replacing("/var/lib/etclite", with: testDir("data")).utf8), to: testDir("all.yml"))
+        try Files.write(
+            Array(lines.joined(separator: "\n").replacing("/var/lib/etclite", with: testDir("data")).utf8), to: testDir("all.yml")
+        )
         let server = try Child(Program.server, ["--config-file", testDir("all.yml")], output: testDir("log"))
-        #expect(eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
+        #expect(
+            eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
         #expect(!server.text.contains("unknown key") && server.text.contains("name = node-1"), "\(server.text)")
         server.kill()
     }
@@ -114,7 +133,8 @@ struct PackageTests {
 
         """
 
-    @Test("systemd-analyze accepts the packaged unit and the tutorial's unit",
+    @Test(
+        "systemd-analyze accepts the packaged unit and the tutorial's unit",
         .enabled(if: hasShell && Program.isInstalled("systemd-analyze"), "needs systemd-analyze"))
     func systemdAcceptsPackagedAndTutorialUnits() throws {
         let testDir = try TestDirectory()
@@ -136,7 +156,9 @@ struct PackageTests {
             let run = try Run("systemd-analyze", ["verify", "--man=no", "--root=" + image, "/etc/systemd/system/" + unit])
             #expect(run.succeeded && run.text.isEmpty, "\(unit): \(run.text)")
         }
-        let security = try Run("systemd-analyze", ["security", "--offline=true", "--threshold=25", "--no-pager", Self.root + "/tools/packaging/etclite.service"])
+        let security = try Run(
+            "systemd-analyze",
+            ["security", "--offline=true", "--threshold=25", "--no-pager", Self.root + "/tools/packaging/etclite.service"])
         #expect(security.succeeded, "\(security.text)")
     }
 
@@ -160,13 +182,18 @@ struct PackageTests {
             let own = line.split(separator: " ").map(String.init)
             let flags = try own.map { word in
                 try local(
-                    word == "node-1" ? "node-\(number)" : word == "/var/lib/etcd" ? testDir("data\(number)")
-                        : word.contains("node-2=") ? word : word.replacing("192.168.0.10:", with: "192.168.0.1\(number - 1):"))
+                    word == "node-1"
+                        ? "node-\(number)"
+                        : word == "/var/lib/etcd"
+                            ? testDir("data\(number)")
+                            : word.contains("node-2=") ? word : word.replacing("192.168.0.10:", with: "192.168.0.1\(number - 1):")
+                )
             }
             nodes.append(try Child(testDir("etcd"), flags, output: testDir("log\(number)")))
         }
         for node in nodes {
-            #expect(eventually(within: Server.startSeconds) { node.text.contains("ready to serve client requests") }, "\(node.text)")
+            #expect(
+                eventually(within: Server.startSeconds) { node.text.contains("ready to serve client requests") }, "\(node.text)")
         }
         for node in nodes { node.kill() }
     }

@@ -4,7 +4,8 @@ import Testing
 /// Behaviour of the programs in a terminal and in a pipe.
 @Suite("Terminal and pipe", .blocking)
 struct TerminalTests {
-    @Test("member list prints a coloured table in a terminal, a plain table if colour is disabled, and etcdctl's format in a pipe",
+    @Test(
+        "member list prints a coloured table in a terminal, a plain table if colour is disabled, and etcdctl's format in a pipe",
         .enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
     func memberListAdaptsToTerminalAndPipe() throws {
         let testDir = try TestDirectory()
@@ -22,21 +23,29 @@ struct TerminalTests {
             #expect(plain.hasPrefix("ID ") && plain.contains("  leader  ") && !plain.contains("\u{1b}"), "\(plain)")
         }
         let piped = try Run(Program.client, words, environment: ["TERM": "xterm"]).text
-        #expect(piped.wholeMatch(of: /[0-9a-f]+: name=default peerURLs=http:\/\/127.0.0.1:\d+ clientURLs=http:\/\/127.0.0.1:\d+ isLeader=true\n/) != nil, "\(piped)")
+        #expect(
+            piped.wholeMatch(
+                of: /[0-9a-f]+: name=default peerURLs=http:\/\/127.0.0.1:\d+ clientURLs=http:\/\/127.0.0.1:\d+ isLeader=true\n/)
+                != nil, "\(piped)")
     }
 
-    @Test("A server shuts down cleanly when its terminal is closed", .enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
+    @Test(
+        "A server shuts down cleanly when its terminal is closed",
+        .enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
     func closingTerminalStopsServerCleanly() throws {
         let testDir = try TestDirectory()
         let (port, peer, log) = (try Ports.free(), try Ports.free(), testDir("log"))
         let (url, peerURL) = ("http://127.0.0.1:\(port)", "http://127.0.0.1:\(peer)")
         let line = [
-            Program.server, "--data-dir", testDir("data"), "--log-outputs", log, "--listen-client-urls", url, "--advertise-client-urls", url,
+            Program.server, "--data-dir", testDir("data"), "--log-outputs", log, "--listen-client-urls", url,
+            "--advertise-client-urls", url,
             "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default=\(peerURL)",
         ].joined(separator: " ")
         let window = try Child("script", ["-qec", "exec " + line, "/dev/null"], output: testDir("window"))
         func awaitLog(_ text: String) -> Bool {
-            eventually(within: Server.startSeconds) { String(decoding: (try? Files.read(log)) ?? [], as: UTF8.self).contains(text) }
+            eventually(within: Server.startSeconds) {
+                String(decoding: (try? Files.read(log)) ?? [], as: UTF8.self).contains(text)
+            }
         }
         guard awaitLog("ready to serve client requests") else { throw Failure("the server did not start: \(window.text)") }
         #expect(try HTTPClient(port: port).put("/k", "v").isSuccess)

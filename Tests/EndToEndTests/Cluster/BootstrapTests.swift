@@ -29,7 +29,9 @@ struct BootstrapTests {
         try members[0].spawn(members)
         #expect(eventually { members[0].peerResponse("/version")?.contains(#""etcdcluster":"not_decided""#) == true })
         let list = members[0].peerResponse("/members") ?? ""
-        for member in members { #expect(list.contains(#""peerURLs":["\#(member.peerURL)"],"name":"\#(member.name)"}"#), "\(list)") }
+        for member in members {
+            #expect(list.contains(#""peerURLs":["\#(member.peerURL)"],"name":"\#(member.name)"}"#), "\(list)")
+        }
         #expect(members[0].peerResponse("/raft/probing")?.hasPrefix(#"{"OK":true,"Now":"20"#) == true)
         #expect(throws: Failure.self) { try HTTPClient(port: members[0].port, timeoutSeconds: 1).get("/") }
         #expect(try members[0].client().request("GET", "/version").text.contains("not_decided"))

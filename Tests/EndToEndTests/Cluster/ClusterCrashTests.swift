@@ -9,7 +9,9 @@ struct ClusterCrashTests {
         case leader, follower, everybody
     }
 
-    @Test("After kill -9 under load, every acknowledged write exists exactly once and all members have the same state", arguments: Victim.allCases)
+    @Test(
+        "After kill -9 under load, every acknowledged write exists exactly once and all members have the same state",
+        arguments: Victim.allCases)
     func killUnderLoadLosesNoAcknowledgedWrite(victim: Victim) throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "500"])
@@ -43,7 +45,8 @@ struct ClusterCrashTests {
             }
         }
         try cluster.stopAndExpectNoViolations(ledger)
-        print("kill -9 of \(victim.rawValue): \(ledger.acknowledged) acknowledged writes checked; rejections: \(ledger.rejections)")
+        print(
+            "kill -9 of \(victim.rawValue): \(ledger.acknowledged) acknowledged writes checked; rejections: \(ledger.rejections)")
     }
 
     @Test("A leader that is paused for 5 s is replaced, and on resuming neither leads nor serves a stale quorum read")
@@ -72,7 +75,9 @@ struct ClusterCrashTests {
         requests.start("late", leader.port) { try $0.get("/value", "quorum=true") }
         usleep(UInt32(max(0.2, end - monotonicSeconds) * 1e6))
         leader.child?.send(SIGCONT)
-        for (_, late) in try requests.awaitResponses(within: 20) { #expect(try late.decodeBody().node?.value == "new", "\(late.text)") }
+        for (_, late) in try requests.awaitResponses(within: 20) {
+            #expect(try late.decodeBody().node?.value == "new", "\(late.text)")
+        }
         try load.stop()
         #expect(try cluster.leader() !== leader)
         #expect(ledger.rejections == [:])

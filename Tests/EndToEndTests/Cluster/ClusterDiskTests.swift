@@ -57,17 +57,24 @@ struct ClusterDiskTests {
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
-    @Test("A member that rejected snapshots for lack of space receives one when space is freed, without waiting for the leader's backoff")
+    @Test(
+        "A member that rejected snapshots for lack of space receives one when space is freed, without waiting for the leader's backoff"
+    )
     func snapshotIsRetriedAsSoonAsSpaceIsFreed() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 160) else { return print("not tested: a snapshot for a disk that was full") }
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20"], directories: ["c": disk.path + "/data"])
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 160) else {
+            return print("not tested: a snapshot for a disk that was full")
+        }
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20"], directories: ["c": disk.path + "/data"])
         try cluster.start()
         let (full, others) = (try cluster["c"], [try cluster["a"], try cluster["b"]])
         func rejections() -> Int { others.map { $0.log.components(separatedBy: "was refused: no space").count - 1 }.max() ?? 0 }
         try disk.fill("filler")
         let ledger = Ledger()
-        let load = Load(on: others.map(\.port), ledger, .init(writers: 16, keysPerWriter: 10, maxValueBytes: 10_000, isPersistent: true, timeoutSeconds: 10))
+        let load = Load(
+            on: others.map(\.port), ledger,
+            .init(writers: 16, keysPerWriter: 10, maxValueBytes: 10_000, isPersistent: true, timeoutSeconds: 10))
         #expect(eventually(within: 240) { rejections() > 0 })
         try load.stop()
         // After the seventh rejection the leader backs off for 32 s.
@@ -78,7 +85,9 @@ struct ClusterDiskTests {
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
-    @Test("A member with a corrupt file either fails to start or serves the same data as the others", arguments: ["log.db", "log.db-wal", "tree.db", "tree.db-wal"])
+    @Test(
+        "A member with a corrupt file either fails to start or serves the same data as the others",
+        arguments: ["log.db", "log.db-wal", "tree.db", "tree.db-wal"])
     func memberWithCorruptFileFailsOrServesCorrectData(file: String) throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"])
@@ -115,7 +124,8 @@ struct ClusterDiskTests {
             } catch {
                 rejections += 1
                 #expect(corrupted.child?.wait(seconds: 5) == .exit(1), "\(context): \(corrupted.log.suffix(500))")
-                #expect(corrupted.log.contains("/member/" + file.prefix { $0 != "-" }), "\(context): \(corrupted.log.suffix(500))")
+                #expect(
+                    corrupted.log.contains("/member/" + file.prefix { $0 != "-" }), "\(context): \(corrupted.log.suffix(500))")
             }
             #expect(try cluster["a"].client().put("/meanwhile/\(round)", "1").isSuccess)
         }

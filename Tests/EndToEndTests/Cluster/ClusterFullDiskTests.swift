@@ -8,7 +8,9 @@ struct ClusterFullDiskTests {
     private static let diskFullMessage = "no space left on the device: writes are refused"
 
     /// Starts a three-member cluster in which the members named in `small` each have a small file system.
-    private func cluster(_ small: [String], megabytes: Int, in testDir: TestDirectory) throws -> (LocalCluster, [String: SmallDisk])? {
+    private func cluster(_ small: [String], megabytes: Int, in testDir: TestDirectory) throws -> (
+        LocalCluster, [String: SmallDisk]
+    )? {
         var disks: [String: SmallDisk] = [:]
         for name in small {
             guard let disk = try SmallDisk(testDir("disk-" + name), megabytes: megabytes) else {
@@ -45,10 +47,14 @@ struct ClusterFullDiskTests {
     private func expectForwarded(by full: LocalCluster.Member, to others: [LocalCluster.Member]) throws {
         let client = full.client()
         let created = try client.put("/full", "1")
-        #expect(created.status == 201 && created.text.contains(#""action":"set","node":{"key":"/full","value":"1""#), "\(created.text)")
+        #expect(
+            created.status == 201 && created.text.contains(#""action":"set","node":{"key":"/full","value":"1""#),
+            "\(created.text)")
         let made = try client.put("/full", "2").decodeBody()
         #expect(made.node?.value == "2" && made.prevNode?.value == "1", "\(made)")
-        for other in others { #expect(try eventually(within: 10) { try other.client().get("/full").decodeBody().node?.value == "2" }) }
+        for other in others {
+            #expect(try eventually(within: 10) { try other.client().get("/full").decodeBody().node?.value == "2" })
+        }
         let swap = try client.put("/full", "3", ["prevValue": "1"]).decodeBody()
         #expect(swap.errorCode == 101 && swap.cause == "[1 != 2]", "\(swap)")
         #expect(try client.put("/full", "3", ["prevExist": "false"]).decodeBody().errorCode == 105)
@@ -65,13 +71,17 @@ struct ClusterFullDiskTests {
     }
 
     /// A member with a full disk cannot serve v3 clients, and returns the error that makes them fail over immediately.
-    private func expectV3Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member], in testDir: TestDirectory) throws {
+    private func expectV3Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member], in testDir: TestDirectory)
+        throws
+    {
         let url = { (member: LocalCluster.Member) in "http://127.0.0.1:\(member.port)" }
         let all = ([full] + others).map(url).joined(separator: ",")
         let clients = Program.isInstalled("etcdctl") ? [Program.client, "etcdctl"] : [Program.client]
         for program in clients {
             func run(_ endpoints: String, _ arguments: String...) throws -> Run {
-                try Run(program, ["--endpoints", endpoints, "--command-timeout", "20s"] + arguments, environment: ["ETCDCTL_API": "3"])
+                try Run(
+                    program, ["--endpoints", endpoints, "--command-timeout", "20s"] + arguments, environment: ["ETCDCTL_API": "3"]
+                )
             }
             // Repeat, so that some runs try the full member first.
             for number in 0..<6 {
@@ -89,10 +99,13 @@ struct ClusterFullDiskTests {
         let read = try client.request("POST", "/v3/kv/range", json: #"{"key":"YQ=="}"#)
         #expect(read.status == 503 && monotonicSeconds - start < 4, "\(read.text) after \(monotonicSeconds - start) s")
         let quorum = try client.get("/full", "quorum=true").decodeBody()
-        #expect(quorum.errorCode == nil || quorum.cause == "etcdserver: this member cannot write to its disk; use another member", "\(quorum)")
+        #expect(
+            quorum.errorCode == nil || quorum.cause == "etcdserver: this member cannot write to its disk; use another member",
+            "\(quorum)")
         // A watch on the full member is closed and resumes on another one, instead of staying silent.
         let watch = try Child(
-            Program.client, ["--endpoints", all, "watch", "/v3-watched"], environment: ["ETCDCTL_API": "3"], output: testDir("watch.out"))
+            Program.client, ["--endpoints", all, "watch", "/v3-watched"], environment: ["ETCDCTL_API": "3"],
+            output: testDir("watch.out"))
         let writer = V3JSONClient(port: others[0].port)
         #expect(
             try eventually(within: 20) {
@@ -101,7 +114,9 @@ struct ClusterFullDiskTests {
             }, "\(watch.text)")
     }
 
-    @Test("When the leader's disk is full, another member takes over, TTLs still expire, memory stays bounded, and the member recovers")
+    @Test(
+        "When the leader's disk is full, another member takes over, TTLs still expire, memory stays bounded, and the member recovers"
+    )
     func leaderWithFullDiskStepsDownAndRecovers() throws {
         let testDir = try TestDirectory()
         guard let (cluster, disks) = try cluster(["c"], megabytes: 400, in: testDir) else { return }
@@ -147,13 +162,16 @@ struct ClusterFullDiskTests {
         Files.remove(disk.path + "/filler")
         if !full.isRunning { try full.spawn() }
         #expect(
-            eventually(within: 60) { (try? full.client(timeoutSeconds: 5).put("/room", "1").isSuccess) == true }, "\(full.log.suffix(500))")
+            eventually(within: 60) { (try? full.client(timeoutSeconds: 5).put("/room", "1").isSuccess) == true },
+            "\(full.log.suffix(500))")
         #expect(try eventually(within: 20) { try isHealthy(full) })
         try load.stop()
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
-    @Test("When all disks are full, reads continue, elections do not repeat, shutdown is prompt, and writes resume once a quorum has space")
+    @Test(
+        "When all disks are full, reads continue, elections do not repeat, shutdown is prompt, and writes resume once a quorum has space"
+    )
     func clusterWithAllDisksFullServesReadsAndRecovers() throws {
         let testDir = try TestDirectory()
         guard let (cluster, disks) = try cluster(["a", "b", "c"], megabytes: 160, in: testDir) else { return }
@@ -164,7 +182,9 @@ struct ClusterFullDiskTests {
             .init(writers: 4, keysPerWriter: 20, maxValueBytes: 20_000, isPersistent: true, timeoutSeconds: 5))
         #expect(eventually(within: 25) { ledger.acknowledged > 100 })
         // Large values use up the space preallocated for the logs before flushes to `tree.db` detect the full disk.
-        let burst = Load(on: cluster.ports, ledger, .init(writers: 8, firstWriter: 10, keysPerWriter: 1, maxValueBytes: 1_000_000, postEvery: 0, round: 1))
+        let burst = Load(
+            on: cluster.ports, ledger,
+            .init(writers: 8, firstWriter: 10, keysPerWriter: 1, maxValueBytes: 1_000_000, postEvery: 0, round: 1))
         // Members reclaim their own space first, so the disks are refilled. A member notices a full disk only when it writes, and
         // once a majority cannot write, the last one may never be sent another entry.
         let isMajorityStalled = try eventually(within: 90) {
@@ -191,7 +211,8 @@ struct ClusterFullDiskTests {
             Files.remove(try #require(disks[member.name]).path + "/filler")
         }
         let served = ledger.acknowledged
-        #expect(eventually(within: 60) { ledger.acknowledged > served + 50 }, "no progress although two of three members have space")
+        #expect(
+            eventually(within: 60) { ledger.acknowledged > served + 50 }, "no progress although two of three members have space")
         Files.remove(try #require(disks[stopped.name]).path + "/filler")
         try stopped.start()
         #expect(try eventually(within: 60) { try stopped.client().put("/room", "1").isSuccess })

@@ -18,7 +18,8 @@ struct ClusterIdentityTests {
         // Swap the two members' addresses.
         firstNetwork.redirect("c", to: f.listenPeerPort)
         secondNetwork.redirect("f", to: c.listenPeerPort)
-        let one = try cluster(of: first.members[0]), other = try cluster(of: second.members[0])
+        let one = try cluster(of: first.members[0])
+        let other = try cluster(of: second.members[0])
         #expect(one != other)
         try first["a"].awaitLog("request sent was ignored (cluster ID mismatch: peer[\(try c.id())]=\(other), local=\(one))")
         try second["d"].awaitLog("request sent was ignored (cluster ID mismatch: peer[\(try f.id())]=\(one), local=\(other))")

@@ -6,7 +6,9 @@ import Testing
 struct ClusterMemberTests {
     private static let removalMessage = "the member has been permanently removed from the cluster"
 
-    @Test("The strict reconfiguration check rejects a removal if a peer stays disconnected, but not if it is only reconnecting", arguments: [false, true])
+    @Test(
+        "The strict reconfiguration check rejects a removal if a peer stays disconnected, but not if it is only reconnecting",
+        arguments: [false, true])
     func strictCheckRejectsRemovalOnlyForLastingDisconnect(reconnects: Bool) throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, usesFaultNetwork: true)
@@ -27,7 +29,8 @@ struct ClusterMemberTests {
             if reconnects {
                 #expect(response.status == 204, "\(response.status) \(response.text)")
             } else {
-                #expect(response.status == 500 && response.text.contains("too few members would be connected"), "\(response.text)")
+                #expect(
+                    response.status == 500 && response.text.contains("too few members would be connected"), "\(response.text)")
             }
         }
         network.heal()
@@ -121,7 +124,8 @@ struct ClusterMemberTests {
         #expect(try cluster.stopAndFindViolations() == [])
     }
 
-    @Test("The strict check rejects an add while a member is down, and a member that lost its data cannot rejoin under its old ID")
+    @Test(
+        "The strict check rejects an add while a member is down, and a member that lost its data cannot rejoin under its old ID")
     func strictCheckRejectsAddWhileMemberIsDown() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)

@@ -23,7 +23,9 @@ struct ClusterPartitionTests {
         var names: [String] { others.map(\.name) }
 
         func load(round: Int = 0, on members: [LocalCluster.Member]? = nil) -> Load {
-            Load(on: (members ?? cluster.members).map(\.port), ledger, .init(writers: 4, isPersistent: true, timeoutSeconds: 10, round: round))
+            Load(
+                on: (members ?? cluster.members).map(\.port), ledger,
+                .init(writers: 4, isPersistent: true, timeoutSeconds: 10, round: round))
         }
 
         func expectProgress(_ context: String) {
@@ -44,7 +46,9 @@ struct ClusterPartitionTests {
         let requests = ConcurrentRequests()
         requests.start("quorum read", leader.port) { try $0.get("/value", "quorum=true") }
         requests.start("write", leader.port) { try $0.put("/minority", "1") }
-        requests.start("member", leader.port) { try $0.request("POST", "/v2/members", json: "{\"peerURLs\":[\"http://127.0.0.1:1\"]}") }
+        requests.start("member", leader.port) {
+            try $0.request("POST", "/v2/members", json: "{\"peerURLs\":[\"http://127.0.0.1:1\"]}")
+        }
         let start = monotonicSeconds
         let written = try others[0].client().put("/value", "new")
         #expect(written.isSuccess, "\(written.text)")
@@ -88,7 +92,9 @@ struct ClusterPartitionTests {
         let isUnhealthy = try eventually { try follower.client().request("GET", "/health").status == 503 }
         #expect(isUnhealthy)
         fixture.network.heal()
-        for (context, response) in try requests.awaitResponses(within: 40) { #expect(response.isSuccess, "\(context): \(response.text)") }
+        for (context, response) in try requests.awaitResponses(within: 40) {
+            #expect(response.isSuccess, "\(context): \(response.text)")
+        }
         #expect(try fixture.cluster.stopAndFindViolations() == [])
     }
 

@@ -18,7 +18,10 @@ struct ClusterSnapshotTests {
         try lagging.start()
         try lagging.awaitLog(Self.appliedSnapshotMessage)
         let metrics = try lagging.client().request("GET", "/metrics").text
-        for line in [/etcd_network_snapshot_receive_success\{From="\w+"\} [1-9]/, /etcd_network_snapshot_receive_total_duration_seconds_count\{From="\w+"\} [1-9]/] {
+        for line in [
+            /etcd_network_snapshot_receive_success\{From="\w+"\} [1-9]/,
+            /etcd_network_snapshot_receive_total_duration_seconds_count\{From="\w+"\} [1-9]/,
+        ] {
             #expect(metrics.contains(line), "\(metrics)")
         }
         #expect(!metrics.contains(/snapshot_receive_inflights_total\{From="\w+"\} 1/))
@@ -113,10 +116,13 @@ struct ClusterSnapshotTests {
 
     /// The failpoints that the receiver passes while it installs a snapshot.
     private static let installFailpoints = [
-        "install.staged", "install.before-commit", "install.log-reset", "install.old-removed", "install.swapped", "install.finished",
+        "install.staged", "install.before-commit", "install.log-reset", "install.old-removed", "install.swapped",
+        "install.finished",
     ]
 
-    @Test("A receiver that crashes at any point of the installation has either the old state or the new one", arguments: installFailpoints)
+    @Test(
+        "A receiver that crashes at any point of the installation has either the old state or the new one",
+        arguments: installFailpoints)
     func receiverCrashDuringInstallLeavesOldOrNewState(at point: String) throws {
         let (cluster, ledger) = try LaggingClusterFixture.freshCopy()
         let lagging = try cluster["c"]
@@ -124,7 +130,8 @@ struct ClusterSnapshotTests {
         try cluster["b"].spawn()
         lagging.environment = ["ETCLITE_FAILPOINT": point]
         try lagging.spawn()
-        #expect(lagging.child?.wait(seconds: 30) == .signal(SIGKILL), "the failpoint was never reached: \(lagging.log.suffix(500))")
+        #expect(
+            lagging.child?.wait(seconds: 30) == .signal(SIGKILL), "the failpoint was never reached: \(lagging.log.suffix(500))")
         lagging.environment = [:]
         try lagging.start()
         try stopAndExpectConsistency(cluster, ledger)
@@ -163,7 +170,9 @@ struct ClusterSnapshotTests {
         let isolated = try #require(cluster.followers(of: try cluster.leader()).first)
         let others = cluster.members.filter { $0 !== isolated }
         #expect(try isolated.client().put("/old", "1").isSuccess)
-        let (once, never, stream) = (isolated.client(timeoutSeconds: 60), isolated.client(timeoutSeconds: 60), isolated.client(timeoutSeconds: 60))
+        let (once, never, stream) = (
+            isolated.client(timeoutSeconds: 60), isolated.client(timeoutSeconds: 60), isolated.client(timeoutSeconds: 60)
+        )
         for (watcher, key, query) in [(once, "/missed", ""), (never, "/never", ""), (stream, "/old", "stream=true")] {
             #expect(try watcher.watch(key, query).status == 200)
         }
@@ -177,7 +186,9 @@ struct ClusterSnapshotTests {
         let load = Load(on: [try cluster.leader().port], ledger, .init(writers: 32, keysPerWriter: 5, postEvery: 40, round: 1))
         #expect(eventually(within: 60) { ledger.acknowledged >= 6100 })
         try load.stop()
-        #expect(try isolated.client().get("/read").decodeBody().node?.value == "before", "the isolated member keeps serving its local state")
+        #expect(
+            try isolated.client().get("/read").decodeBody().node?.value == "before",
+            "the isolated member keeps serving its local state")
         network.heal()
         try isolated.awaitLog(Self.appliedSnapshotMessage)
 

@@ -14,7 +14,9 @@ struct ClusterTests {
             #expect(response.status == 201, "\(member.name): \(response.text)")
             // The first seven indexes record three members, their three names and the cluster version.
             if member === cluster.members[0] { #expect(try response.decodeBody().node?.modifiedIndex == 8) }
-            #expect(try member.client().get("/from/\(member.name)").decodeBody().node?.value == member.name, "a member must read its own write")
+            #expect(
+                try member.client().get("/from/\(member.name)").decodeBody().node?.value == member.name,
+                "a member must read its own write")
         }
         try expectEverywhere(cluster.members, ["/from/a": "a", "/from/b": "b", "/from/c": "c"])
         let quorum = try cluster.members[1].client().get("/from/c", "quorum=true")

@@ -81,7 +81,9 @@ struct ClusterTimeTests {
                 let remaining = nodes.compactMap(\.ttl)
                 let age = Int(monotonicSeconds - sentAt)
                 #expect(nodes.count == 3, "\(context): \(nodes)")
-                #expect(remaining.allSatisfy { (300 - age - 5...301).contains($0) }, "\(context), \(age) s later at \(member.name): \(remaining)")
+                #expect(
+                    remaining.allSatisfy { (300 - age - 5...301).contains($0) },
+                    "\(context), \(age) s later at \(member.name): \(remaining)")
             }
         }
         try expectAlive("at first")

@@ -16,7 +16,9 @@ struct ClusterTimeoutTests {
                 continue
             }
             let body = try response.decodeBody()
-            #expect(body.errorCode == 300 && body.message == "Raft Internal Error" && body.cause == cause, "\(context): \(response.text)")
+            #expect(
+                body.errorCode == 300 && body.message == "Raft Internal Error" && body.cause == cause,
+                "\(context): \(response.text)")
             #expect(response.index == 0)
         }
     }
@@ -24,7 +26,8 @@ struct ClusterTimeoutTests {
     @Test("A follower that receives from the leader but cannot send to it reports a lost connection")
     func unreachableLeaderIsReportedAsConnectionLost() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"], usesFaultNetwork: true)
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"], usesFaultNetwork: true)
         let network = try #require(cluster.network)
         try cluster.start()
         let leader = try cluster.leader()
@@ -35,7 +38,9 @@ struct ClusterTimeoutTests {
         let requests = ConcurrentRequests()
         requests.start("write", follower.port) { try $0.put("/lost", "1") }
         requests.start("quorum read", follower.port) { try $0.get("/before", "quorum=true") }
-        requests.start("member", follower.port) { try $0.request("POST", "/v2/members", json: "{\"peerURLs\":[\"http://127.0.0.1:1\"]}") }
+        requests.start("member", follower.port) {
+            try $0.request("POST", "/v2/members", json: "{\"peerURLs\":[\"http://127.0.0.1:1\"]}")
+        }
         try expect(Self.connectionLost, requests)
         #expect(leader.isLeader, "the leader must not change")
         #expect(try follower.client().request("GET", "/v2/members/leader").status == 200)

@@ -29,7 +29,9 @@ struct DiscoveryTests {
 
         func registered() throws -> [String: String] {
             let nodes = try member.client().get(DiscoveryTests.path).decodeBody().node?.nodes ?? []
-            return Dictionary(nodes.map { (String($0.key?.split(separator: "/").last ?? ""), $0.value ?? "") }) { first, _ in first }
+            return Dictionary(nodes.map { (String($0.key?.split(separator: "/").last ?? ""), $0.value ?? "") }) { first, _ in
+                first
+            }
         }
     }
 
@@ -43,7 +45,9 @@ struct DiscoveryTests {
         let service = try Service(in: testDir, size: nil)
         // As in the tutorial, the put implicitly creates the hidden `_config` directory, so the token's directory looks empty.
         let size = try service.member.client().put(Self.path + "/_config/size", "5")
-        #expect(size.status == 201 && size.text.hasPrefix(#"{"action":"set","node":{"key":"/_etcd/registry/test/_config/size","value":"5","#))
+        #expect(
+            size.status == 201
+                && size.text.hasPrefix(#"{"action":"set","node":{"key":"/_etcd/registry/test/_config/size","value":"5","#))
         let empty = try service.member.client().get(Self.path)
         #expect(empty.text.hasPrefix(#"{"action":"get","node":{"key":"/_etcd/registry/test","dir":true,"modifiedIndex":"#))
         #expect(try service.registered().isEmpty)
@@ -63,7 +67,9 @@ struct DiscoveryTests {
         #expect(try Set(service.registered().keys) == Set(ids))
         #expect(try service.registered()[ids[2]] == "test3=\(initialMembers[2].peerURL)")
         let list = try initialMembers[0].ctl("member", "list").text
-        for member in initialMembers { #expect(list.contains("name=\(member.name) peerURLs=\(member.peerURL) clientURLs=\(member.clientURL)")) }
+        for member in initialMembers {
+            #expect(list.contains("name=\(member.name) peerURLs=\(member.peerURL) clientURLs=\(member.clientURL)"))
+        }
 
         // The cluster is full, so the next process falls back to being a proxy.
         let proxy = members[5]
@@ -81,7 +87,9 @@ struct DiscoveryTests {
         try proxy.spawn(bootstrapFlags: ["--discovery", service.url])
         try proxy.awaitLog("the server is already initialized as proxy before, starting as etcd proxy...")
         try proxy.awaitLog("endpoints found")
-        #expect(proxy.log.contains("discovery token ignored since the proxy has already been initialized. Valid cluster file found at"))
+        #expect(
+            proxy.log.contains(
+                "discovery token ignored since the proxy has already been initialized. Valid cluster file found at"))
         #expect(try proxy.client().get("/kept", "quorum=true").decodeBody().node?.value == "1")
 
         // The cluster token and the order of `--initial-cluster` do not matter to a joining member.
@@ -96,7 +104,9 @@ struct DiscoveryTests {
         initialMembers[1].kill()
         try initialMembers[1].spawn(bootstrapFlags: ["--discovery", service.url])
         try initialMembers[1].awaitReady()
-        #expect(initialMembers[1].log.contains("discovery token ignored since a cluster has already been initialized. Valid log found at"))
+        #expect(
+            initialMembers[1].log.contains(
+                "discovery token ignored since a cluster has already been initialized. Valid log found at"))
     }
 
     @Test("A discovery token stays usable after a waiting member is killed and a registration is deleted")
@@ -133,9 +143,12 @@ struct DiscoveryTests {
         let member = try members(1, in: testDir)[0]
         service.member.kill()
         // The server accepts an absolute URL as the request target, so it can stand in for a proxy to any host.
-        let flags = ["--discovery", "http://nowhere.invalid/v2/keys\(Self.path)", "--discovery-proxy", "127.0.0.1:\(service.member.port)"]
+        let flags = [
+            "--discovery", "http://nowhere.invalid/v2/keys\(Self.path)", "--discovery-proxy", "127.0.0.1:\(service.member.port)",
+        ]
         try member.spawn(bootstrapFlags: flags)
-        try member.awaitLog("cluster status check: error connecting to http://nowhere.invalid/v2/keys\(Self.path), retrying in 2s")
+        try member.awaitLog(
+            "cluster status check: error connecting to http://nowhere.invalid/v2/keys\(Self.path), retrying in 2s")
         member.child?.send(SIGTERM)
         #expect(try member.awaitTermination() == .signal(SIGTERM))
         try member.spawn(bootstrapFlags: flags)
@@ -159,10 +172,17 @@ struct DiscoveryTests {
     }
 
     private static let failureCases = [
-        FailureCase(testDescription: "no size", expectedMessages: ["failed to join discovery cluster (discovery: size key not found)"]),
-        FailureCase(testDescription: "size is not a number", size: "many", expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
-        FailureCase(testDescription: "size 0", size: "0", expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
-        FailureCase(testDescription: "size -1", size: "-1", expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
+        FailureCase(
+            testDescription: "no size", expectedMessages: ["failed to join discovery cluster (discovery: size key not found)"]),
+        FailureCase(
+            testDescription: "size is not a number", size: "many",
+            expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
+        FailureCase(
+            testDescription: "size 0", size: "0",
+            expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
+        FailureCase(
+            testDescription: "size -1", size: "-1",
+            expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
         FailureCase(
             testDescription: "full", size: "1", others: ["a=http://127.0.0.1:9"], flags: ["--discovery-fallback", "exit"],
             expectedMessages: ["failed to join discovery cluster (discovery: cluster is full)"]),
@@ -175,7 +195,8 @@ struct DiscoveryTests {
         FailureCase(
             testDescription: "duplicate name", size: "2", others: ["test1=http://127.0.0.1:9"],
             expectedMessages: [
-                "member with duplicated name has registered with discovery service token(", "please check (cURL) the discovery token",
+                "member with duplicated name has registered with discovery service token(",
+                "please check (cURL) the discovery token",
                 "please do not reuse the discovery token and generate a new one to bootstrap the cluster.",
             ], isTokenUsedUp: false),
         FailureCase(
@@ -184,7 +205,8 @@ struct DiscoveryTests {
         FailureCase(
             testDescription: "own ID under another name", size: "2", ownRegistration: "other=OWN",
             expectedMessages: [
-                "member \"test1\" has previously registered with discovery service token (", "But etcd could not find valid cluster",
+                "member \"test1\" has previously registered with discovery service token (",
+                "But etcd could not find valid cluster",
                 "Please check the given data dir path if the previous bootstrap succeeded",
             ], isTokenUsedUp: false),
         FailureCase(
@@ -198,7 +220,9 @@ struct DiscoveryTests {
         let member = try members(1, in: testDir)[0]
         func substitutingPeerURL(_ text: String) -> String { text.replacingOccurrences(of: "OWN", with: member.peerURL) }
         var url = service.url
-        if let path = failureCase.url { url = path == "user" ? "http://a:b@127.0.0.1:1/v2/keys/x" : service.member.clientURL + path }
+        if let path = failureCase.url {
+            url = path == "user" ? "http://a:b@127.0.0.1:1/v2/keys/x" : service.member.clientURL + path
+        }
         for (number, value) in failureCase.others.enumerated() {
             #expect(try service.member.client().put("\(Self.path)/\(number)", substitutingPeerURL(value)).isSuccess)
         }
@@ -214,11 +238,14 @@ struct DiscoveryTests {
         #expect(try member.awaitTermination() == .exit(1))
         for text in failureCase.expectedMessages { #expect(member.log.contains(substitutingPeerURL(text)), "\(member.log)") }
         #expect(
-            member.log.contains("discovery token \(url) was used, but failed to bootstrap the cluster.") == failureCase.isTokenUsedUp, "\(member.log)")
+            member.log.contains("discovery token \(url) was used, but failed to bootstrap the cluster.")
+                == failureCase.isTokenUsedUp, "\(member.log)")
         #expect(!Files.exists(member.directory + "/member"))
     }
 
-    @Test("etcd can use etclite as its discovery service, and vice versa", .enabled(if: Program.isInstalled("etcd"), "etcd is not installed"))
+    @Test(
+        "etcd can use etclite as its discovery service, and vice versa",
+        .enabled(if: Program.isInstalled("etcd"), "etcd is not installed"))
     func discoveryInteroperatesWithEtcd() throws {
         let testDir = try TestDirectory()
         let service = try Service(in: testDir, size: "2")

@@ -21,7 +21,9 @@ struct SRVDiscoveryTests {
             records.append("--srv-host=_etcd-client\(service)._tcp.\(Self.domain),infra\(number).\(Self.domain),2379")
         }
         // Targets that do not resolve. With enough of them, the response no longer fits into a UDP datagram.
-        for number in 0..<missing { records.append("--srv-host=_etcd-server\(service)._tcp.\(Self.domain),gone\(number).\(Self.domain),2380") }
+        for number in 0..<missing {
+            records.append("--srv-host=_etcd-server\(service)._tcp.\(Self.domain),gone\(number).\(Self.domain),2380")
+        }
         return try NetworkNamespace(addresses: (0..<3).map(address), records: records, in: testDir)
     }
 
@@ -33,19 +35,24 @@ struct SRVDiscoveryTests {
             Program.server,
             [
                 "--name", "infra\(number)", "--data-dir", testDir("infra\(number)"), "--discovery-srv", Self.domain,
-                "--initial-advertise-peer-urls", "\(scheme)://\(host):2380", "--listen-peer-urls", "\(scheme)://\(address(number)):2380",
-                "--advertise-client-urls", "\(scheme)://\(host):2379", "--listen-client-urls", "\(scheme)://\(address(number)):2379",
+                "--initial-advertise-peer-urls", "\(scheme)://\(host):2380", "--listen-peer-urls",
+                "\(scheme)://\(address(number)):2380",
+                "--advertise-client-urls", "\(scheme)://\(host):2379", "--listen-client-urls",
+                "\(scheme)://\(address(number)):2379",
                 "--initial-cluster-token", "etcd-cluster-1",
             ] + flags, output: testDir("infra\(number).log"))
     }
 
     private func awaitLog(_ text: String, from child: Child, within seconds: Double = 30) throws {
-        guard eventually(within: seconds, { child.text.contains(text) || child.termination != nil }), child.text.contains(text) else {
+        guard eventually(within: seconds, { child.text.contains(text) || child.termination != nil }), child.text.contains(text)
+        else {
             throw Failure("the process did not log '\(text)': \(child.text)")
         }
     }
 
-    private func startThreeMembers(_ network: NetworkNamespace, in testDir: TestDirectory, scheme: String = "http", flags: [String] = []) throws -> [Child] {
+    private func startThreeMembers(
+        _ network: NetworkNamespace, in testDir: TestDirectory, scheme: String = "http", flags: [String] = []
+    ) throws -> [Child] {
         let members = try (0..<3).map { try member($0, network, in: testDir, scheme: scheme, flags: flags) }
         for child in members { try awaitLog("ready to serve client requests", from: child) }
         return members
@@ -59,20 +66,28 @@ struct SRVDiscoveryTests {
         #expect(members[0].text.contains("got bootstrap from DNS for etcd-server at infra0=http://infra0.example.test:2380"))
         let list = try network.run(Program.client, ["--discovery-srv", Self.domain, "--insecure-discovery", "member", "list"])
         for number in 0..<3 {
-            #expect(list.text.contains("name=infra\(number) peerURLs=http://infra\(number).example.test:2380 clientURLs="), "\(list.text)")
+            #expect(
+                list.text.contains("name=infra\(number) peerURLs=http://infra\(number).example.test:2380 clientURLs="),
+                "\(list.text)")
         }
         // Without `--insecure-discovery` the HTTP endpoints are ignored, and nothing listens on the default endpoints.
         let rejected = try network.run(Program.client, ["--discovery-srv", Self.domain, "member", "list"])
-        #expect(rejected.text.contains(#"ignoring discovered insecure endpoint "http://infra1.example.test.:2379""#) && !rejected.succeeded)
+        #expect(
+            rejected.text.contains(#"ignoring discovered insecure endpoint "http://infra1.example.test.:2379""#)
+                && !rejected.succeeded)
 
         let proxy = try network.spawn(
             Program.server,
-            ["--proxy", "on", "--data-dir", testDir("proxy"), "--discovery-srv", Self.domain, "--listen-client-urls", "http://127.0.0.1:2379"],
+            [
+                "--proxy", "on", "--data-dir", testDir("proxy"), "--discovery-srv", Self.domain, "--listen-client-urls",
+                "http://127.0.0.1:2379",
+            ],
             output: testDir("proxy.log"))
         try awaitLog("endpoints found", from: proxy)
         #expect(try network.run(Program.client, ["--no-sync", "set", "/by", "proxy"]).succeeded)
         let gateway = try network.spawn(
-            Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--insecure-discovery"], output: testDir("gateway.log"))
+            Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--insecure-discovery"],
+            output: testDir("gateway.log"))
         try awaitLog("ready to proxy client requests", from: gateway)
         let value = try network.run(Program.client, ["--no-sync", "--endpoints", "http://127.0.0.1:23790", "get", "/by"])
         #expect(value.text == "proxy\n", "\(value.text)")
@@ -94,7 +109,9 @@ struct SRVDiscoveryTests {
         try other.certificate.write(toFile: otherCA, atomically: true, encoding: .utf8)
         let hosts = (0..<3).flatMap { ["infra\($0).\(Self.domain)", address($0)] } + ["127.0.0.1"]
         try authority.issue("member", hosts: hosts).write(to: testDir.path, as: "member")
-        func pair(_ prefix: String) -> [String] { ["--\(prefix)cert-file", testDir("member.pem"), "--\(prefix)key-file", testDir("member-key.pem")] }
+        func pair(_ prefix: String) -> [String] {
+            ["--\(prefix)cert-file", testDir("member.pem"), "--\(prefix)key-file", testDir("member-key.pem")]
+        }
         let forPeers = pair("peer-") + ["--peer-client-cert-auth", "--peer-trusted-ca-file", ca]
         let members = try startThreeMembers(network, in: testDir, scheme: "https", flags: pair("") + forPeers)
         #expect(members[0].text.contains("got bootstrap from DNS for etcd-server-ssl at infra0=https://infra0.example.test:2380"))
@@ -102,24 +119,40 @@ struct SRVDiscoveryTests {
         #expect(try network.run(Program.client, client + ["set", "/by", "name"]).text == "name\n")
         #expect(try network.run(Program.client, client + ["cluster-health"]).text.contains("cluster is healthy"))
         let untrusting = try network.run(Program.client, ["--discovery-srv", Self.domain, "get", "/by"])
-        #expect(!untrusting.succeeded && untrusting.text.contains("x509: certificate signed by unknown authority"), "\(untrusting.text)")
+        #expect(
+            !untrusting.succeeded && untrusting.text.contains("x509: certificate signed by unknown authority"),
+            "\(untrusting.text)")
 
         let proxy = try network.spawn(
             Program.server,
-            ["--proxy", "on", "--data-dir", testDir("proxy"), "--discovery-srv", Self.domain, "--listen-client-urls", "http://127.0.0.1:2379"] + forPeers,
+            [
+                "--proxy", "on", "--data-dir", testDir("proxy"), "--discovery-srv", Self.domain, "--listen-client-urls",
+                "http://127.0.0.1:2379",
+            ] + forPeers,
             output: testDir("proxy.log"))
         try awaitLog("endpoints found", from: proxy)
         #expect(try network.run(Program.client, ["--no-sync", "get", "/by"]).text == "name\n")
 
         let gateway = try network.spawn(
-            Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--trusted-ca-file", ca], output: testDir("gateway.log"))
-        try awaitLog("ready to proxy client requests to [infra0.example.test:2379 infra1.example.test:2379 infra2.example.test:2379]", from: gateway)
-        let value = try network.run(Program.client, ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "/by"])
+            Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--trusted-ca-file", ca],
+            output: testDir("gateway.log"))
+        try awaitLog(
+            "ready to proxy client requests to [infra0.example.test:2379 infra1.example.test:2379 infra2.example.test:2379]",
+            from: gateway)
+        let value = try network.run(
+            Program.client, ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "/by"])
         #expect(value.text == "name\n", "\(value.text)")
         let distrustingGateway = try network.run(
-            Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--trusted-ca-file", otherCA, "--listen-addr", "127.0.0.1:23791"])
+            Program.server,
+            [
+                "gateway", "start", "--discovery-srv", Self.domain, "--trusted-ca-file", otherCA, "--listen-addr",
+                "127.0.0.1:23791",
+            ])
         #expect(distrustingGateway.termination == .exit(1))
-        #expect(distrustingGateway.text.contains("skipping discovered endpoint https://infra1.example.test:2379: x509: certificate signed by unknown authority"), "\(distrustingGateway.text)")
+        #expect(
+            distrustingGateway.text.contains(
+                "skipping discovered endpoint https://infra1.example.test:2379: x509: certificate signed by unknown authority"),
+            "\(distrustingGateway.text)")
     }
 
     @Test("Discovery works with a service name and a record set that needs TCP and is mostly unresolvable")
@@ -142,14 +175,19 @@ struct SRVDiscoveryTests {
         for service in ["etcd-server-ssl", "etcd-server"] {
             #expect(
                 none.text.contains(
-                    "error querying DNS SRV records for _\(service) lookup _\(service)._tcp.nowhere.test on 127.0.0.1:53: no such host"),
+                    "error querying DNS SRV records for _\(service) lookup _\(service)._tcp.nowhere.test on 127.0.0.1:53: no such host"
+                ),
                 "\(none.text)")
         }
         let other = try member(0, network, in: testDir, flags: ["--initial-advertise-peer-urls", "http://\(address(0)):2999"])
         #expect(other.wait(seconds: 30) == .exit(1))
-        #expect(other.text.contains(#"error setting up initial cluster: cannot find local etcd member "infra0" in SRV records"#), "\(other.text)")
+        #expect(
+            other.text.contains(#"error setting up initial cluster: cannot find local etcd member "infra0" in SRV records"#),
+            "\(other.text)")
         let client = try network.run(Program.client, ["--discovery-srv", "nowhere.test", "ls"])
         #expect(client.termination == .exit(1))
-        #expect(client.text.contains("dns lookup errors: lookup _etcd-client-ssl._tcp.nowhere.test on 127.0.0.1:53: no such host and lookup"))
+        #expect(
+            client.text.contains(
+                "dns lookup errors: lookup _etcd-client-ssl._tcp.nowhere.test on 127.0.0.1:53: no such host and lookup"))
     }
 }

@@ -2,9 +2,13 @@ import Foundation
 import Testing
 
 /// Runs the real kube-apiserver, which `V3ClientLibraryTests` only simulates.
-@Suite("Kubernetes", .blocking, .enabled(if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
+@Suite(
+    "Kubernetes", .blocking,
+    .enabled(if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
 struct KubernetesTests {
-    @Test("The API server and controllers run on one member and on three, and survive a kill of the leader", arguments: [["m"], ["a", "b", "c"]])
+    @Test(
+        "The API server and controllers run on one member and on three, and survive a kill of the leader",
+        arguments: [["m"], ["a", "b", "c"]])
     func controlPlaneRunsAndSurvivesLeaderKill(on members: [String]) throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(members, in: testDir)
@@ -44,7 +48,8 @@ struct KubernetesTests {
         #expect(Set(seen()).count == seen().count, "an event was delivered twice")
 
         // A paginated list reads one revision, and an update with a stale resource version is rejected.
-        #expect(try kubernetes.names("configmaps", "--chunk-size=17").filter { $0.hasPrefix("configmap/c") }.count == created + 200)
+        #expect(
+            try kubernetes.names("configmaps", "--chunk-size=17").filter { $0.hasPrefix("configmap/c") }.count == created + 200)
         let stale = #"{"metadata":{"resourceVersion":"1"},"data":{"name":"late"}}"#
         #expect(try kubernetes.kubectl("patch", "configmap", "c0", "-p", stale).text.contains("the object has been modified"))
 

@@ -3,7 +3,9 @@ import TestCertificates
 import Testing
 
 /// Patroni and PostgreSQL on the v2 API of a three-member cluster that requires client certificates and a user.
-@Suite("Patroni", .blocking, .enabled(if: PatroniNode.isAvailable && Program.isInstalled("curl"), "needs patroni, python3-etcd, postgresql and curl"))
+@Suite(
+    "Patroni", .blocking,
+    .enabled(if: PatroniNode.isAvailable && Program.isInstalled("curl"), "needs patroni, python3-etcd, postgresql and curl"))
 struct PatroniTests {
     private let testDir: TestDirectory
     private let authority: TestAuthority
@@ -25,9 +27,11 @@ struct PatroniTests {
         for (path, json) in [
             ("users/root", #"{"user":"root","password":"r"}"#),
             ("roles/service", #"{"role":"service","permissions":{"kv":{"read":["/service/*"],"write":["/service/*"]}}}"#),
-            ("users/patroni", #"{"user":"patroni","password":"p","roles":["service"]}"#), ("roles/guest", #"{"role":"guest"}"#), ("enable", ""),
+            ("users/patroni", #"{"user":"patroni","password":"p","roles":["service"]}"#), ("roles/guest", #"{"role":"guest"}"#),
+            ("enable", ""),
         ] {
-            let status = try members[0].curl("/v2/auth/" + path, ["-XPUT", "-d", json, "-o", "/dev/null", "-w", "%{http_code}"]).text
+            let status = try members[0].curl("/v2/auth/" + path, ["-XPUT", "-d", json, "-o", "/dev/null", "-w", "%{http_code}"])
+                .text
             #expect(status == "200" || status == "201", "\(path): \(status)")
         }
     }
@@ -39,11 +43,14 @@ struct PatroniTests {
 
     private func awaitLeader(_ name: String, from member: EncryptedMember? = nil, _ nodes: [PatroniNode]) throws {
         guard try eventually(within: 90, { try node("leader", from: member)?.value == name }) else {
-            throw Failure("\(name) did not become leader:\n" + nodes.map { "\($0.name): \($0.log.suffix(3000))" }.joined(separator: "\n"))
+            throw Failure(
+                "\(name) did not become leader:\n" + nodes.map { "\($0.name): \($0.log.suffix(3000))" }.joined(separator: "\n"))
         }
     }
 
-    @Test("Patroni elects and keeps a leader through a member failure, switches over on request, and fails over when the leader dies")
+    @Test(
+        "Patroni elects and keeps a leader through a member failure, switches over on request, and fails over when the leader dies"
+    )
     func patroniElectsRenewsAndFailsOverOnV2() throws {
         for member in members { try member.spawn() }
         for member in members { try member.awaitReady() }
@@ -56,13 +63,16 @@ struct PatroniTests {
                    username: patroni, password: p}
             """
         let (one, two) = (
-            try PatroniNode("one", in: testDir, etcd: etcd, files: files), try PatroniNode("two", in: testDir, etcd: etcd, files: files)
+            try PatroniNode("one", in: testDir, etcd: etcd, files: files),
+            try PatroniNode("two", in: testDir, etcd: etcd, files: files)
         )
         let nodes = [one, two]
         try one.start()
         try awaitLeader("one", nodes)
         try two.start()
-        #expect(try eventually(within: 90) { try node("members/two")?.value?.contains(#""state":"running""#) ?? false }, "\(two.log.suffix(3000))")
+        #expect(
+            try eventually(within: 90) { try node("members/two")?.value?.contains(#""state":"running""#) ?? false },
+            "\(two.log.suffix(3000))")
 
         // The leader keeps the same key and refreshes its TTL repeatedly.
         let first = try #require(try node("leader"))
@@ -75,17 +85,28 @@ struct PatroniTests {
         // Kill a member, which may be the Raft leader. Neither database must notice.
         members[0].child?.kill()
         let before = try #require(try node("leader", from: members[1]))
-        #expect(try eventually(within: 40) { try node("leader", from: members[1])?.modifiedIndex ?? 0 > before.modifiedIndex ?? 0 }, "\(one.log.suffix(3000))")
+        #expect(
+            try eventually(within: 40) { try node("leader", from: members[1])?.modifiedIndex ?? 0 > before.modifiedIndex ?? 0 },
+            "\(one.log.suffix(3000))")
         #expect(try node("leader", from: members[1])?.createdIndex == first.createdIndex)
         try members[0].start()
 
         // Switch over on request.
-        #expect(try eventually(within: 30) { try one.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1" })
+        #expect(
+            try eventually(within: 30) {
+                try one.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
+            })
         let switchover = try one.patronictl("switchover", "--master", "one", "--candidate", "two", "--force", "demo")
         #expect(switchover.text.contains("Successfully switched over to \"two\""), "\(switchover.text)")
         try awaitLeader("two", nodes)
-        #expect(try eventually(within: 60) { try two.query("create table if not exists t (x int); select pg_is_in_recovery()").hasSuffix("f") })
-        #expect(try eventually(within: 60) { try two.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1" }, "\(one.log.suffix(3000))")
+        #expect(
+            try eventually(within: 60) {
+                try two.query("create table if not exists t (x int); select pg_is_in_recovery()").hasSuffix("f")
+            })
+        #expect(
+            try eventually(within: 60) {
+                try two.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
+            }, "\(one.log.suffix(3000))")
 
         // Kill the Patroni leader and its database. A new leader key is created only after the old one expires.
         let last = try #require(try node("leader"))
@@ -99,18 +120,23 @@ struct PatroniTests {
 /// Patroni and PostgreSQL on the v3 API.
 @Suite("Patroni, etcd3", .blocking, .enabled(if: PatroniNode.isAvailable, "needs patroni, python3-etcd and postgresql"))
 struct PatroniV3Tests {
-    @Test("Patroni keeps its leader when the Raft leader is killed, switches over on request, and fails over when its own leader dies")
+    @Test(
+        "Patroni keeps its leader when the Raft leader is killed, switches over on request, and fails over when its own leader dies"
+    )
     func patroniElectsRenewsAndFailsOverOnV3() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
         let hosts = cluster.ports.map { "\"127.0.0.1:\($0)\"" }.joined(separator: ", ")
         let (one, two) = (
-            try PatroniNode("one", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}"), try PatroniNode("two", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}")
+            try PatroniNode("one", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}"),
+            try PatroniNode("two", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}")
         )
         func keyState(_ name: String) throws -> V3JSONClient.KeyState? {
             for member in cluster.members where member.isRunning {
-                return try V3JSONClient(port: member.port).range("/service/demo/").states.first { $0.key == "/service/demo/" + name }
+                return try V3JSONClient(port: member.port).range("/service/demo/").states.first {
+                    $0.key == "/service/demo/" + name
+                }
             }
             return nil
         }
@@ -122,7 +148,9 @@ struct PatroniV3Tests {
         try one.start()
         try awaitLeader("one")
         try two.start()
-        #expect(try eventually(within: 90) { try keyState("members/two")?.value.contains(#""state":"running""#) ?? false }, "\(two.log.suffix(3000))")
+        #expect(
+            try eventually(within: 90) { try keyState("members/two")?.value.contains(#""state":"running""#) ?? false },
+            "\(two.log.suffix(3000))")
         let first = try #require(try keyState("leader"))
 
         // The lease is kept alive through the remaining members.
@@ -133,11 +161,17 @@ struct PatroniV3Tests {
         try leader.spawn()
         try leader.awaitReady()
 
-        #expect(try eventually(within: 60) { try one.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1" })
+        #expect(
+            try eventually(within: 60) {
+                try one.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
+            })
         let switchover = try one.patronictl("switchover", "--master", "one", "--candidate", "two", "--force", "demo")
         #expect(switchover.text.contains("Successfully switched over to \"two\""), "\(switchover.text)")
         try awaitLeader("two")
-        #expect(try eventually(within: 60) { try two.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1" }, "\(one.log.suffix(3000))")
+        #expect(
+            try eventually(within: 60) {
+                try two.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
+            }, "\(one.log.suffix(3000))")
 
         two.kill()
         try awaitLeader("one")

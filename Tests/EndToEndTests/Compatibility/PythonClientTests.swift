@@ -19,7 +19,8 @@ struct PythonClientTests {
         try other.certificate.write(toFile: member.certificates + "/other.pem", atomically: true, encoding: .utf8)
         member.flags = member.tlsFlags() + member.tlsFlags("peer-") + (server == "etcd" ? ["--enable-v2"] : [])
         try member.start()
-        let run = try Run(Program.python.path, [Self.clients + "python-etcd.py", "\(member.port)", member.certificates], seconds: 120)
+        let run = try Run(
+            Program.python.path, [Self.clients + "python-etcd.py", "\(member.port)", member.certificates], seconds: 120)
         let expected = String(decoding: try Files.read(Self.clients + "python-etcd.txt"), as: UTF8.self)
         let (actualLines, expectedLines) = (run.text.split(separator: "\n"), expected.split(separator: "\n"))
         for (one, other) in zip(actualLines, expectedLines) where one != other {

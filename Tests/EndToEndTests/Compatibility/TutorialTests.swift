@@ -15,17 +15,22 @@ struct TutorialTests {
         let next = try cluster.leader()
         let new = try next.id()
         for text in [
-            "peer \(old) became inactive", "\(new) is starting a new election at term ", "\(new) became candidate at term ", "\(new) became leader at term ",
+            "peer \(old) became inactive", "\(new) is starting a new election at term ", "\(new) became candidate at term ",
+            "\(new) became leader at term ",
             "raft.node: \(new) lost leader \(old) at term ", "raft.node: \(new) elected leader \(new) at term ",
         ] { try next.awaitLog(text) }
         for other in cluster.followers(of: next) { try other.awaitLog("elected leader \(new) at term ") }
 
         let client = ["--no-sync", "--endpoint", "http://127.0.0.1:\(next.port)"]
         let list = try Run(Program.client, client + ["member", "list"]).text.split(separator: "\n")
-        #expect(list.first { $0.hasPrefix(new) }?.hasSuffix("isLeader=true") == true && list.count { $0.hasSuffix("isLeader=true") } == 1, "\(list)")
+        #expect(
+            list.first { $0.hasPrefix(new) }?.hasSuffix("isLeader=true") == true
+                && list.count { $0.hasSuffix("isLeader=true") } == 1, "\(list)")
         #expect(try next.client().request("GET", "/v2/leader").text == next.peerURL)
         let health = try Run(Program.client, client + ["cluster-health"])
-        #expect(health.termination == .exit(5) && health.text.contains("member \(old) is unreachable: [http://127.0.0.1:\(leader.port)] are all unreachable"))
+        #expect(
+            health.termination == .exit(5)
+                && health.text.contains("member \(old) is unreachable: [http://127.0.0.1:\(leader.port)] are all unreachable"))
         #expect(health.text.hasSuffix("cluster is degraded\n"))
     }
 
@@ -49,14 +54,18 @@ struct TutorialTests {
             // Use a separate working directory, because the server creates `default.etcd` in it.
             let workingDirectory = testDir(name)
             try FileManager.default.createDirectory(atPath: workingDirectory, withIntermediateDirectories: true)
-            return try network.spawn("sh", ["-c", "cd '\(workingDirectory)' && exec \"$0\" \"$@\"", Program.server] + flags, output: testDir(name + ".log"))
+            return try network.spawn(
+                "sh", ["-c", "cd '\(workingDirectory)' && exec \"$0\" \"$@\"", Program.server] + flags,
+                output: testDir(name + ".log"))
         }
         let plain = try serve([], "plain")
         #expect(eventually(within: 20) { plain.text.contains("ready to serve client requests") }, "\(plain.text)")
         #expect(try set("hello world") == "hello world\n")
         #expect(Files.names(testDir("plain")) == ["default.etcd"])
         plain.kill()
-        let old = try serve(["-addr", "127.0.0.1:4001", "-peer-addr", "127.0.0.1:7001", "-name", "machine1", "-data-dir", "machines/machine1"], "old")
+        let old = try serve(
+            ["-addr", "127.0.0.1:4001", "-peer-addr", "127.0.0.1:7001", "-name", "machine1", "-data-dir", "machines/machine1"],
+            "old")
         #expect(eventually(within: 20) { old.text.contains("ready to serve client requests") }, "\(old.text)")
         #expect(try set("hoge") == "hoge\n")
         #expect(try network.run("curl", ["-sS", "http://127.0.0.1:4001/v2/machines"]).text == "http://127.0.0.1:4001")

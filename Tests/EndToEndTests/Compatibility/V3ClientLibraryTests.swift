@@ -1,14 +1,13 @@
 import Foundation
 import Testing
 
-private let sourceDirectory = URL(fileURLWithPath: Repository.endToEndTests)
-
 /// The interpreter into which `tools/setup` installs the libraries that Debian lacks. It also sees Debian's packages.
-private let python = sourceDirectory.deletingLastPathComponent().deletingLastPathComponent().path + "/.build-clients/bin/python3"
+private let python = Repository.root + "/.build-clients/bin/python3"
 
 private func hasPythonModule(_ module: String) -> Bool {
     // etcd3's generated messages are too old for the native backend of current protobuf releases.
-    (try? Run(python, ["-c", "import \(module)"], environment: ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "python"]))?.succeeded ?? false
+    (try? Run(python, ["-c", "import \(module)"], environment: ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "python"]))?.succeeded
+        ?? false
 }
 
 private let hasCurlWithHTTP2 = (try? Run("curl", ["--version"]))?.text.contains("HTTP2") ?? false
@@ -21,12 +20,12 @@ struct V3ClientLibraryTests {
         let cluster = try LocalCluster(members, in: testDir, flags: flags)
         try cluster.start()
         let ports = cluster.ports.map { "\($0)" }.joined(separator: ",")
-        return try Run(python, [sourceDirectory.path + "/Clients/" + script, ports], seconds: seconds)
+        return try Run(python, [Repository.endToEndTests + "/Clients/" + script, ports], seconds: seconds)
     }
 
     private func expectRecordedOutput(_ name: String) throws {
         let run = try runScript(name + ".py", on: ["m"], seconds: 120)
-        let expected = String(decoding: try Files.read(sourceDirectory.path + "/Clients/" + name + ".txt"), as: UTF8.self)
+        let expected = String(decoding: try Files.read(Repository.endToEndTests + "/Clients/" + name + ".txt"), as: UTF8.self)
         let (actualLines, expectedLines) = (run.text.split(separator: "\n"), expected.split(separator: "\n"))
         for (one, other) in zip(actualLines, expectedLines) where one != other {
             Issue.record("actual   \(one)\nexpected \(other)")
@@ -34,17 +33,24 @@ struct V3ClientLibraryTests {
         #expect(run.succeeded && actualLines.count == expectedLines.count, "\(run.termination) \(run.text.suffix(2000))")
     }
 
-    @Test("etcd3, which uses gRPC's C core, produces the same output as with etcd", .enabled(if: hasPythonModule("etcd3"), "needs etcd3 from PyPI"))
+    @Test(
+        "etcd3, which uses gRPC's C core, produces the same output as with etcd",
+        .enabled(if: hasPythonModule("etcd3"), "needs etcd3 from PyPI"))
     func etcd3OutputMatchesEtcd() throws { try expectRecordedOutput("python-etcd3") }
 
-    @Test("etcd3gw, which uses the JSON gateway, produces the same output as with etcd", .enabled(if: hasPythonModule("etcd3gw"), "needs etcd3gw from PyPI"))
+    @Test(
+        "etcd3gw, which uses the JSON gateway, produces the same output as with etcd",
+        .enabled(if: hasPythonModule("etcd3gw"), "needs etcd3gw from PyPI"))
     func etcd3gwOutputMatchesEtcd() throws { try expectRecordedOutput("python-etcd3gw") }
 
-    @Test("etcd-client-py, which wraps the Rust client, produces the same output as with etcd", .enabled(if: hasPythonModule("etcd_client"), "needs etcd-client-py from PyPI"))
+    @Test(
+        "etcd-client-py, which wraps the Rust client, produces the same output as with etcd",
+        .enabled(if: hasPythonModule("etcd_client"), "needs etcd-client-py from PyPI"))
     func etcdClientPyOutputMatchesEtcd() throws { try expectRecordedOutput("python-etcd-client") }
 
     @Test(
-        "A simulated kube-apiserver finds the features it needs and none of the known bugs of other servers", .enabled(if: hasPythonModule("grpc, google.protobuf"), "needs python3-grpcio"),
+        "A simulated kube-apiserver finds the features it needs and none of the known bugs of other servers",
+        .enabled(if: hasPythonModule("grpc, google.protobuf"), "needs python3-grpcio"),
         arguments: [["m"], ["a", "b", "c"]])
     func simulatedKubeAPIServerPassesAllChecks(on members: [String]) throws {
         let flags = ["--experimental-watch-progress-notify-interval=1s"]
@@ -54,7 +60,9 @@ struct V3ClientLibraryTests {
     }
 
     /// Uses curl because etcdctl sends at most 2 MiB.
-    @Test("A gRPC request may be as large as --max-request-bytes, even above 4 MiB", .enabled(if: hasCurlWithHTTP2, "needs curl with HTTP/2"))
+    @Test(
+        "A gRPC request may be as large as --max-request-bytes, even above 4 MiB",
+        .enabled(if: hasCurlWithHTTP2, "needs curl with HTTP/2"))
     func grpcRequestSizeFollowsMaxRequestBytes() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--max-request-bytes", "5000000"])
@@ -63,7 +71,8 @@ struct V3ClientLibraryTests {
             let length = withUnsafeBytes(of: UInt32(message.count).bigEndian) { [UInt8]($0) }
             try Files.write([0] + length + message, to: testDir("request"))
             let arguments = [
-                "-sS", "--http2-prior-knowledge", "-H", "content-type: application/grpc", "--data-binary", "@\(testDir("request"))", "-D", "-",
+                "-sS", "--http2-prior-knowledge", "-H", "content-type: application/grpc", "--data-binary",
+                "@\(testDir("request"))", "-D", "-",
                 "-o", testDir("answer"), "http://127.0.0.1:\(server.port)/etcdserverpb.KV/\(method)",
             ]
             return try Run("curl", arguments).text

@@ -36,7 +36,8 @@ extension FaultScenario {
             // Writes are acknowledged only while they fit into the log without growing it.
             let value = String(repeating: "f", count: 500_000)
             for number in 0..<60 {
-                guard (try? HTTPClient(port: harness.port(number), timeoutSeconds: 2).put("/full", value))?.isSuccess == true else {
+                guard (try? HTTPClient(port: harness.port(number), timeoutSeconds: 2).put("/full", value))?.isSuccess == true
+                else {
                     break
                 }
             }

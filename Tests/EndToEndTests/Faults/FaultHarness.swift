@@ -127,7 +127,8 @@ final class FaultHarness: @unchecked Sendable {
                 let response = try? client.put("/expected/\(ports[number])", value)
                 if response?.isSuccess == true { last = monotonicSeconds } else { usleep(100_000) }
                 guard monotonicSeconds < last + scale.maxGapSeconds else {
-                    throw Failure("a client of port \(ports[number]) is not served: \(response?.text.prefix(300) ?? "no response")")
+                    throw Failure(
+                        "a client of port \(ports[number]) is not served: \(response?.text.prefix(300) ?? "no response")")
                 }
             }
         }
@@ -168,7 +169,9 @@ final class FaultHarness: @unchecked Sendable {
     private func checkInvariants() -> [String] {
         var violations: [String] = []
         let faultEnd = monotonicSeconds
-        let hasRecovered = eventually(within: Self.maxRecoverySeconds) { probe.wereAllServed(since: faultEnd) || !areAllRunning } && areAllRunning
+        let hasRecovered =
+            eventually(within: Self.maxRecoverySeconds) { probe.wereAllServed(since: faultEnd) || !areAllRunning }
+            && areAllRunning
         for (number, member) in cluster.members.enumerated() {
             guard member.isRunning else {
                 violations.append(

@@ -15,21 +15,24 @@ extension FaultScenario {
                 let client = HTTPClient(port: harness.port(writer))
                 for number in stride(from: writer, to: harness.scale.keys, by: writers) {
                     let left = Int(end - monotonicSeconds)
-                    guard left > 1, let response = try? client.put("\(directory)/d\(number % 7)/k\(number)", "1", ["ttl": "\(left)"])
+                    guard left > 1,
+                        let response = try? client.put("\(directory)/d\(number % 7)/k\(number)", "1", ["ttl": "\(left)"])
                     else { return }
                     if response.isSuccess { created.withLock { $0 += 1 } }
                 }
             }
             print("\(created.withLock { $0 }) keys created, \(Int(end - monotonicSeconds)) s before they expire")
             try harness.forEachMemberConcurrently { port in
-                let unread = try Socket.sendWithoutReading(port, RawRequest.get("/v2/keys\(directory)?recursive=true&sorted=true"))
+                let unread = try Socket.sendWithoutReading(
+                    port, RawRequest.get("/v2/keys\(directory)?recursive=true&sorted=true"))
                 let client = HTTPClient(port: port)
                 var count = Int.max
                 while count > 0 {
                     guard monotonicSeconds < end + 30 else { throw Failure("\(count) keys remain 30 s after their expiry") }
                     let sorted = Int(monotonicSeconds) % 2 == 0
                     count =
-                        try client.get(directory, "recursive=true&sorted=\(sorted)&quorum=\(!sorted)").decodeBody().node?.files.count ?? 0
+                        try client.get(directory, "recursive=true&sorted=\(sorted)&quorum=\(!sorted)").decodeBody().node?.files
+                        .count ?? 0
                     if count == 0 { count = monotonicSeconds < end - 1 ? Int.max : 0 }
                     usleep(100_000)
                 }

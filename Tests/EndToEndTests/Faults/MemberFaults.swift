@@ -15,7 +15,8 @@ extension FaultScenario {
         FaultScenario("the leader's connections stall silently", .members) { harness, _ in
             let leader = try harness.cluster.leader()
             harness.exempt([leader])
-            harness.network.partition([leader.name], from: harness.cluster.members.map(\.name).filter { $0 != leader.name }, .stall)
+            harness.network.partition(
+                [leader.name], from: harness.cluster.members.map(\.name).filter { $0 != leader.name }, .stall)
             defer { harness.network.heal() }
             harness.hold()
         },
@@ -75,7 +76,8 @@ extension FaultScenario {
             // Open more connections than the member accepts, so that some are queued for any descriptor that becomes free.
             for port in [leader.port, followers[1].port] {
                 var count = 0
-                while count < FaultHarness.maxDescriptors + 50, let socket = try? Socket.sendWithoutReading(port, RawRequest.get("/version"))
+                while count < FaultHarness.maxDescriptors + 50,
+                    let socket = try? Socket.sendWithoutReading(port, RawRequest.get("/version"))
                 {
                     sockets.append(socket)
                     count += 1

@@ -29,7 +29,9 @@ extension FaultScenario {
                 }
                 // Each socket repeatedly sends as much as the server accepts.
                 for _ in 0..<8 {
-                    for number in sockets.indices { sockets[number].rest = sockets[number].socket.sendNonBlocking(sockets[number].rest) }
+                    for number in sockets.indices {
+                        sockets[number].rest = sockets[number].socket.sendNonBlocking(sockets[number].rest)
+                    }
                     harness.hold(harness.scale.seconds / 8)
                 }
                 for (socket, _) in sockets { socket.close() }

@@ -32,7 +32,9 @@ struct CertificateTrustTests {
         func isServed(_ name: String) throws -> [Bool] {
             let files = ["--cacert", "ca.pem", "--cert", name + ".pem", "--key", name + "-key.pem"]
                 .map { $0.hasSuffix(".pem") ? member.certificates + "/" + $0 : $0 }
-            return try [member.url, member.peerURL].map { try Run("curl", ["-sSf", "-m", "20"] + files + [$0 + "/version"]).succeeded }
+            return try [member.url, member.peerURL].map {
+                try Run("curl", ["-sSf", "-m", "20"] + files + [$0 + "/version"]).succeeded
+            }
         }
         #expect(try isServed("mallory") == [true, true])
         try root.revocations([intermediate.pair]).write(toFile: list, atomically: true, encoding: .utf8)
@@ -61,10 +63,13 @@ struct CertificateTrustTests {
             "env",
             [
                 "-C", member.certificates, Program.server, "--proxy", "on", "--data-dir", testDir("proxy"), "--initial-cluster",
-                member.initialCluster, "--listen-client-urls", "http://127.0.0.1:\(port),unix://socket:0", "--peer-cert-file", "root.pem",
+                member.initialCluster, "--listen-client-urls", "http://127.0.0.1:\(port),unix://socket:0", "--peer-cert-file",
+                "root.pem",
                 "--peer-key-file", "root-key.pem", "--peer-trusted-ca-file", "ca.pem",
             ], output: testDir("proxy.log"))
-        guard eventually(within: Server.startSeconds, { proxy.text.contains("endpoints found") }) else { throw Failure(proxy.text) }
+        guard eventually(within: Server.startSeconds, { proxy.text.contains("endpoints found") }) else {
+            throw Failure(proxy.text)
+        }
         for (path, arguments) in [("/v3/kv/range", json + [#"{"key":"YQ=="}"#]), ("/etclite/backup", [])] {
             let status = ["-o", "/dev/null", "-w", "%{http_code}"] + arguments
             #expect(try member.curl(path, status, as: "root").text == "200", "\(path)")

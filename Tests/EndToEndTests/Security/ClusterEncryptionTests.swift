@@ -37,8 +37,11 @@ struct ClusterEncryptionTests {
     func clusterWorksWithAutoTLS() throws {
         let members = try cluster(isAutomatic: true)
         try start(members)
-        #expect(try Run("curl", ["-sSk", "-m", "20", "-XPUT", "-d", "value=1", members[0].url + "/v2/keys/k"]).text.contains("\"set\""))
-        #expect(try Run("curl", ["-sSk", "-m", "20", members[2].url + "/v2/keys/k?quorum=true"]).text.contains("\"value\":\"1\""))
+        #expect(
+            try Run("curl", ["-sSk", "-m", "20", "-XPUT", "-d", "value=1", members[0].url + "/v2/keys/k"]).text.contains(
+                "\"set\""))
+        #expect(
+            try Run("curl", ["-sSk", "-m", "20", members[2].url + "/v2/keys/k?quorum=true"]).text.contains("\"value\":\"1\""))
         for member in members { try member.stop() }
     }
 
@@ -76,11 +79,13 @@ struct ClusterEncryptionTests {
             Program.server,
             [
                 "--name", "c", "--data-dir", testDir("clear"), "--listen-client-urls", "http://127.0.0.1:\(members[2].port)",
-                "--advertise-client-urls", "http://127.0.0.1:\(members[2].port)", "--listen-peer-urls", plain, "--initial-advertise-peer-urls",
+                "--advertise-client-urls", "http://127.0.0.1:\(members[2].port)", "--listen-peer-urls", plain,
+                "--initial-advertise-peer-urls",
                 plain, "--initial-cluster", all.joined(separator: ","), "--initial-cluster-state", "existing",
             ], output: testDir("clear.log"))
         #expect(child.wait(seconds: 60) == .exit(1))
-        #expect(child.text.contains("could not get cluster response from http://127.0.0.1:\(members[0].peerPort)"), "\(child.text)")
+        #expect(
+            child.text.contains("could not get cluster response from http://127.0.0.1:\(members[0].peerPort)"), "\(child.text)")
         for member in members.dropLast() { try member.stop() }
     }
 
@@ -103,10 +108,13 @@ struct ClusterEncryptionTests {
         let next = try TestAuthority("Next CA")
         func applyToEachMember(_ step: String, _ change: (EncryptedMember) throws -> Void) throws {
             for member in members {
-                let reloadsBefore = member.log.split(separator: "\n").count { $0.contains("peer certificates are used for new connections") }
+                let reloadsBefore = member.log.split(separator: "\n").count {
+                    $0.contains("peer certificates are used for new connections")
+                }
                 try change(member)
                 let isReloaded = eventually(within: 20) {
-                    member.log.split(separator: "\n").count { $0.contains("peer certificates are used for new connections") } > reloadsBefore
+                    member.log.split(separator: "\n").count { $0.contains("peer certificates are used for new connections") }
+                        > reloadsBefore
                 }
                 #expect(isReloaded, "\(step) of \(member.name): \(member.log)")
                 try load.awaitMore(20)
@@ -189,7 +197,9 @@ private final class TLSLoad: Sendable {
 
     func awaitMore(_ count: Int) throws {
         let before = state.withLock { $0.count }
-        guard eventually(within: 60, { state.withLock { $0.count } >= before + count }) else { throw Failure("the load makes no progress") }
+        guard eventually(within: 60, { state.withLock { $0.count } >= before + count }) else {
+            throw Failure("the load makes no progress")
+        }
     }
 
     /// Reloads the client's certificate files.

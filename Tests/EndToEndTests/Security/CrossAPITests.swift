@@ -51,7 +51,8 @@ struct CrossAPITests {
 
     @Test func laggingFollowerCannotWriteAfterAuthIsEnabled() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"], usesFaultNetwork: true)
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"], usesFaultNetwork: true)
         let network = try #require(cluster.network)
         try cluster.start()
         try requireSuccess(cluster.leader().port, api: 3, "user add root:three", "user grant-role root root")
@@ -62,7 +63,9 @@ struct CrossAPITests {
         try #require(try leader.client().request("POST", "/v3/auth/enable", json: "{}").status == 200)
         let requests = ConcurrentRequests()
         requests.start("write", lagging.port) { try $0.put("/late", "1") }
-        requests.start("user", lagging.port) { try $0.request("PUT", "/v2/auth/users/eve", json: #"{"user":"eve","password":"x"}"#) }
+        requests.start("user", lagging.port) {
+            try $0.request("PUT", "/v2/auth/users/eve", json: #"{"user":"eve","password":"x"}"#)
+        }
         requests.start("member", lagging.port) {
             try $0.request("POST", "/v2/members", json: #"{"peerURLs":["http://127.0.0.1:1"]}"#)
         }

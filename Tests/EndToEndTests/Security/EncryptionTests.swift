@@ -33,30 +33,43 @@ struct EncryptionTests {
         let plaintext = try Run("curl", ["-sS", "-m", "10", "http://127.0.0.1:\(member.port)/version"])
         #expect(!plaintext.succeeded && plaintext.text.contains("Empty reply from server"), "\(plaintext.text)")
 
-        let files = ["cert-file": "member.pem", "key-file": "member-key.pem", "ca-file": "ca.pem"].mapValues { "\(member.certificates)/\($0)" }
+        let files = ["cert-file": "member.pem", "key-file": "member-key.pem", "ca-file": "ca.pem"].mapValues {
+            "\(member.certificates)/\($0)"
+        }
         let flags = files.flatMap { ["--" + $0.key, $0.value] }
-        let variables = Dictionary(uniqueKeysWithValues: files.map { ("ETCDCTL_" + $0.key.uppercased().split(separator: "-").joined(separator: "_"), $0.value) })
+        let variables = Dictionary(
+            uniqueKeysWithValues: files.map {
+                ("ETCDCTL_" + $0.key.uppercased().split(separator: "-").joined(separator: "_"), $0.value)
+            })
         for client in [Program.client] + (Program.isInstalled("etcdctl") ? ["etcdctl"] : []) {
             let environment = ["ETCDCTL_API": "2"]
             let endpoints = ["--endpoints", member.url]
             #expect(try Run(client, flags + endpoints + ["set", "/c", client], environment: environment).text == client + "\n")
-            #expect(try Run(client, endpoints + ["get", "/c"], environment: environment.merging(variables) { $1 }).text == client + "\n")
+            #expect(
+                try Run(client, endpoints + ["get", "/c"], environment: environment.merging(variables) { $1 }).text == client
+                    + "\n")
             let health = try Run(client, flags + endpoints + ["cluster-health"], environment: environment)
             #expect(health.text.contains("cluster is healthy"), "\(client): \(health.text)")
             let untrusting = try Run(client, endpoints + ["get", "/c"], environment: environment)
-            #expect(untrusting.termination == .exit(4) && untrusting.text.contains("x509: certificate signed by unknown authority"), "\(client): \(untrusting.text)")
-            let bare = try Run(client, ["--ca-file", "\(member.certificates)/ca.pem"] + endpoints + ["get", "/c"], environment: environment)
+            #expect(
+                untrusting.termination == .exit(4) && untrusting.text.contains("x509: certificate signed by unknown authority"),
+                "\(client): \(untrusting.text)")
+            let bare = try Run(
+                client, ["--ca-file", "\(member.certificates)/ca.pem"] + endpoints + ["get", "/c"], environment: environment)
             #expect(!bare.succeeded && bare.text.contains("remote error: tls: "), "\(client): \(bare.text)")
             if client == Program.client {
                 let directory = try Run(client, flags + endpoints + ["backup", "--backup-dir", testDir("backup.etcd")])
                 #expect(directory.succeeded, "\(directory.text)")
             }
             let missing = try Run(client, ["--ca-file", "/nonexist.pem"] + endpoints + ["ls"], environment: environment)
-            #expect(missing.termination == .exit(1) && missing.text.contains("open /nonexist.pem: no such file or directory"), "\(client): \(missing.text)")
+            #expect(
+                missing.termination == .exit(1) && missing.text.contains("open /nonexist.pem: no such file or directory"),
+                "\(client): \(missing.text)")
         }
 
         let backup = try Program.etcliteutl(
-            "backup", "--endpoint", member.url, "--ca-file", "\(member.certificates)/ca.pem", "--cert-file", "\(member.certificates)/member.pem",
+            "backup", "--endpoint", member.url, "--ca-file", "\(member.certificates)/ca.pem", "--cert-file",
+            "\(member.certificates)/member.pem",
             "--key-file", "\(member.certificates)/member-key.pem", testDir("backup.db"))
         #expect(backup.succeeded, "\(backup.text)")
 
@@ -81,14 +94,23 @@ struct EncryptionTests {
             #expect(!Files.exists(member.directory), "\(member.log)")
             return String(member.log.split(separator: "\n").last ?? "")
         }
-        #expect(try startupError { Files.remove($0.certificates + "/member.pem") }.hasSuffix("/member.pem: no such file or directory"))
+        #expect(
+            try startupError { Files.remove($0.certificates + "/member.pem") }.hasSuffix("/member.pem: no such file or directory")
+        )
         #expect(try startupError { Files.remove($0.certificates + "/ca.pem") }.hasSuffix("/ca.pem: no such file or directory"))
         let mismatch = try startupError { member in
-            try authority.issue("other").key.write(toFile: member.certificates + "/member-key.pem", atomically: true, encoding: .utf8)
+            try authority.issue("other").key.write(
+                toFile: member.certificates + "/member-key.pem", atomically: true, encoding: .utf8)
         }
-        #expect(mismatch.contains("member-key.pem does not match the certificate CN=b") && mismatch.contains("member.pem"), "\(mismatch)")
-        #expect(try startupError { try Files.write(Array("x".utf8), to: $0.certificates + "/member-key.pem") }.contains("member-key.pem contains no readable private key"))
-        #expect(try startupError { $0.flags += ["--client-crl-file", $0.certificates + "/member.pem"] }.contains("member.pem is not a certificate revocation list"))
+        #expect(
+            mismatch.contains("member-key.pem does not match the certificate CN=b") && mismatch.contains("member.pem"),
+            "\(mismatch)")
+        #expect(
+            try startupError { try Files.write(Array("x".utf8), to: $0.certificates + "/member-key.pem") }.contains(
+                "member-key.pem contains no readable private key"))
+        #expect(
+            try startupError { $0.flags += ["--client-crl-file", $0.certificates + "/member.pem"] }.contains(
+                "member.pem is not a certificate revocation list"))
     }
 
     @Test("An expired certificate is logged with its file, subject and date, and can be replaced at run time")
@@ -99,13 +121,17 @@ struct EncryptionTests {
         try member.awaitLog("member.pem: certificate CN=old has expired: it was valid until 20")
         #expect(try !member.curl("/version", as: nil).succeeded)
         try Files.write(Array("x".utf8), to: member.certificates + "/member.pem")
-        try member.awaitLog("new client certificates cannot be used, the old ones are kept: \(member.certificates)/member.pem contains no certificate")
+        try member.awaitLog(
+            "new client certificates cannot be used, the old ones are kept: \(member.certificates)/member.pem contains no certificate"
+        )
         try member.certify(by: authority)
         try member.awaitLog("new client certificates are used for new connections: certificate CN=a")
         #expect(try member.curl("/version", as: nil).succeeded)
         // SIGHUP reloads the files even if they have not changed.
         member.child?.send(SIGHUP)
-        let isReloaded = eventually { member.log.split(separator: "\n").count { $0.contains("new client certificates are used") } == 2 }
+        let isReloaded = eventually {
+            member.log.split(separator: "\n").count { $0.contains("new client certificates are used") } == 2
+        }
         #expect(isReloaded, "\(member.log)")
         try member.stop()
     }
@@ -135,10 +161,14 @@ struct EncryptionTests {
         for name in ["root", "alice", "nobody"] { try authority.issue(name).write(to: member.certificates, as: name) }
         try member.start()
         func put(_ path: String, _ json: String, as name: String = "root", _ more: [String] = []) throws -> String {
-            try member.curl(path, ["-XPUT", "-H", "Content-Type: application/json", "-d", json, "-w", " %{http_code}"] + more, as: name).text
+            try member.curl(
+                path, ["-XPUT", "-H", "Content-Type: application/json", "-d", json, "-w", " %{http_code}"] + more, as: name
+            ).text
         }
         #expect(try put("/v2/auth/users/root", #"{"user":"root","password":"r"}"#).hasSuffix(" 201"))
-        #expect(try put("/v2/auth/roles/app", #"{"role":"app","permissions":{"kv":{"read":["/app/*"],"write":["/app/*"]}}}"#).hasSuffix(" 201"))
+        #expect(
+            try put("/v2/auth/roles/app", #"{"role":"app","permissions":{"kv":{"read":["/app/*"],"write":["/app/*"]}}}"#)
+                .hasSuffix(" 201"))
         #expect(try put("/v2/auth/users/alice", #"{"user":"alice","password":"a","roles":["app"]}"#).contains(" 20"))
         #expect(try put("/v2/auth/roles/guest", #"{"role":"guest"}"#).hasSuffix(" 201"))
         #expect(try put("/v2/auth/enable", "").hasSuffix(" 200"))
@@ -166,27 +196,38 @@ struct EncryptionTests {
         let member = try member()
         try authority.issue("root").write(to: member.certificates, as: "root")
         try member.start()
-        let files = ["cacert": "ca.pem", "cert": "root.pem", "key": "root-key.pem"].flatMap { ["--" + $0.key, "\(member.certificates)/\($0.value)"] }
-        for words in [["user", "add", "root:r"], ["user", "grant-role", "root", "root"], ["auth", "enable"], ["put", "k", "1"], ["user", "list"]] {
+        let files = ["cacert": "ca.pem", "cert": "root.pem", "key": "root-key.pem"].flatMap {
+            ["--" + $0.key, "\(member.certificates)/\($0.value)"]
+        }
+        for words in [
+            ["user", "add", "root:r"], ["user", "grant-role", "root", "root"], ["auth", "enable"], ["put", "k", "1"],
+            ["user", "list"],
+        ] {
             let run = try Run(Program.client, files + ["--endpoints", member.url] + words, environment: ["ETCDCTL_API": "3"])
             #expect(run.succeeded, "\(words): \(run.text)")
         }
         let requestFlags = ["-H", "Content-Type: application/json", "-d", #"{"key":"aw=="}"#]
         #expect(try member.curl("/v3/kv/range", requestFlags, as: "root").text.contains(#""count":"1""#))
         for field in ["Content-Type: text/plain", "Origin: https://other.example", "X-Forwarded-For: 192.0.2.1"] {
-            let text = try member.curl("/v3/kv/range", ["-H", field] + (field.hasPrefix("Content") ? Array(requestFlags.dropFirst(2)) : requestFlags), as: "root").text
+            let text = try member.curl(
+                "/v3/kv/range", ["-H", field] + (field.hasPrefix("Content") ? Array(requestFlags.dropFirst(2)) : requestFlags),
+                as: "root"
+            ).text
             #expect(text.contains("etcdserver: user name is empty"), "\(field): \(text)")
         }
     }
 
-    @Test("Over gRPC, the common name in etcdctl's certificate is the user, with exactly that user's permissions", .enabled(if: Program.isInstalled("etcdctl"), "needs etcdctl"))
+    @Test(
+        "Over gRPC, the common name in etcdctl's certificate is the user, with exactly that user's permissions",
+        .enabled(if: Program.isInstalled("etcdctl"), "needs etcdctl"))
     func commonNameIdentifiesGRPCUser() throws {
         let member = try member()
         for name in ["root", "alice", "nobody"] { try authority.issue(name).write(to: member.certificates, as: name) }
         try member.start()
         func etcdctl(as name: String, _ line: String) throws -> Run {
             let flags = [
-                "--endpoints=\(member.url)", "--dial-timeout=30s", "--command-timeout=30s", "--cacert=\(member.certificates)/ca.pem",
+                "--endpoints=\(member.url)", "--dial-timeout=30s", "--command-timeout=30s",
+                "--cacert=\(member.certificates)/ca.pem",
                 "--cert=\(member.certificates)/\(name).pem", "--key=\(member.certificates)/\(name)-key.pem",
             ]
             let words = line.split(separator: " ").map { String($0) }
@@ -218,7 +259,8 @@ struct EncryptionTests {
         try authority.issue("root").write(to: member.certificates, as: "root")
         try member.start()
         #expect(try !member.curl("/version", as: nil).succeeded)
-        #expect(try member.curl("/v2/auth/users/root", ["-XPUT", "-d", #"{"user":"root","password":"r"}"#], as: "root").succeeded)
+        #expect(
+            try member.curl("/v2/auth/users/root", ["-XPUT", "-d", #"{"user":"root","password":"r"}"#], as: "root").succeeded)
         #expect(try member.curl("/v2/auth/enable", ["-XPUT"], as: "root", in: nil).succeeded)
         #expect(try member.curl("/v2/auth/users", ["-o", "/dev/null", "-w", "%{http_code}"], as: "root").text == "401")
         try member.stop()
@@ -230,12 +272,15 @@ struct EncryptionTests {
         try member.start()
         let version = ["-sSk", "-m", "20", member.url + "/version"]
         #expect(try Run("curl", version).text.contains("etcdserver"))
-        for kind in ["client", "peer"] { #expect(Files.names("\(member.directory)/fixtures/\(kind)") == ["cert.pem", "key.pem"]) }
+        for kind in ["client", "peer"] {
+            #expect(Files.names("\(member.directory)/fixtures/\(kind)") == ["cert.pem", "key.pem"])
+        }
         let generated = try Files.read(member.directory + "/fixtures/client/cert.pem")
         try member.stop()
         try member.start()
         #expect(try Files.read(member.directory + "/fixtures/client/cert.pem") == generated)
-        let trusting = try Run("curl", ["-sS", "-m", "20", "--cacert", member.directory + "/fixtures/client/cert.pem", member.url + "/version"])
+        let trusting = try Run(
+            "curl", ["-sS", "-m", "20", "--cacert", member.directory + "/fixtures/client/cert.pem", member.url + "/version"])
         #expect(trusting.text.contains("etcdserver"), "\(trusting.text)")
         try member.stop()
     }
@@ -244,15 +289,21 @@ struct EncryptionTests {
     func sharedPortAndUnixSocketsServeBothSchemes() throws {
         let member = try member(requiresCertificate: false)
         let (plainSocket, tlsSocket) = (testDir("clear.sock"), testDir("sealed.sock"))
-        member.flags += ["--listen-client-urls", "\(member.url),http://127.0.0.1:\(member.port),unix://\(plainSocket),unixs://\(tlsSocket)"]
+        member.flags += [
+            "--listen-client-urls", "\(member.url),http://127.0.0.1:\(member.port),unix://\(plainSocket),unixs://\(tlsSocket)",
+        ]
         try member.start()
         #expect(try member.curl("/version", as: nil).text.contains("etcdserver"))
         #expect(try Run("curl", ["-sS", "http://127.0.0.1:\(member.port)/version"]).text.contains("etcdserver"))
         #expect(try Run("curl", ["-sS", "--unix-socket", plainSocket, "http://localhost/version"]).text.contains("etcdserver"))
         let files = ["--cacert", member.certificates + "/ca.pem"]
-        #expect(try Run("curl", ["-sS", "--unix-socket", tlsSocket] + files + ["https://localhost/version"]).text.contains("etcdserver"))
+        #expect(
+            try Run("curl", ["-sS", "--unix-socket", tlsSocket] + files + ["https://localhost/version"]).text.contains(
+                "etcdserver"))
         #expect(try !Run("curl", ["-sS", "--unix-socket", tlsSocket, "http://localhost/version"]).succeeded)
-        for (endpoint, more) in [("unix://" + plainSocket, []), ("unixs://" + tlsSocket, ["--ca-file", member.certificates + "/ca.pem"])] {
+        for (endpoint, more) in [
+            ("unix://" + plainSocket, []), ("unixs://" + tlsSocket, ["--ca-file", member.certificates + "/ca.pem"]),
+        ] {
             let run = try Run(Program.client, ["--no-sync", "--endpoints", endpoint] + more + ["set", "/s", endpoint])
             #expect(run.text == endpoint + "\n")
         }
@@ -265,7 +316,9 @@ struct EncryptionTests {
         let member = try member(requiresCertificate: false)
         try member.start()
         func resident() throws -> Int {
-            let line = try member.curl("/metrics", as: nil).text.split(separator: "\n").first { $0.hasPrefix("process_resident_memory_bytes ") }
+            let line = try member.curl("/metrics", as: nil).text.split(separator: "\n").first {
+                $0.hasPrefix("process_resident_memory_bytes ")
+            }
             return line.flatMap { Int($0.split(separator: " ")[1]) } ?? 0
         }
         let before = try resident()
@@ -282,7 +335,8 @@ struct EncryptionTests {
         #expect(grown < 100 << 20, "\(grown) bytes")
         let metrics = try member.curl("/metrics", as: nil).text
         #expect(metrics.contains("etclite_client_handshakes_in_progress "))
-        #expect(try eventually(within: 40) { try member.curl("/metrics", as: nil).text.contains("etclite_client_connections 1\n") })
+        #expect(
+            try eventually(within: 40) { try member.curl("/metrics", as: nil).text.contains("etclite_client_connections 1\n") })
         withExtendedLifetime(silent) {}
         try member.stop()
     }

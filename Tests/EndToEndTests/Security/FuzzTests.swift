@@ -11,8 +11,10 @@ struct FuzzTests {
     private func mutate(_ bytes: [UInt8], _ generator: inout SeededGenerator) -> [UInt8] {
         var bytes = bytes
         let fragments = [
-            "18446744073709551616", "-1", "9223372036854775807", "%00", "%", "%zz", "\r\n", "\r\n\r\n", "\0", "\u{ff}", "//", "/../",
-            "?wait=true", "&ttl=", ":", "Content-Length: 99999999999999999999\r\n", "Transfer-Encoding: chunked\r\n", "ffffffffffffffff\r\n",
+            "18446744073709551616", "-1", "9223372036854775807", "%00", "%", "%zz", "\r\n", "\r\n\r\n", "\0", "\u{ff}", "//",
+            "/../",
+            "?wait=true", "&ttl=", ":", "Content-Length: 99999999999999999999\r\n", "Transfer-Encoding: chunked\r\n",
+            "ffffffffffffffff\r\n",
         ]
         for _ in 0...Int.random(in: 0...3, using: &generator) where !bytes.isEmpty {
             let offset = Int.random(in: 0..<bytes.count, using: &generator)
@@ -37,7 +39,8 @@ struct FuzzTests {
         "PUT /v2/keys/c HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nContent-Type: application/x-www-form-urlencoded\r\n\r\n7\r\nvalue=y\r\n0\r\n\r\n",
         "PUT /v2/keys/a?prevExist=true&refresh=true&ttl=10 HTTP/1.0\r\n\r\n",
         "POST /v2/members HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 36\r\n\r\n{\"peerURLs\":[\"http://10.0.0.1:2380\"]}",
-        "GET /v2/stats/self HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", "OPTIONS /v2/keys/%E2%82%AC/%2f HTTP/1.1\r\nHost: x\r\n\r\n",
+        "GET /v2/stats/self HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
+        "OPTIONS /v2/keys/%E2%82%AC/%2f HTTP/1.1\r\nHost: x\r\n\r\n",
         "GET /metrics HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip\r\n\r\n", "HEAD /version HTTP/1.1\r\nHost: x\r\n\r\n",
     ]
 
@@ -95,7 +98,10 @@ struct FuzzTests {
               client-cert-auth: false
             """
         var generator = SeededGenerator(seed: Self.seed)
-        let fragments = ["&a ", "*a", "{", "[", "!!binary ", "? ", "|\n", "\t", "---\n", "- ", "'", "\"", "99999999999999999999", "<<: *a\n", "\u{feff}"]
+        let fragments = [
+            "&a ", "*a", "{", "[", "!!binary ", "? ", "|\n", "\t", "---\n", "- ", "'", "\"", "99999999999999999999", "<<: *a\n",
+            "\u{feff}",
+        ]
         try FileManager.default.createDirectory(atPath: testDir("cwd"), withIntermediateDirectories: true)
         for number in 0..<150 {
             var text = mutate(Array(good.utf8), &generator)

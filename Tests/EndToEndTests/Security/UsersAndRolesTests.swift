@@ -48,12 +48,15 @@ struct UsersAndRolesTests {
         let hot = ["backup", "--endpoint", "http://127.0.0.1:\(server.port)"]
         #expect(try Run(Program.offlineTool, hot + [testDir("none.db")]).text.contains("the server answers 401 Unauthorized"))
         #expect(try Run(Program.offlineTool, hot + ["--username", "root:\(Self.secret)", testDir("flag.db")]).succeeded)
-        let variable = try Run(Program.offlineTool, hot + [testDir("variable.db")], environment: ["ETCDCTL_USERNAME": "root:\(Self.secret)"])
+        let variable = try Run(
+            Program.offlineTool, hot + [testDir("variable.db")], environment: ["ETCDCTL_USERNAME": "root:\(Self.secret)"])
         #expect(variable.succeeded, "\(variable.text)")
         #expect(try server.stop() == .signal(SIGTERM))
 
         let log = try Program.etcliteutl("log", server.directory, "--user", "alice")
-        #expect(log.succeeded && log.text.contains("alice@127.0.0.1:") && log.text.contains("/app/a") && !log.text.contains("createUser"), "\(log.text)")
+        #expect(
+            log.succeeded && log.text.contains("alice@127.0.0.1:") && log.text.contains("/app/a")
+                && !log.text.contains("createUser"), "\(log.text)")
         #expect(try Program.etcliteutl("check", server.directory).succeeded)
         #expect(try Program.etcliteutl("replay", server.directory, "--into", testDir("again")).succeeded)
         #expect(try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", testDir("restored")).succeeded)

@@ -87,7 +87,9 @@ struct ClientPortTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let client = server.client()
-        #expect(try client.request("PUT", "/config/local/log", json: "{\"Level\":\"BAD\"}").text == "{\"message\":\"Invalid log level BAD\"}")
+        #expect(
+            try client.request("PUT", "/config/local/log", json: "{\"Level\":\"BAD\"}").text
+                == "{\"message\":\"Invalid log level BAD\"}")
         #expect(try client.request("PUT", "/config/local/log", json: "{\"Level\":\"DEBUG\"}").status == 204)
         #expect(eventually { server.log.contains("globalLogLevel set to \"DEBUG\"") })
         #expect(try client.request("PUT", "/config/local/log", json: "{\"Level\":\"ERROR\"}").status == 204)
@@ -118,7 +120,10 @@ struct ClientPortTests {
                 "http://[::1]:\(port)", "--listen-peer-urls", "http://0.0.0.0:\(peerPort)", "--initial-advertise-peer-urls",
                 "http://127.0.0.1:\(peerPort)", "--initial-cluster", "default=http://127.0.0.1:\(peerPort)",
             ], output: testDir("log"))
-        #expect(eventually(within: Server.startSeconds) { child.text.contains("ready to serve client requests") || child.termination != nil })
+        #expect(
+            eventually(within: Server.startSeconds) {
+                child.text.contains("ready to serve client requests") || child.termination != nil
+            })
         #expect(try HTTPClient(port: port).put("/a", "1").isSuccess)
         guard (try? String(contentsOfFile: "/proc/net/if_inet6", encoding: .utf8))?.contains(" lo\n") == true else {
             return print("not tested: IPv6 (not available on this host)")
@@ -142,6 +147,7 @@ private enum LargeRangeCall {
         let request: [UInt8] = [10, 1, UInt8(ascii: "l"), 18, 1, UInt8(ascii: "m")]
         // SETTINGS sets the initial stream window, and WINDOW_UPDATE enlarges the connection window.
         return Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + frame(4, 0, stream: 0, [0, 4, 0x7f, 0xff, 0xff, 0xff])
-            + frame(8, 0, stream: 0, [0x7f, 0xff, 0, 0]) + frame(1, 4, stream: 1, head) + frame(0, 1, stream: 1, [0, 0, 0, 0, 6] + request)
+            + frame(8, 0, stream: 0, [0x7f, 0xff, 0, 0]) + frame(1, 4, stream: 1, head)
+            + frame(0, 1, stream: 1, [0, 0, 0, 0, 6] + request)
     }
 }

@@ -44,7 +44,9 @@ struct DescriptorTests {
 
     @Test("A flood of clients leaves enough descriptors for peers: a restarted member reconnects and writes continue")
     func clientFloodLeavesDescriptorsForPeers() throws {
-        guard Program.isInstalled("prlimit") else { return print("not tested: a low file descriptor limit (prlimit is not installed)") }
+        guard Program.isInstalled("prlimit") else {
+            return print("not tested: a low file descriptor limit (prlimit is not installed)")
+        }
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         for member in cluster.members { member.launcher = ["prlimit", "--nofile=190:190"] }
@@ -70,14 +72,18 @@ struct DescriptorTests {
         withExtendedLifetime(idleClients) {}
     }
 
-    private func openDescriptorCount(of pid: pid_t) throws -> Int { try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count }
+    private func openDescriptorCount(of pid: pid_t) throws -> Int {
+        try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count
+    }
 
     /// User and system CPU time, in ticks of 10 ms.
     private func cpuTicks(of pid: pid_t) throws -> Int {
         let text = try String(contentsOfFile: "/proc/\(pid)/stat", encoding: .utf8)
         // The second field is the process name in parentheses, which may contain any character.
         let fields = text[(text.lastIndex(of: ")") ?? text.startIndex)...].split(separator: " ")
-        guard fields.count > 13, let user = Int(fields[12]), let system = Int(fields[13]) else { throw Failure("unexpected format: \(text)") }
+        guard fields.count > 13, let user = Int(fields[12]), let system = Int(fields[13]) else {
+            throw Failure("unexpected format: \(text)")
+        }
         return user + system
     }
 }

@@ -4,11 +4,14 @@ import Testing
 /// `etclite gateway start`, the TCP proxy.
 @Suite("The gateway", .blocking)
 struct GatewayTests {
-    private func gateway(_ ports: [UInt16], in testDir: TestDirectory, flags: [String] = []) throws -> (child: Child, port: UInt16) {
+    private func gateway(_ ports: [UInt16], in testDir: TestDirectory, flags: [String] = []) throws -> (
+        child: Child, port: UInt16
+    ) {
         let port = try Ports.free()
         let endpoints = ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ",")
         let child = try Child(
-            Program.server, ["gateway", "start", "--endpoints", endpoints, "--listen-addr", "127.0.0.1:\(port)"] + flags, output: testDir("gateway.log"))
+            Program.server, ["gateway", "start", "--endpoints", endpoints, "--listen-addr", "127.0.0.1:\(port)"] + flags,
+            output: testDir("gateway.log"))
         guard eventually(within: 20, { child.text.contains("ready to proxy client requests") }) else { throw Failure(child.text) }
         return (child, port)
     }
@@ -30,16 +33,20 @@ struct GatewayTests {
         #expect(try HTTPClient(port: port).get("/long", "quorum=true").decodeBody().node?.value == value)
         // Each new connection goes to the next endpoint.
         func names() throws -> Set<String> {
-            try Set((0..<6).map { _ in
-                let text = try HTTPClient(port: port).request("GET", "/v2/stats/self").text
-                return text.firstMatch(of: /"name":"(\w+)"/).map { String($0.1) } ?? text
-            })
+            try Set(
+                (0..<6).map { _ in
+                    let text = try HTTPClient(port: port).request("GET", "/v2/stats/self").text
+                    return text.firstMatch(of: /"name":"(\w+)"/).map { String($0.1) } ?? text
+                })
         }
         #expect(try names() == ["a", "b", "c"])
         let lost = try cluster["b"]
         lost.kill()
         #expect(try names() == ["a", "c"])
-        #expect(child.text.contains("deactivated endpoint [127.0.0.1:\(lost.port)] due to dial tcp 127.0.0.1:\(lost.port): connect: connection refused"))
+        #expect(
+            child.text.contains(
+                "deactivated endpoint [127.0.0.1:\(lost.port)] due to dial tcp 127.0.0.1:\(lost.port): connect: connection refused"
+            ))
         try lost.start()
         #expect(try eventually(within: 20) { try names().count == 3 })
         #expect(child.text.contains("activated 127.0.0.1:\(lost.port)"))
@@ -50,7 +57,9 @@ struct GatewayTests {
     @Test func gatewayRefusesToStartWithItselfAsEndpoint() throws {
         let port = try Ports.free()
         let testDir = try TestDirectory()
-        let arguments = ["gateway", "start", "--endpoints", "127.0.0.1:1,localhost:\(port)", "--listen-addr", "127.0.0.1:\(port)"]
+        let arguments = [
+            "gateway", "start", "--endpoints", "127.0.0.1:1,localhost:\(port)", "--listen-addr", "127.0.0.1:\(port)",
+        ]
         let child = try Child(Program.server, arguments, output: testDir("log"))
         #expect(child.wait(seconds: 20) == .exit(1) && child.text.contains("the gateway's own address"), "\(child.text)")
     }
@@ -82,7 +91,10 @@ struct GatewayTests {
         let held = try Socket(listeningOn: port)
         defer { held.close() }
         let run = try Run(Program.server, ["gateway", "start", "--listen-addr", "127.0.0.1:\(port)"])
-        #expect(run.termination == .exit(1) && run.text.contains("listen tcp 127.0.0.1:\(port): bind: address already in use"), "\(run.text)")
-        #expect(try Run(Program.server, ["gateway", "start", "--endpoints", "a"]).text.hasSuffix("error parsing endpoint \"a\"\n"))
+        #expect(
+            run.termination == .exit(1) && run.text.contains("listen tcp 127.0.0.1:\(port): bind: address already in use"),
+            "\(run.text)")
+        #expect(
+            try Run(Program.server, ["gateway", "start", "--endpoints", "a"]).text.hasSuffix("error parsing endpoint \"a\"\n"))
     }
 }

@@ -57,7 +57,9 @@ struct LogPipeTests {
 
         let index = try #require(cluster.members.firstIndex { $0 === rest[0] })
         let text = pipes[index].drain(until: "elected leader")
-        let steps = ["name = \(rest[0].name)", "starting member", "ready to serve client requests"].map { text.range(of: $0)?.lowerBound }
+        let steps = ["name = \(rest[0].name)", "starting member", "ready to serve client requests"].map {
+            text.range(of: $0)?.lowerBound
+        }
         #expect(!steps.contains(nil) && steps.compactMap { $0 } == steps.compactMap { $0 }.sorted(), "\(text.suffix(4000))")
 
         // One member's pipe is still full, and it must exit anyway.
@@ -71,15 +73,21 @@ struct LogPipeTests {
         let pipe = try FullPipe(testDir("second.log"))
         let url = "http://127.0.0.1:\(try Ports.free())"
         let child = try Child(
-            Program.server, ["--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url,
-                "--listen-peer-urls", "http://127.0.0.1:\(try Ports.free())"], output: testDir("second.log"))
+            Program.server,
+            [
+                "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url,
+                "--listen-peer-urls", "http://127.0.0.1:\(try Ports.free())",
+            ], output: testDir("second.log"))
         let termination = child.wait(seconds: 20)
         #expect(termination == .exit(1))
         #expect(!pipe.drain(until: "x").contains("is in use by process"))
 
         let again = try Child(
-            Program.server, ["--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url,
-                "--listen-peer-urls", "http://127.0.0.1:\(try Ports.free())"], output: testDir("second.log"))
+            Program.server,
+            [
+                "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url,
+                "--listen-peer-urls", "http://127.0.0.1:\(try Ports.free())",
+            ], output: testDir("second.log"))
         #expect(pipe.drain(until: "is in use by process").contains("in use by process \(server.child.pid)"))
         #expect(again.wait(seconds: 20) == .exit(1))
     }

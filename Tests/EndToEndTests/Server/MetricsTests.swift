@@ -8,7 +8,9 @@ struct MetricsTests {
         let text = try member.client().request("GET", "/metrics").text
         return Dictionary(
             text.split(separator: "\n").filter { !$0.hasPrefix("#") }.compactMap { line -> (String, Double)? in
-                guard let blank = line.lastIndex(of: " "), let value = Double(line[line.index(after: blank)...]) else { return nil }
+                guard let blank = line.lastIndex(of: " "), let value = Double(line[line.index(after: blank)...]) else {
+                    return nil
+                }
                 return (String(line[..<blank]), value)
             }, uniquingKeysWith: { $1 })
     }
@@ -23,10 +25,11 @@ struct MetricsTests {
         let ids = try cluster.members.map { try $0.id() }
         let own = try leader.id()
         let others = ids.filter { $0 != own }
-        #expect(try eventually(within: 20) {
-            let values = try Self.values(leader)
-            return others.allSatisfy { values["etcd_network_peer_round_trip_time_seconds_count{To=\"\($0)\"}"] ?? 0 >= 1 }
-        })
+        #expect(
+            try eventually(within: 20) {
+                let values = try Self.values(leader)
+                return others.allSatisfy { values["etcd_network_peer_round_trip_time_seconds_count{To=\"\($0)\"}"] ?? 0 >= 1 }
+            })
         let before = try Self.values(leader)
         #expect(before["etcd_server_has_leader"] == 1 && before["etcd_server_is_leader"] == 1)
         #expect(before["etcd_disk_wal_write_bytes_total"] ?? 0 > 50_000)
@@ -42,14 +45,17 @@ struct MetricsTests {
         #expect(try Self.values(follower)["etcd_server_apply_duration_seconds_count{version=\"v2\"}"] ?? 0 >= 50)
         let id = try follower.id()
         follower.kill()
-        #expect(try eventually(within: 20) {
-            let values = try Self.values(leader)
-            return values["etcd_network_active_peers{Local=\"\(own)\",Remote=\"\(id)\"}"] == 0
-                && values["etcd_network_disconnected_peers_total{Local=\"\(own)\",Remote=\"\(id)\"}"] ?? 0 >= 1
-        })
+        #expect(
+            try eventually(within: 20) {
+                let values = try Self.values(leader)
+                return values["etcd_network_active_peers{Local=\"\(own)\",Remote=\"\(id)\"}"] == 0
+                    && values["etcd_network_disconnected_peers_total{Local=\"\(own)\",Remote=\"\(id)\"}"] ?? 0 >= 1
+            })
     }
 
-    @Test("gRPC latency histograms are exported with --metrics extensive, under the labels that etcd's alerts use", arguments: [false, true])
+    @Test(
+        "gRPC latency histograms are exported with --metrics extensive, under the labels that etcd's alerts use",
+        arguments: [false, true])
     func grpcLatencyHistogramRequiresExtensiveMetrics(isExtensive: Bool) throws {
         let cluster = try LocalCluster(["a"], in: TestDirectory(), flags: isExtensive ? ["--metrics", "extensive"] : [])
         try cluster.start()
@@ -65,18 +71,25 @@ struct MetricsTests {
     @Test("A separate metrics listener serves only monitoring endpoints, and quota usage is reported")
     func metricsListenerServesOnlyMonitoringEndpoints() throws {
         let port = try Ports.free()
-        let cluster = try LocalCluster(["a"], in: TestDirectory(), flags: ["--listen-metrics-urls=http://127.0.0.1:\(port)", "--quota-backend-bytes=50000000"])
+        let cluster = try LocalCluster(
+            ["a"], in: TestDirectory(),
+            flags: ["--listen-metrics-urls=http://127.0.0.1:\(port)", "--quota-backend-bytes=50000000"])
         try cluster.start()
         let own = HTTPClient(port: port, timeoutSeconds: 20)
-        for path in ["/metrics", "/health", "/livez", "/readyz", "/readyz?verbose"] { #expect(try own.request("GET", path).status == 200, "\(path)") }
+        for path in ["/metrics", "/health", "/livez", "/readyz", "/readyz?verbose"] {
+            #expect(try own.request("GET", path).status == 200, "\(path)")
+        }
         for path in ["/v2/keys", "/version", "/livezz"] { #expect(try own.request("GET", path).status == 404, "\(path)") }
         let client = V3JSONClient(port: cluster.members[0].port)
         for number in 1...5 { _ = try client.put("/k\(number)", String(repeating: "x", count: 1_000_000)) }
-        #expect(try eventually(within: 20) {
-            let values = try Self.values(cluster.members[0])
-            let (total, used) = (values["etcd_mvcc_db_total_size_in_bytes"] ?? 0, values["etcd_mvcc_db_total_size_in_use_in_bytes"] ?? 0)
-            return used >= 5_000_000 && total >= used && values["etcd_server_quota_backend_bytes"] == 50_000_000
-        })
+        #expect(
+            try eventually(within: 20) {
+                let values = try Self.values(cluster.members[0])
+                let (total, used) = (
+                    values["etcd_mvcc_db_total_size_in_bytes"] ?? 0, values["etcd_mvcc_db_total_size_in_use_in_bytes"] ?? 0
+                )
+                return used >= 5_000_000 && total >= used && values["etcd_server_quota_backend_bytes"] == 50_000_000
+            })
     }
 
     @Test("v3 calls are counted by method and code, as etcd's dashboards expect")
@@ -98,7 +111,9 @@ struct MetricsTests {
         let watch = "grpc_method=\"Watch\",grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"}"
         func watches(_ member: LocalCluster.Member) throws -> [Double?] {
             let values = try Self.values(member)
-            return [values["grpc_server_started_total{" + watch], values["grpc_server_handled_total{grpc_code=\"Canceled\"," + watch]]
+            return [
+                values["grpc_server_started_total{" + watch], values["grpc_server_handled_total{grpc_code=\"Canceled\"," + watch],
+            ]
         }
         let socket = try Socket(connectingTo: cluster.members[0].port)
         let body = #"{"create_request":{"key":"aw=="}}"#

@@ -15,10 +15,14 @@ struct OperationTests {
             var address = sockaddr_un()
             address.sun_family = sa_family_t(AF_UNIX)
             let bytes = Array(path.utf8)
-            guard bytes.count < MemoryLayout.size(ofValue: address.sun_path) else { throw Failure("\(path) is too long for a socket") }
+            guard bytes.count < MemoryLayout.size(ofValue: address.sun_path) else {
+                throw Failure("\(path) is too long for a socket")
+            }
             withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: bytes) }
             let isBound = withUnsafePointer(to: &address) {
-                $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { Glibc.bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size)) == 0 }
+                $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                    Glibc.bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size)) == 0
+                }
             }
             guard isBound else { throw Failure("cannot bind \(path)") }
         }
@@ -87,7 +91,9 @@ struct OperationTests {
             let server = try Server(testDir(name), flags: flags)
             #expect(try server.stop() == .signal(SIGTERM))
             var lines: [LogLine] = []
-            for line in server.log.split(separator: "\n") { lines.append(try JSONDecoder().decode(LogLine.self, from: Data(line.utf8))) }
+            for line in server.log.split(separator: "\n") {
+                lines.append(try JSONDecoder().decode(LogLine.self, from: Data(line.utf8)))
+            }
             let ready = try #require(lines.first { $0.msg == "ready to serve client requests" })
             #expect(ready.level == "info" && ready.logger == "embed")
             #expect(ready.ts.wholeMatch(of: /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z/) != nil)
@@ -106,7 +112,8 @@ struct OperationTests {
         for file in files { #expect(eventually { log(file) == server.log }, "\(log(file))") }
         try FileManager.default.moveItem(atPath: files[1], toPath: files[1] + ".1")
         server.child.send(SIGHUP)
-        #expect(eventually { log(files[1]).contains("received hangup signal") || log(files[0]).contains("received hangup signal") })
+        #expect(
+            eventually { log(files[1]).contains("received hangup signal") || log(files[0]).contains("received hangup signal") })
         #expect(try server.stop() == .signal(SIGTERM))
         #expect(log(files[0]) == server.log && server.log.contains("received terminated signal"))
         #expect(log(files[1] + ".1") + log(files[1]) == server.log && log(files[1]).contains("received terminated signal"))
@@ -116,8 +123,10 @@ struct OperationTests {
     func sighupReloadsLogLevelAndReopensLogFile() throws {
         let testDir = try TestDirectory()
         let file = testDir("log.txt")
-        let port = try Ports.free(), peer = try Ports.free()
-        let url = "http://127.0.0.1:\(port)", peerURL = "http://127.0.0.1:\(peer)"
+        let port = try Ports.free()
+        let peer = try Ports.free()
+        let url = "http://127.0.0.1:\(port)"
+        let peerURL = "http://127.0.0.1:\(peer)"
         func configure(_ level: String) throws {
             let text = """
                 log-level: \(level)
@@ -162,17 +171,23 @@ struct OperationTests {
         #expect(server.text == "")
     }
 
-    @Test("As PID 1 of a container, the server exits with 0 on SIGTERM", .enabled(if: geteuid() == 0 && Program.isInstalled("unshare"), "needs root and unshare"))
+    @Test(
+        "As PID 1 of a container, the server exits with 0 on SIGTERM",
+        .enabled(if: geteuid() == 0 && Program.isInstalled("unshare"), "needs root and unshare"))
     func serverAsPID1ExitsWithZeroOnSIGTERM() throws {
         let testDir = try TestDirectory()
         guard try Run("unshare", ["--pid", "--fork", "true"]).succeeded else { return }
-        let port = try Ports.free(), peer = try Ports.free()
-        let url = "http://127.0.0.1:\(port)", peerURL = "http://127.0.0.1:\(peer)"
+        let port = try Ports.free()
+        let peer = try Ports.free()
+        let url = "http://127.0.0.1:\(port)"
+        let peerURL = "http://127.0.0.1:\(peer)"
         let outer = try Child(
             "unshare",
-            ["--pid", "--fork", "--kill-child", Program.server, "--data-dir", testDir("data"), "--listen-client-urls", url,
-             "--advertise-client-urls", url, "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
-             "--initial-cluster", "default=\(peerURL)"], output: testDir("log"))
+            [
+                "--pid", "--fork", "--kill-child", Program.server, "--data-dir", testDir("data"), "--listen-client-urls", url,
+                "--advertise-client-urls", url, "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
+                "--initial-cluster", "default=\(peerURL)",
+            ], output: testDir("log"))
         guard eventually(within: Server.startSeconds, { outer.text.contains("ready to serve client requests") }) else {
             throw Failure("the server did not start: \(outer.text)")
         }

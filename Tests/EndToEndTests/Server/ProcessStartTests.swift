@@ -41,7 +41,8 @@ struct ProcessStartTests {
         let url = "http://127.0.0.1:\(try Ports.free())"
         let peer = "http://127.0.0.1:\(try Ports.free())"
         let flags = [
-            "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peer,
+            "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls",
+            peer,
             "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=\(peer)", "--log-level", "debug",
         ]
         let child = try Child(
@@ -51,7 +52,8 @@ struct ProcessStartTests {
         #expect(eventually(within: Server.startSeconds) { (try? client.put("/a", "1"))?.isSuccess == true })
         #expect(try Files.read(testDir("data/member/lock")) == Array("\(child.pid)\n".utf8))
         for descriptor in 0...2 {
-            #expect(try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(child.pid)/fd/\(descriptor)") == "/dev/null")
+            #expect(
+                try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(child.pid)/fd/\(descriptor)") == "/dev/null")
         }
         child.send(SIGTERM)
         #expect(child.wait(seconds: 20) == .signal(SIGTERM))
@@ -71,9 +73,13 @@ struct ProcessStartTests {
     func equivalentPeerURLIsRejectedAsDuplicate() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
-        for url in ["http://[::ffff:127.0.0.1]:\(server.peerPort)", "http://127.1:\(server.peerPort)", "http://127.0.0.1:0\(server.peerPort)"] {
+        for url in [
+            "http://[::ffff:127.0.0.1]:\(server.peerPort)", "http://127.1:\(server.peerPort)",
+            "http://127.0.0.1:0\(server.peerPort)",
+        ] {
             let response = try server.client().request("POST", "/v2/members", json: "{\"peerURLs\":[\"\(url)\"]}")
-            #expect(response.status == 409 && response.text.contains("peerURL exists"), "\(url): \(response.status) \(response.text)")
+            #expect(
+                response.status == 409 && response.text.contains("peerURL exists"), "\(url): \(response.status) \(response.text)")
         }
     }
 }

@@ -12,7 +12,9 @@ struct ProxyTests {
     }
 
     /// Starts a proxy for the cluster and waits until it has found the endpoints.
-    private func proxy(_ cluster: LocalCluster, in testDir: TestDirectory, mode: String = "on", flags: [String] = []) throws -> ManualMember {
+    private func proxy(_ cluster: LocalCluster, in testDir: TestDirectory, mode: String = "on", flags: [String] = []) throws
+        -> ManualMember
+    {
         let proxy = try ManualMember("proxy", in: testDir)
         let members = cluster.members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
         try proxy.spawn(bootstrapFlags: ["--proxy", mode, "--initial-cluster", members] + flags)
@@ -40,8 +42,10 @@ struct ProxyTests {
         let index = try proxied.get("/dir").index
         #expect(try eventually { try direct.get("/dir").index >= index })
         for (verb, target) in [
-            ("GET", "/v2/keys/dir?recursive=true&sorted=true"), ("GET", "/v2/keys/none"), ("HEAD", "/v2/keys/dir/a"), ("GET", "/v2/members"),
-            ("GET", "/version"), ("GET", "/nowhere"), ("GET", "/v2/keys/../x"), ("PATCH", "/v2/keys/dir"), ("DELETE", "/v2/members/zz"),
+            ("GET", "/v2/keys/dir?recursive=true&sorted=true"), ("GET", "/v2/keys/none"), ("HEAD", "/v2/keys/dir/a"),
+            ("GET", "/v2/members"),
+            ("GET", "/version"), ("GET", "/nowhere"), ("GET", "/v2/keys/../x"), ("PATCH", "/v2/keys/dir"),
+            ("DELETE", "/v2/members/zz"),
             ("GET", "/v2/keys/dir/a?quorum=true"), ("GET", "/health"), ("GET", "/v2/machines"), ("HEAD", "/v2/machines"),
         ] {
             let (one, other) = (try direct.request(verb, target), try proxied.request(verb, target))
@@ -85,7 +89,9 @@ struct ProxyTests {
         #expect(try once.nextEvent() == nil)
         // When the client disconnects, the member's watcher is removed too.
         func watchers() throws -> String? {
-            try writer.request("GET", "/metrics").text.split(separator: "\n").first { $0.hasPrefix("etcd_debugging_store_watchers ") }.map(String.init)
+            try writer.request("GET", "/metrics").text.split(separator: "\n").first {
+                $0.hasPrefix("etcd_debugging_store_watchers ")
+            }.map(String.init)
         }
         stream.close()
         #expect(try eventually { try watchers() == "etcd_debugging_store_watchers 0" })
@@ -135,9 +141,12 @@ struct ProxyTests {
         let expectedBody = /\{"message":"httpproxy: unable to get response from [123] endpoint\(s\)"\}/
         #expect(gone.status == 502 && gone.text.wholeMatch(of: expectedBody) != nil, "\(gone.text)")
         let none = try client.put("/a", "2")
-        #expect(none.status == 503 && none.text == #"{"message":"httpproxy: zero endpoints currently available"}"#, "\(none.text)")
+        #expect(
+            none.status == 503 && none.text == #"{"message":"httpproxy: zero endpoints currently available"}"#, "\(none.text)")
         #expect(proxy.log.contains("zero endpoints currently available"))
-        #expect(try client.request("GET", "/metrics").text.contains("etcd_proxy_dropped_total{method=\"PUT\",proxying_error=\"zero_endpoints\"} 1"))
+        #expect(
+            try client.request("GET", "/metrics").text.contains(
+                "etcd_proxy_dropped_total{method=\"PUT\",proxying_error=\"zero_endpoints\"} 1"))
         for member in cluster.members { try member.spawn() }
         for member in cluster.members { try member.awaitReady() }
         #expect(try eventually(within: 20) { try client.put("/a", "3").isSuccess })
@@ -151,7 +160,9 @@ struct ProxyTests {
         proxy.kill()
         try proxy.spawn(bootstrapFlags: ["--initial-cluster", "x=http://127.0.0.1:1"])
         try proxy.awaitLog("endpoints found")
-        #expect(proxy.log.contains("proxy: using peer urls [\(cluster.members.map(\.peerURL).sorted().joined(separator: " "))] from cluster file"))
+        #expect(
+            proxy.log.contains(
+                "proxy: using peer urls [\(cluster.members.map(\.peerURL).sorted().joined(separator: " "))] from cluster file"))
         #expect(try proxy.client().get("/a").isSuccess)
         proxy.kill()
         try Files.write(Array("{\"PeerURLs\":".utf8), to: proxy.directory + "/proxy/cluster")
@@ -197,7 +208,9 @@ struct ProxyTests {
         #expect(!proxy.log.contains("marked endpoint"), "\(proxy.log)")
     }
 
-    @Test("With self-signed certificates, the proxy uses TLS on both sides", .enabled(if: Program.isInstalled("curl"), "needs curl"))
+    @Test(
+        "With self-signed certificates, the proxy uses TLS on both sides", .enabled(if: Program.isInstalled("curl"), "needs curl")
+    )
     func proxyWorksWithAutoTLS() throws {
         let testDir = try TestDirectory()
         let member = try EncryptedMember("a", in: testDir, flags: ["--auto-tls", "--peer-auto-tls"])
@@ -278,7 +291,9 @@ struct ProxyTests {
         try Files.write(Array("value=\(long)".utf8), to: testDir("long"))
         #expect(try proxy.curl("/v2/keys/long", ["-XPUT", "-d", "@" + testDir("long")]).succeeded)
         #expect(try proxy.curl("/v2/keys/long").text.contains(long))
-        for number in 0..<10 { #expect(try proxy.curl("/v2/keys/k", ["-XPUT", "-d", "value=\(number)"]).text.contains("\"\(number)\"")) }
+        for number in 0..<10 {
+            #expect(try proxy.curl("/v2/keys/k", ["-XPUT", "-d", "value=\(number)"]).text.contains("\"\(number)\""))
+        }
         #expect(try proxy.curl("/v2/keys/k?wait=true&waitIndex=1").text.contains("\"action\""))
         #expect(try !proxy.curl("/v2/keys/k", as: nil).succeeded)
 
@@ -286,7 +301,10 @@ struct ProxyTests {
         let (port, output) = (try Ports.free(), testDir("clear.log"))
         let clear = try Child(
             Program.server,
-            ["--proxy", "on", "--data-dir", testDir("clear"), "--initial-cluster", member.initialCluster, "--listen-client-urls", "http://127.0.0.1:\(port)"]
+            [
+                "--proxy", "on", "--data-dir", testDir("clear"), "--initial-cluster", member.initialCluster,
+                "--listen-client-urls", "http://127.0.0.1:\(port)",
+            ]
                 + member.tlsFlags("peer-"), output: output)
         guard eventually(within: 20, { clear.text.contains("endpoints found") }) else { throw Failure(clear.text) }
         #expect(try HTTPClient(port: port).get("/k").decodeBody().node?.value == "9")

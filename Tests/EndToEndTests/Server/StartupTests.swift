@@ -32,12 +32,17 @@ struct StartupTests {
         #expect(try Files.read(server.directory + "/member/lock").isEmpty)
 
         // Bootstrap flags are ignored on a restart. Other flags take effect.
-        try server.restart(moreFlags: ["--name", "renamed", "--initial-cluster-token", "other", "--initial-cluster", "renamed=http://127.0.0.1:1"])
-        expect(server, logged: [
-            "already initialized as member before", "etcdserver: restarting member", "set the cluster version to 3.5 from store",
-            "enabled capabilities for version 3.5", "published {Name:renamed",
-            "ready to serve client requests",
+        try server.restart(moreFlags: [
+            "--name", "renamed", "--initial-cluster-token", "other", "--initial-cluster", "renamed=http://127.0.0.1:1",
         ])
+        expect(
+            server,
+            logged: [
+                "already initialized as member before", "etcdserver: restarting member",
+                "set the cluster version to 3.5 from store",
+                "enabled capabilities for version 3.5", "published {Name:renamed",
+                "ready to serve client requests",
+            ])
         #expect(try server.client().get("/a").decodeBody().node?.value == "1")
         #expect(try server.client().request("GET", "/v2/members").text.contains("\"name\":\"renamed\""))
         server.child.send(SIGINT)
@@ -57,7 +62,9 @@ struct StartupTests {
             return nil
         }
         _ = eventually(within: 5) { missing() == nil }
-        if let line = missing() { Issue.record("\(line): missing, or out of order, in\n\(server.messages.joined(separator: "\n"))") }
+        if let line = missing() {
+            Issue.record("\(line): missing, or out of order, in\n\(server.messages.joined(separator: "\n"))")
+        }
     }
 
     @Test("A shutdown under load responds to or disconnects every client, and loses no write")
@@ -104,7 +111,8 @@ struct StartupTests {
     func etcdDirectoryIsRejectedUnchanged() throws {
         let testDir = try TestDirectory()
         for subdirectory in ["snap", "wal"] {
-            try FileManager.default.createDirectory(atPath: testDir("etcd/member/\(subdirectory)"), withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(
+                atPath: testDir("etcd/member/\(subdirectory)"), withIntermediateDirectories: true)
         }
         let message = try startupError(testDir("etcd"))
         #expect(message.contains("holds files of etcd (member/wal, member/snap)") && message.contains("--data-dir"), "\(message)")
@@ -149,19 +157,25 @@ struct StartupTests {
     func missingStateDatabaseIsRebuiltButMissingLogIsFatal() throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
-        for name in Files.names(directory + "/member") where name.hasPrefix("tree.db") { Files.remove(directory + "/member/" + name) }
+        for name in Files.names(directory + "/member") where name.hasPrefix("tree.db") {
+            Files.remove(directory + "/member/" + name)
+        }
         let server = try Server(directory)
         try ledger.expectNoViolations(on: server)
         #expect(eventually { server.log.contains("tree.db was missing; rebuilding it from the log") })
         try server.stop()
-        for name in Files.names(directory + "/member") where name.hasPrefix("log.db") { Files.remove(directory + "/member/" + name) }
+        for name in Files.names(directory + "/member") where name.hasPrefix("log.db") {
+            Files.remove(directory + "/member/" + name)
+        }
         let message = try startupError(directory)
         #expect(message.contains("log.db") && message.contains("restore a backup"), "\(message)")
     }
 
     @Test("A new data directory is accessible only to its owner, and an existing one keeps its permissions with a warning")
     func newDirectoryIsPrivateAndExistingModeIsKept() throws {
-        func mode(_ path: String) throws -> Int? { try FileManager.default.attributesOfItem(atPath: path)[.posixPermissions] as? Int }
+        func mode(_ path: String) throws -> Int? {
+            try FileManager.default.attributesOfItem(atPath: path)[.posixPermissions] as? Int
+        }
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         #expect(try mode(server.directory) == 0o700 && mode(server.directory + "/member") == 0o700)
@@ -170,6 +184,10 @@ struct StartupTests {
         chmod(server.directory, 0o750)
         try server.restart()
         #expect(try mode(server.directory) == 0o750 && mode(server.directory + "/member") == 0o700)
-        #expect(eventually { server.log.contains("check file permission: directory \"\(server.directory)\" exist, but the permission is \"drwxr-x---\"") })
+        #expect(
+            eventually {
+                server.log.contains(
+                    "check file permission: directory \"\(server.directory)\" exist, but the permission is \"drwxr-x---\"")
+            })
     }
 }

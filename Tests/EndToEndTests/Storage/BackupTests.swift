@@ -29,7 +29,8 @@ struct BackupTests {
             }
         }
         for number in 1...3 {
-            let run = try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("hot\(number)"), "--json")
+            let run = try Program.etcliteutl(
+                "backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("hot\(number)"), "--json")
             #expect(run.succeeded, "\(run.text)")
             let index = try client.put("/index", "\(number)").index
             let report = try JSONDecoder().decode(BackupReport.self, from: Data(run.text.utf8))
@@ -51,16 +52,20 @@ struct BackupTests {
             let response = try restored.client().put("/new", "1")
             #expect(response.index > before.highestIndex)
             #expect(response.headers["x-etcd-cluster-id"] != cluster)
-            #expect(try restored.client().request("GET", "/v2/members").text != server.client().request("GET", "/v2/members").text)
+            #expect(
+                try restored.client().request("GET", "/v2/members").text != server.client().request("GET", "/v2/members").text)
             // A watcher of the old cluster gets error 401, "event index cleared".
-            let cleared = try restored.client().request("GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(before.highestIndex)")
+            let cleared = try restored.client().request(
+                "GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(before.highestIndex)")
             #expect(try cleared.decodeBody().errorCode == 401, "\(cleared.text)")
             restored.kill()
             let check = try Program.etcliteutl("check", testDir(file + ".etcd"))
             #expect(check.succeeded, "\(check.text)")
         }
         if Program.isInstalled("sqlite3") {
-            let shell = try Program.sqlite3(testDir("hot1"), "select keys_index >= \(before.highestIndex), length(state_hash) from backup; select count(*) > 0 from keys")
+            let shell = try Program.sqlite3(
+                testDir("hot1"),
+                "select keys_index >= \(before.highestIndex), length(state_hash) from backup; select count(*) > 0 from keys")
             #expect(shell.text == "1|32\n1\n", "\(shell.text)")
         }
     }
@@ -69,14 +74,16 @@ struct BackupTests {
         let keysIndex: UInt64
     }
 
-    @Test("A backup of a killed server's directory includes entries that were only in its log, and leaves the directory unchanged")
+    @Test(
+        "A backup of a killed server's directory includes entries that were only in its log, and leaves the directory unchanged")
     func coldBackupIncludesUnappliedEntriesAndLeavesSourceUnchanged() throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
         let before = try Sample.fingerprint(directory)
         #expect(try Program.etcliteutl("backup", directory, testDir("cold")).succeeded)
         #expect(try Sample.fingerprint(directory) == before)
-        #expect(try Program.etcliteutl("restore", testDir("cold"), "--data-dir", testDir("new"), "--bump-index", "1000").succeeded)
+        #expect(
+            try Program.etcliteutl("restore", testDir("cold"), "--data-dir", testDir("new"), "--bump-index", "1000").succeeded)
         let server = try Server(testDir("new"))
         try ledger.expectNoViolations(on: server)
         #expect(try server.client().put("/new", "1").index > ledger.highestIndex + 1000)
@@ -100,7 +107,8 @@ struct BackupTests {
         #expect(eventually { (try? one.files().index) == (try? cluster.leader().files().index) })
         let (before, index) = try one.files()
         let http = try Run(
-            Program.client, ["--endpoints", "http://127.0.0.1:\(one.port)", "backup", "--backup-dir", testDir("new/over/http"), "--with-v3"])
+            Program.client,
+            ["--endpoints", "http://127.0.0.1:\(one.port)", "backup", "--backup-dir", testDir("new/over/http"), "--with-v3"])
         #expect(http.succeeded, "\(http.text)")
         let ids = try one.client().request("GET", "/v2/members").text
         let clusterID = try one.client().get("/").headers["x-etcd-cluster-id"]
@@ -148,12 +156,16 @@ struct BackupTests {
         let all = new.members.map { "\($0.name)=\($0.peerURL)" }
         func restore(_ member: LocalCluster.Member, _ cluster: [String]) throws -> Run {
             try ctl(
-                "snapshot", "restore", testDir("backup.db"), "--name", member.name, "--initial-cluster", cluster.joined(separator: ","),
-                "--initial-advertise-peer-urls", member.peerURL, "--data-dir", member.directory, "--bump-revision", "1000", "--mark-compacted")
+                "snapshot", "restore", testDir("backup.db"), "--name", member.name, "--initial-cluster",
+                cluster.joined(separator: ","),
+                "--initial-advertise-peer-urls", member.peerURL, "--data-dir", member.directory, "--bump-revision", "1000",
+                "--mark-compacted")
         }
         for (cluster, expectedError) in [
-            (Array(all.dropFirst()), "couldn't find local name"), (all + ["d=10.0.0.1:2380"], "error setting up initial cluster"), (all + ["d=http://10.0.0.1"], "does not have the form"),
-            (all + ["d=\(new.members[0].peerURL)"], "has duplicate url"), (["a=http://10.0.0.1:2380"], "--initial-advertise-peer-urls"),
+            (Array(all.dropFirst()), "couldn't find local name"), (all + ["d=10.0.0.1:2380"], "error setting up initial cluster"),
+            (all + ["d=http://10.0.0.1"], "does not have the form"),
+            (all + ["d=\(new.members[0].peerURL)"], "has duplicate url"),
+            (["a=http://10.0.0.1:2380"], "--initial-advertise-peer-urls"),
         ] {
             let run = try restore(new.members[0], cluster)
             #expect(!run.succeeded && run.text.contains(expectedError) && !Files.exists(new.members[0].directory), "\(run.text)")
@@ -180,8 +192,12 @@ struct BackupTests {
         func ctl(_ words: [String], _ environment: [String: String] = [:]) throws -> Run {
             try Run(Program.client, ["--endpoints", url] + words, environment: environment)
         }
-        for words in [["user", "add", "root:secret"], ["user", "add", "alice:pw"], ["auth", "enable"]] { #expect(try ctl(words).succeeded) }
-        for (words, environment) in [([], [:]), (["-u", "alice:pw"], [:]), ([], ["ETCDCTL_USERNAME": "root:wrong"])] as [([String], [String: String])] {
+        for words in [["user", "add", "root:secret"], ["user", "add", "alice:pw"], ["auth", "enable"]] {
+            #expect(try ctl(words).succeeded)
+        }
+        for (words, environment) in [([], [:]), (["-u", "alice:pw"], [:]), ([], ["ETCDCTL_USERNAME": "root:wrong"])]
+            as [([String], [String: String])]
+        {
             let run = try ctl(words + ["backup", "--backup-dir", testDir("no")], environment)
             #expect(run.termination == .exit(1) && run.text.contains("401"), "\(run.text)")
         }
@@ -191,7 +207,9 @@ struct BackupTests {
         server.kill()
         // The backup includes users and roles.
         let restored = try Server(testDir("two"))
-        #expect(try Run(Program.client, ["--endpoints", "http://127.0.0.1:\(restored.port)", "-u", "root:secret", "user", "list"]).text == "alice\nroot\n")
+        #expect(
+            try Run(Program.client, ["--endpoints", "http://127.0.0.1:\(restored.port)", "-u", "root:secret", "user", "list"])
+                .text == "alice\nroot\n")
     }
 
     @Test("Each concurrent backup request gets a complete backup or a 503, and only one copy is on disk at a time")
@@ -213,7 +231,9 @@ struct BackupTests {
         let responses = try requests.awaitResponses(within: 60).map(\.1)
         let complete = responses.filter { $0.status == 200 }
         #expect(complete.count >= 5 && complete.count + responses.count { $0.status == 503 } == 12, "\(responses.map(\.status))")
-        for response in complete { #expect(response.headers["content-length"] == "\(response.body.count)" && response.body.count > 6_000_000) }
+        for response in complete {
+            #expect(response.headers["content-length"] == "\(response.body.count)" && response.body.count > 6_000_000)
+        }
         #expect(maxConcurrent == 1)
         #expect(try client.request("GET", "/etclite/backup").status == 200)
         #expect(eventually { Files.names(transfer).isEmpty })

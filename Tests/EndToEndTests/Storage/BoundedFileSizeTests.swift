@@ -13,7 +13,8 @@ struct BoundedFileSizeTests {
         let (directory, ledger) = try Sample.long().copy(to: testDir("data"))
         let server = try Server(directory, flags: ["--snapshot-count", "500"])
         let start = ledger.highestIndex
-        let load = Load(on: server.port, ledger, .init(writers: 12, keysPerWriter: 30, maxValueBytes: 1500, postEvery: 0, round: 1))
+        let load = Load(
+            on: server.port, ledger, .init(writers: 12, keysPerWriter: 30, maxValueBytes: 1500, postEvery: 0, round: 1))
         let (log, tree) = (directory + "/member/log.db", directory + "/member/tree.db")
         var largest = (log: 0, tree: 0)
         var reads = 0
@@ -21,7 +22,9 @@ struct BoundedFileSizeTests {
         while monotonicSeconds < end {
             // Each shell holds a read transaction for a while.
             for (file, table) in [(log, "log"), (tree, "nodes")] {
-                let run = try Program.sqlite3(file, "begin; select count(*) from \(table); select count(*) from \(table), (select 1 union select 2); commit")
+                let run = try Program.sqlite3(
+                    file, "begin; select count(*) from \(table); select count(*) from \(table), (select 1 union select 2); commit"
+                )
                 #expect(run.succeeded, "\(run.text)")
                 reads += 1
             }
@@ -33,10 +36,11 @@ struct BoundedFileSizeTests {
         #expect(written > 1500, "too few writes for a meaningful result: \(written)")
         let rows = try Program.sqlite3(log, "select count(*) from log").text.trimmingCharacters(in: .whitespacesAndNewlines)
         #expect((Int(rows) ?? .max) <= Self.retainedEntries + 500 + written, "\(rows) rows")
-        #expect(try eventually(within: 20) {
-            let first = try Program.sqlite3(log, "select max(\"index\") - min(\"index\") from log").text
-            return Int(first.trimmingCharacters(in: .whitespacesAndNewlines)) ?? .max <= Self.retainedEntries + 600
-        }, "the log was not compacted")
+        #expect(
+            try eventually(within: 20) {
+                let first = try Program.sqlite3(log, "select max(\"index\") - min(\"index\") from log").text
+                return Int(first.trimmingCharacters(in: .whitespacesAndNewlines)) ?? .max <= Self.retainedEntries + 600
+            }, "the log was not compacted")
         #expect(eventually { server.log.contains("cutting the log up to index") })
         // The WAL is preallocated to 16 MB. Readers can make it grow until the server starts waiting for them.
         #expect(largest.log < 80 << 20, "log.db-wal reached \(largest.log) bytes")

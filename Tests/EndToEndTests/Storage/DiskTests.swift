@@ -26,13 +26,16 @@ struct DiskTests {
             #expect(try eventually { try server.client().put("/full", "1").status == 500 })
             let rejection = try server.client().put("/full", "1").decodeBody()
             #expect(rejection.errorCode == 300)
-            #expect(rejection.cause == "etcdserver: no space left on the disk of this member; writes are rejected until space is freed")
+            #expect(
+                rejection.cause
+                    == "etcdserver: no space left on the disk of this member; writes are rejected until space is freed")
             #expect(try server.client().get("/before").decodeBody().node?.value == "1")
             #expect(try server.client().get("/before", "quorum=true").decodeBody().node?.value == "1")
             #expect(try server.client().get("/load", "recursive=true").isSuccess)
             #expect(try server.client().request("GET", "/version").status == 200)
             let health = try server.client().request("GET", "/health")
-            #expect(health.status == 503 && health.text == "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n", "\(health.text)")
+            #expect(
+                health.status == 503 && health.text == "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n", "\(health.text)")
             #expect(try server.client().request("GET", "/health?exclude=NOSPACE").status == 200)
             try load.stop()
 
@@ -41,7 +44,8 @@ struct DiskTests {
             #expect(try eventually { try server.client().request("GET", "/health").status == 200 })
             try ledger.expectNoViolations(on: server)
         }
-        #expect(ledger.rejections.keys.allSatisfy { $0.contains("no space left on the disk of this member") }, "\(ledger.rejections)")
+        #expect(
+            ledger.rejections.keys.allSatisfy { $0.contains("no space left on the disk of this member") }, "\(ledger.rejections)")
         #expect(server.child.termination == nil && server.child.pid == pid)
         #expect(eventually { server.log.contains("no space left on the device: writes are refused") })
 
@@ -85,7 +89,8 @@ struct DiskTests {
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
         // Only a checkpoint writes to the main database file.
         let disk = try FillingDisk(at: "log.db", after: 1, in: testDir)
-        let server = try Server(directory, environment: disk.environment.merging(["ETCLITE_LOG_CHECKPOINT_BYTES": "\(4 << 20)"]) { $1 })
+        let server = try Server(
+            directory, environment: disk.environment.merging(["ETCLITE_LOG_CHECKPOINT_BYTES": "\(4 << 20)"]) { $1 })
         try disk.expectRecovery(of: server, ledger, isKilled: isKilled)
     }
 
@@ -134,7 +139,8 @@ struct DiskTests {
     @Test(
         "A failed fsync is never retried: no further write is acknowledged, and the process exits with the reason",
         arguments: [
-            ("/log.db-wal", EIO), ("/log.db", EIO), ("/tree.db", EIO), ("/tree.db-wal", EIO), ("/log.db-wal", ENOSPC), ("/log.db", ENOSPC),
+            ("/log.db-wal", EIO), ("/log.db", EIO), ("/tree.db", EIO), ("/tree.db-wal", EIO), ("/log.db-wal", ENOSPC),
+            ("/log.db", ENOSPC),
             ("/tree.db", EDQUOT),
         ])
     func failedFsyncIsFatalAndNeverRetried(file: String, code: Int32) throws {
@@ -165,7 +171,9 @@ struct DiskTests {
         try load.stop()
         #expect(termination == .exit(1))
         let reason = server.messages.last ?? ""
-        #expect(reason.contains("/member" + file.prefix { $0 != "-" }) && reason.contains("the disk has failed to store"), "\(reason)")
+        #expect(
+            reason.contains("/member" + file.prefix { $0 != "-" }) && reason.contains("the disk has failed to store"), "\(reason)"
+        )
         if file == "/log.db-wal" {
             #expect(ledger.lastAcknowledgedAt < failed + 0.25, "a write was acknowledged after the failure")
         }

@@ -15,9 +15,12 @@ private final class OpenReader {
         self.output = output
         // Open for reading and writing, so that `open` does not block waiting for the other end.
         input = open(fifo, O_RDWR | O_CLOEXEC)
-        child = try Child("/bin/sh", ["-c", "exec sqlite3 -batch -init /dev/null \"$0\" < \"$1\"", database, fifo], output: output)
+        child = try Child(
+            "/bin/sh", ["-c", "exec sqlite3 -batch -init /dev/null \"$0\" < \"$1\"", database, fifo], output: output)
         try send("begin; \(query)")
-        guard eventually(within: 20, { !outputLines.isEmpty }) else { throw Failure("the shell did not run the query: \(child.text)") }
+        guard eventually(within: 20, { !outputLines.isEmpty }) else {
+            throw Failure("the shell did not run the query: \(child.text)")
+        }
     }
 
     deinit { close(input) }
@@ -44,7 +47,10 @@ struct ExternalReaderTests {
         var testDescription: String { name }
     }
 
-    static let targets = [ReadTarget(name: "log.db", query: "select count(*) from log;"), ReadTarget(name: "tree.db", query: "select count(*) from nodes;")]
+    static let targets = [
+        ReadTarget(name: "log.db", query: "select count(*) from log;"),
+        ReadTarget(name: "tree.db", query: "select count(*) from nodes;"),
+    ]
 
     private static let limits = [
         "ETCLITE_READER_WARNING_BYTES": "\(8 << 20)", "ETCLITE_LOG_CHECKPOINT_BYTES": "\(4 << 20)",
@@ -93,7 +99,9 @@ struct ExternalReaderTests {
     @Test("When a pinned WAL fills the disk, writes are rejected until the reader ends", arguments: targets)
     func pinnedWALFillsDiskUntilReaderEnds(target: ReadTarget) throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 48) else { return print("not tested: a reader on a small disk") }
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 48) else {
+            return print("not tested: a reader on a small disk")
+        }
         let server = try Server(disk.path + "/data", flags: ["--history-events", "10"])
         let reader = try OpenReader(server.directory + "/member/" + target.name, target.query, in: testDir)
         let ledger = Ledger()

@@ -46,8 +46,12 @@ struct FailpointTests {
             let text = try String(contentsOf: file, encoding: .utf8)
             for match in text.matches(of: /Failpoint\.pass\("([^"]*)"\)/) { found.insert(String(match.1)) }
         }
-        let offline = [Self.backupFailpoints, Self.restoreFailpoints, Self.replayFailpoints, Self.compactionFailpoints].flatMap { $0 }
-        let others = Self.clusterFailpoints + ForceNewClusterTests.failpoints + SpaceReclamationTests.failpoints + V3CompactionTests.failpoints
+        let offline = [Self.backupFailpoints, Self.restoreFailpoints, Self.replayFailpoints, Self.compactionFailpoints].flatMap {
+            $0
+        }
+        let others =
+            Self.clusterFailpoints + ForceNewClusterTests.failpoints + SpaceReclamationTests.failpoints
+            + V3CompactionTests.failpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
 
@@ -73,7 +77,9 @@ struct FailpointTests {
         try expectClean(server.directory)
     }
 
-    @Test("The files of a hot backup that was interrupted by a crash are removed at the next start", arguments: backupFailpoints.prefix(1))
+    @Test(
+        "The files of a hot backup that was interrupted by a crash are removed at the next start",
+        arguments: backupFailpoints.prefix(1))
     func crashDuringHotBackupLeavesNoFilesAfterRestart(name: String) throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
@@ -86,10 +92,14 @@ struct FailpointTests {
         #expect(try ledger.violations(on: server).isEmpty)
     }
 
-    @Test("A crash of etcliteutl leaves its input unchanged, and the next attempt succeeds", arguments: [
-        backupFailpoints.map { ($0, ["backup", "DIR", "NEW"]) }, restoreFailpoints.map { ($0, ["restore", "BACKUP", "--data-dir", "NEW"]) },
-        replayFailpoints.map { ($0, ["replay", "DIR", "--into", "NEW"]) }, compactionFailpoints.map { ($0, ["compact", "DIR", "--into", "NEW"]) },
-    ].flatMap { $0 })
+    @Test(
+        "A crash of etcliteutl leaves its input unchanged, and the next attempt succeeds",
+        arguments: [
+            backupFailpoints.map { ($0, ["backup", "DIR", "NEW"]) },
+            restoreFailpoints.map { ($0, ["restore", "BACKUP", "--data-dir", "NEW"]) },
+            replayFailpoints.map { ($0, ["replay", "DIR", "--into", "NEW"]) },
+            compactionFailpoints.map { ($0, ["compact", "DIR", "--into", "NEW"]) },
+        ].flatMap { $0 })
     func toolCrashLeavesInputUnchangedAndRetrySucceeds(at name: String, _ command: [String]) throws {
         let testDir = try TestDirectory()
         let (directory, _) = try Sample.short().copy(to: testDir("data"))

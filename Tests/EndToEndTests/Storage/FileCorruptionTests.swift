@@ -30,7 +30,9 @@ struct FileCorruptionTests {
             return .served
         } catch {
             let termination = server.child.wait(seconds: 5)
-            #expect(termination == .exit(1), "\(context): \(termination.map { "\($0)" } ?? "still running, but \(error)"): \(server.log.suffix(400))")
+            #expect(
+                termination == .exit(1),
+                "\(context): \(termination.map { "\($0)" } ?? "still running, but \(error)"): \(server.log.suffix(400))")
             let message = server.messages.last ?? ""
             #expect(message.contains("/member/" + file.prefix(while: { $0 != "-" })), "\(context): \(message)")
             return .rejected(message)
@@ -75,8 +77,14 @@ struct FileCorruptionTests {
             }
         }
         // The contents of `tree.db-wal` can be rebuilt from the log, so corruption there need not be reported.
-        if file != "tree.db-wal" { #expect(found >= FileCorruptionTests.flipsPerFile / 4, "only \(found) flips were detected; the offsets may be missing the data") }
-        print("flipped bytes in \(file): of \(FileCorruptionTests.flipsPerFile), check detected \(found) and start-up \(rejected); the rest were harmless")
+        if file != "tree.db-wal" {
+            #expect(
+                found >= FileCorruptionTests.flipsPerFile / 4,
+                "only \(found) flips were detected; the offsets may be missing the data")
+        }
+        print(
+            "flipped bytes in \(file): of \(FileCorruptionTests.flipsPerFile), check detected \(found) and start-up \(rejected); the rest were harmless"
+        )
     }
 
     @Test("A changed member ID is detected")
@@ -84,7 +92,8 @@ struct FileCorruptionTests {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
         let path = directory + "/member/log.db"
-        let member = try Program.sqlite3(path, "select member_id from identity").text.trimmingCharacters(in: .whitespacesAndNewlines)
+        let member = try Program.sqlite3(path, "select member_id from identity").text.trimmingCharacters(
+            in: .whitespacesAndNewlines)
         let bytes = try Data(contentsOf: URL(fileURLWithPath: path))
         var start = bytes.startIndex
         var changed = 0
@@ -120,7 +129,10 @@ struct FileCorruptionTests {
         let (directory, ledger) = try Sample.short().copy(to: testDir("sound"))
         let server = try Server(directory)
         // Wait for the flush. The applied index in `tree.db` is what reveals that the log has lost the end of its WAL.
-        #expect(try eventually { try Program.sqlite3(directory + "/member/tree.db", "select applied_index from state").text == lastIndex(server) })
+        #expect(
+            try eventually {
+                try Program.sqlite3(directory + "/member/tree.db", "select applied_index from state").text == lastIndex(server)
+            })
         server.kill()
         let size = Files.size(directory + "/member/" + file)
         for percent in [0, 1, 2, 20, 40, 60, 80, 95] {
@@ -134,10 +146,13 @@ struct FileCorruptionTests {
         }
     }
 
-    @Test("A corrupt vote or term fails both start-up and the check, with the file, location and reason", arguments: [
-        ("vote = 'zz'", "table hard_state, vote"), ("vote = ''", "table hard_state, checksum"), ("vote = '1'", "table hard_state, checksum"),
-        ("term = term + 1", "table hard_state, checksum"),
-    ])
+    @Test(
+        "A corrupt vote or term fails both start-up and the check, with the file, location and reason",
+        arguments: [
+            ("vote = 'zz'", "table hard_state, vote"), ("vote = ''", "table hard_state, checksum"),
+            ("vote = '1'", "table hard_state, checksum"),
+            ("term = term + 1", "table hard_state, checksum"),
+        ])
     func corruptHardStateFailsStartAndCheck(sql: String, at location: String) throws {
         let testDir = try TestDirectory()
         let (directory, _) = try Sample.short().copy(to: testDir("data"))

@@ -50,7 +50,9 @@ struct FileSystemQuotaTests {
         ]
     }
 
-    @Test("An exceeded disk quota is treated as a full disk: writes are rejected until space is available", arguments: ["log.db-wal", "tree.db-wal"])
+    @Test(
+        "An exceeded disk quota is treated as a full disk: writes are rejected until space is available",
+        arguments: ["log.db-wal", "tree.db-wal"])
     func exceededQuotaIsTreatedAsFullDisk(file: String) throws {
         let testDir = try TestDirectory()
         guard let environment = try environment(file, EDQUOT, in: testDir) else { return }
@@ -59,7 +61,9 @@ struct FileSystemQuotaTests {
         try Files.write([], to: testDir("trigger"))
         #expect(try eventually { try server.client(timeoutSeconds: 3).put("/full", "1").status == 500 })
         let rejection = try server.client().put("/full", "1").decodeBody()
-        #expect(rejection.errorCode == 300 && rejection.cause?.contains("no space left on the disk of this member") == true, "\(rejection)")
+        #expect(
+            rejection.errorCode == 300 && rejection.cause?.contains("no space left on the disk of this member") == true,
+            "\(rejection)")
         #expect(try server.client().get("/before").decodeBody().node?.value == "1")
         Files.remove(testDir("trigger"))
         #expect(try eventually { try server.client().put("/room", "1").isSuccess })

@@ -10,7 +10,9 @@ struct OperatorInterferenceTests {
         "BEGIN IMMEDIATE", "VACUUM", "CREATE TABLE notes(a)", "PRAGMA wal_checkpoint(TRUNCATE)", "PRAGMA journal_mode=DELETE",
     ]
 
-    @Test("A shell that tries to write or vacuum gets a lock error, and the member keeps running", .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db", "tree.db"])
+    @Test(
+        "A shell that tries to write or vacuum gets a lock error, and the member keeps running",
+        .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db", "tree.db"])
     func shellCannotWriteWhileServerRuns(name: String) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -31,7 +33,9 @@ struct OperatorInterferenceTests {
         #expect(try Program.etcliteutl("check", server.directory).succeeded)
     }
 
-    @Test("At start-up, the member names a shell that holds a write transaction and waits for it", .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db"])
+    @Test(
+        "At start-up, the member names a shell that holds a write transaction and waits for it",
+        .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db"])
     func startupReportsAndWaitsForExternalWriteTransaction(name: String) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -39,12 +43,15 @@ struct OperatorInterferenceTests {
         #expect(try server.stop() == .signal(SIGTERM))
         let file = server.directory + "/member/" + name
         let shell = try Child(
-            "sqlite3", ["-batch", "-init", "/dev/null", file, "BEGIN IMMEDIATE", ".shell touch \(testDir("holds")); sleep 6"], output: testDir("shell"))
+            "sqlite3", ["-batch", "-init", "/dev/null", file, "BEGIN IMMEDIATE", ".shell touch \(testDir("holds")); sleep 6"],
+            output: testDir("shell"))
         #expect(eventually(within: 10) { Files.exists(testDir("holds")) }, "\(shell.text)")
         try server.respawn()
         let isNamed = eventually { server.log.contains(" has a write transaction open on \(file); end it") }
         #expect(isNamed, "\(server.log)")
-        if name == "log.db" { #expect(server.log.contains("process \(shell.pid) (sqlite3) has") && server.child.termination == nil, "\(server.log)") }
+        if name == "log.db" {
+            #expect(server.log.contains("process \(shell.pid) (sqlite3) has") && server.child.termination == nil, "\(server.log)")
+        }
         #expect(shell.wait(seconds: 20) == .exit(0))
         if server.child.termination != nil { try server.respawn() }
         try server.waitUntilReady()
@@ -53,7 +60,9 @@ struct OperatorInterferenceTests {
         #expect(try Program.etcliteutl("check", server.directory).succeeded)
     }
 
-    @Test("A running member reports that its files were removed, and acknowledges no write that would be lost", arguments: ["member", "member/log.db"])
+    @Test(
+        "A running member reports that its files were removed, and acknowledges no write that would be lost",
+        arguments: ["member", "member/log.db"])
     func removedFilesAreReportedAndWritesRejected(name: String) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))

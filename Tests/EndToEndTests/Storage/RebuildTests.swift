@@ -52,7 +52,9 @@ struct RebuildTests {
             #expect(replay.succeeded && replay.text.contains("match the source's state database"), "\(replay.text)")
             #expect(try rows(testDir(name)) == original)
         }
-        for name in Files.names(testDir("one/member")) where name.hasPrefix("tree.db") { Files.remove(testDir("one/member/\(name)")) }
+        for name in Files.names(testDir("one/member")) where name.hasPrefix("tree.db") {
+            Files.remove(testDir("one/member/\(name)"))
+        }
         let rebuilt = try Server(testDir("one"), port: server.port)
         try rebuilt.stop()
         // The member publishes its URLs again, which consumes an index, so compare only the nodes.
@@ -105,9 +107,13 @@ extension RebuildTests {
         func call(_ name: String, _ body: [String: Any]) throws {
             guard try client.call(name, body) != nil else { throw Failure("\(name) was rejected") }
         }
-        func pair(_ key: String, _ value: String) -> [String: String] { ["key": V3JSONClient.base64(key), "value": V3JSONClient.base64(value)] }
+        func pair(_ key: String, _ value: String) -> [String: String] {
+            ["key": V3JSONClient.base64(key), "value": V3JSONClient.base64(value)]
+        }
         try call("lease/grant", ["ID": "26", "TTL": "3600"])
-        for (key, value) in [("/k/short", "1"), ("/k/short", "2"), ("/k/long", Self.long), ("\u{1b}c", "reset")] { try call("kv/put", pair(key, value)) }
+        for (key, value) in [("/k/short", "1"), ("/k/short", "2"), ("/k/long", Self.long), ("\u{1b}c", "reset")] {
+            try call("kv/put", pair(key, value))
+        }
         try call("kv/txn", ["success": [["request_put": pair("/k/txn", "t")], ["request_put": pair("/k/gone", "g")]]])
         try call("kv/deleterange", ["key": V3JSONClient.base64("/k/gone")])
         try call("kv/compaction", ["revision": "4"])
@@ -131,7 +137,9 @@ extension RebuildTests {
 
         #expect(try toolOutput("status", testDir("data")).contains("5, and 1 leases"))
         let log = try toolOutput("log", testDir("data"))
-        for line in ["put /k/short 2", "put /k/long long", "txn /k/", "delete /k/gone", "compact 4", "grant 000000000000001a 3600"] {
+        for line in [
+            "put /k/short 2", "put /k/long long", "txn /k/", "delete /k/gone", "compact 4", "grant 000000000000001a 3600",
+        ] {
             #expect(log.contains(line), "\(line)")
         }
         _ = try toolOutput("replay", testDir("data"), "--into", testDir("replayed"))
@@ -156,7 +164,8 @@ extension RebuildTests {
         try writeV3Data(server)
         server.kill()
         _ = try toolOutput("backup", testDir("data"), testDir("backup.db"))
-        let leased = #"{"createRevision":8,"key":"/k/leased","lease":"000000000000001a","modRevision":8,"value":"l","version":1}"# + "\n"
+        let leased =
+            #"{"createRevision":8,"key":"/k/leased","lease":"000000000000001a","modRevision":8,"value":"l","version":1}"# + "\n"
         for source in [testDir("data"), testDir("backup.db")] {
             #expect(try toolOutput("ls", source, "--v3") == "X'1B63'\n/k/leased\n/k/long\n/k/short\n/k/txn\n")
             #expect(try toolOutput("ls", source, "--v3", "/k/le", "--json") == leased)

@@ -12,7 +12,8 @@ struct SQLiteShellTests {
 
     private func entries(_ directory: String) throws -> [String] {
         let run = try Program.sqlite3(
-            directory + "/member/log.db", "select \"index\", term, kind, operation, path, value, time, client from entries order by 1")
+            directory + "/member/log.db",
+            "select \"index\", term, kind, operation, path, value, time, client from entries order by 1")
         #expect(run.succeeded, "\(run.text)")
         return run.text.split(separator: "\n").map(String.init)
     }
@@ -27,7 +28,10 @@ struct SQLiteShellTests {
         // `tree.db` is flushed shortly after the log is written.
         #expect(try eventually { try keys(server.directory).contains(expected) })
         #expect(try keys(server.directory).contains("/a||1|\(index)|\(index)|"))
-        #expect(try eventually { try keys(server.directory).contains { $0.hasPrefix("/t|x|0|") && ($0.hasSuffix("|1000") || $0.hasSuffix("|999")) } })
+        #expect(
+            try eventually {
+                try keys(server.directory).contains { $0.hasPrefix("/t|x|0|") && ($0.hasSuffix("|1000") || $0.hasSuffix("|999")) }
+            })
         let year = Calendar(identifier: .gregorian).component(.year, from: Date())
         let entry = try entries(server.directory).first { $0.contains("|/a/b|") } ?? ""
         #expect(entry.contains("|keys|set|/a/b|hello|\(year)-") && entry.contains("|127.0.0.1:"), "\(entry)")

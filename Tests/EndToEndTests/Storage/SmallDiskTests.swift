@@ -23,7 +23,9 @@ struct SmallDiskTests {
         let testDir = try TestDirectory()
         var disks: [String: SmallDisk] = [:]
         for name in ["a", "b", "c"] {
-            guard let disk = try SmallDisk(testDir("disk-" + name), megabytes: 64) else { return print("not tested: small disks") }
+            guard let disk = try SmallDisk(testDir("disk-" + name), megabytes: 64) else {
+                return print("not tested: small disks")
+            }
             disks[name] = disk
         }
         let cluster = try LocalCluster(

@@ -56,7 +56,10 @@ struct SpaceReclamationTests {
         #expect(try client.put("/kept", "1").isSuccess)
         let value = String(repeating: "v", count: 1 << 16)
         for number in 0..<300 { #expect(try client.put("/burst/\(number)", value).isSuccess) }
-        #expect(eventually { Files.size(testDir("data") + "/member/tree.db") + Files.size(testDir("data") + "/member/tree.db-wal") > 18 << 20 })
+        #expect(
+            eventually {
+                Files.size(testDir("data") + "/member/tree.db") + Files.size(testDir("data") + "/member/tree.db-wal") > 18 << 20
+            })
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the events that refer to the values out of the history.
         for number in 0..<1000 { #expect(try client.put("/small", "\(number)").isSuccess) }

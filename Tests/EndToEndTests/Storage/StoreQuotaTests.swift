@@ -24,7 +24,8 @@ struct StoreQuotaTests {
         let alarms = try client.call("maintenance/alarm", ["action": "GET"])?["alarms"] as? [[String: Any]]
         #expect(alarms?.first?["alarm"] as? String == "NOSPACE")
         #expect(try server.client().put("/a", "1").text.contains("database space exceeded"))
-        let gone = try client.call("kv/deleterange", ["key": V3JSONClient.base64("/full/"), "range_end": V3JSONClient.base64("/full0")])
+        let gone = try client.call(
+            "kv/deleterange", ["key": V3JSONClient.base64("/full/"), "range_end": V3JSONClient.base64("/full0")])
         let revision = try #require(gone.flatMap(V3JSONClient.revision))
         #expect(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
         #expect(try eventually(within: 20) { try client.put("/after", "1") != nil }, "\(server.log)")
@@ -51,13 +52,16 @@ struct StoreQuotaTests {
         let server = try Server(testDir("data"), flags: ["--quota-backend-bytes", "4000000", "--strict-alarms"])
         let client = V3JSONClient(port: server.port)
         _ = try fill(client)
-        let gone = try client.call("kv/deleterange", ["key": V3JSONClient.base64("/full/"), "range_end": V3JSONClient.base64("/full0")])
+        let gone = try client.call(
+            "kv/deleterange", ["key": V3JSONClient.base64("/full/"), "range_end": V3JSONClient.base64("/full0")])
         let revision = try #require(gone.flatMap(V3JSONClient.revision))
         _ = try client.call("kv/compaction", ["revision": "\(revision)"])
         _ = try client.call("maintenance/defragment", [:])
         #expect(try client.put("/after", "1") == nil)
         let status = try #require(try client.call("maintenance/status", [:]))
-        let disarm = ["action": "DEACTIVATE", "memberID": "\((status["header"] as? [String: Any])?["member_id"] ?? "")", "alarm": "NOSPACE"]
+        let disarm = [
+            "action": "DEACTIVATE", "memberID": "\((status["header"] as? [String: Any])?["member_id"] ?? "")", "alarm": "NOSPACE",
+        ]
         #expect(try client.call("maintenance/alarm", disarm) != nil)
         #expect(try client.put("/after", "1") != nil)
     }

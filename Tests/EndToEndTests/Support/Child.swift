@@ -24,7 +24,8 @@ final class Child: Sendable {
     /// Returns the statistic in bytes. Throws if the process has exited.
     func bytes(of memory: Memory) throws -> Int {
         let text = try String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)
-        guard let line = text.split(separator: "\n").first(where: { $0.hasPrefix(memory.rawValue + ":") }), let match = line.firstMatch(of: /(\d+) kB/),
+        guard let line = text.split(separator: "\n").first(where: { $0.hasPrefix(memory.rawValue + ":") }),
+            let match = line.firstMatch(of: /(\d+) kB/),
             let kilobytes = Int(match.1)
         else { throw Failure("no \(memory.rawValue) in \(text)") }
         return kilobytes << 10

@@ -8,7 +8,9 @@ final class ControlPlane {
     private static let binDirectory =
         Repository.root + "/.build-clients/kubernetes/bin/"
 
-    static var isAvailable: Bool { access(binDirectory + "kube-apiserver", X_OK) == 0 && access(binDirectory + "kubectl", X_OK) == 0 }
+    static var isAvailable: Bool {
+        access(binDirectory + "kube-apiserver", X_OK) == 0 && access(binDirectory + "kubectl", X_OK) == 0
+    }
 
     private let directory: String
     private let configuration: String
@@ -24,21 +26,24 @@ final class ControlPlane {
         try "secret,admin,admin,system:masters\n".write(toFile: directory + "/users.csv", atomically: true, encoding: .utf8)
         let port = try Ports.free()
         try """
-            apiVersion: v1
-            kind: Config
-            clusters: [{name: local, cluster: {server: "https://127.0.0.1:\(port)", insecure-skip-tls-verify: true}}]
-            users: [{name: admin, user: {token: secret}}]
-            contexts: [{name: local, context: {cluster: local, user: admin}}]
-            current-context: local
+        apiVersion: v1
+        kind: Config
+        clusters: [{name: local, cluster: {server: "https://127.0.0.1:\(port)", insecure-skip-tls-verify: true}}]
+        users: [{name: admin, user: {token: secret}}]
+        contexts: [{name: local, context: {cluster: local, user: admin}}]
+        current-context: local
 
-            """.write(toFile: configuration, atomically: true, encoding: .utf8)
+        """.write(toFile: configuration, atomically: true, encoding: .utf8)
         let key = directory + "/tokens-key.pem"
         server = try Child(
             Self.binDirectory + "kube-apiserver",
             [
-                "--etcd-servers=" + ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ","), "--bind-address=127.0.0.1", "--secure-port=\(port)",
-                "--cert-dir=\(directory)", "--service-cluster-ip-range=10.0.0.0/24", "--service-account-issuer=https://kubernetes.default",
-                "--service-account-key-file=\(directory)/tokens.pem", "--service-account-signing-key-file=\(key)", "--token-auth-file=\(directory)/users.csv",
+                "--etcd-servers=" + ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ","), "--bind-address=127.0.0.1",
+                "--secure-port=\(port)",
+                "--cert-dir=\(directory)", "--service-cluster-ip-range=10.0.0.0/24",
+                "--service-account-issuer=https://kubernetes.default",
+                "--service-account-key-file=\(directory)/tokens.pem", "--service-account-signing-key-file=\(key)",
+                "--token-auth-file=\(directory)/users.csv",
                 "--authorization-mode=RBAC",
             ] + flags, output: directory + "/server.log")
         guard try eventually(within: 240, { try kubectl("get", "--raw", "/readyz").text == "ok" }) else {
@@ -46,7 +51,8 @@ final class ControlPlane {
         }
         // Start the controllers last: they exit soon if the API server is unreachable.
         controllers = try Child(
-            Self.binDirectory + "kube-controller-manager", ["--kubeconfig=\(configuration)", "--service-account-private-key-file=\(key)", "--secure-port=0"],
+            Self.binDirectory + "kube-controller-manager",
+            ["--kubeconfig=\(configuration)", "--service-account-private-key-file=\(key)", "--secure-port=0"],
             output: directory + "/controllers.log")
     }
 
@@ -58,27 +64,34 @@ final class ControlPlane {
     var log: String { "\(server.text.suffix(3000))\n\(controllers?.text.suffix(3000) ?? "")" }
 
     func kubectl(_ arguments: String...) throws -> Run {
-        try Run(Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "--request-timeout=60s"] + arguments, seconds: 120)
+        try Run(
+            Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "--request-timeout=60s"] + arguments, seconds: 120)
     }
 
     /// The output of `kubectl get -o name`, one element per object.
     func names(_ arguments: String...) throws -> [String] {
-        let run = try Run(Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", "-o", "name"] + arguments, seconds: 120)
+        let run = try Run(
+            Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", "-o", "name"] + arguments, seconds: 120)
         guard run.succeeded else { throw Failure("\(arguments): \(run.text)\n\(log)") }
         return run.text.split(separator: "\n").map(String.init)
     }
 
     /// Creates objects of one kind with the given names in a single `kubectl` call.
     func create(_ kind: String, _ names: [String]) throws {
-        let objects = names.map { #"{"apiVersion":"v1","kind":"\#(kind)","metadata":{"name":"\#($0)"},"data":{"name":"\#($0)"}}"# }
+        let objects = names.map {
+            #"{"apiVersion":"v1","kind":"\#(kind)","metadata":{"name":"\#($0)"},"data":{"name":"\#($0)"}}"#
+        }
         let file = directory + "/objects.json"
-        try #"{"apiVersion":"v1","kind":"List","items":[\#(objects.joined(separator: ","))]}"#.write(toFile: file, atomically: true, encoding: .utf8)
+        try #"{"apiVersion":"v1","kind":"List","items":[\#(objects.joined(separator: ","))]}"#.write(
+            toFile: file, atomically: true, encoding: .utf8)
         let run = try kubectl("create", "-f", file)
         guard run.succeeded else { throw Failure("\(run.text.suffix(2000))\n\(log)") }
     }
 
     /// Starts a watch that runs until the returned process is killed.
     func watch(_ kind: String) throws -> Child {
-        try Child(Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", kind, "--watch-only", "-o", "name"], output: directory + "/watch.log")
+        try Child(
+            Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", kind, "--watch-only", "-o", "name"],
+            output: directory + "/watch.log")
     }
 }

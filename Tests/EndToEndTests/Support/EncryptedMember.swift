@@ -47,13 +47,16 @@ final class EncryptedMember {
         child = try Child(
             program,
             [
-                "--name", name, "--data-dir", directory, "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls",
+                "--name", name, "--data-dir", directory, "--listen-client-urls", url, "--advertise-client-urls", url,
+                "--listen-peer-urls",
                 peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", initialCluster,
             ] + flags, output: directory + ".log")
     }
 
     func awaitReady() throws {
-        let isReady = eventually(within: Server.startSeconds) { log.contains("ready to serve client requests") || child?.termination != nil }
+        let isReady = eventually(within: Server.startSeconds) {
+            log.contains("ready to serve client requests") || child?.termination != nil
+        }
         guard isReady, child?.termination == nil else { throw Failure("\(name) did not start: \(log)") }
     }
 
@@ -75,6 +78,8 @@ final class EncryptedMember {
     func curl(_ path: String, _ arguments: [String] = [], as pair: String? = "member", in other: String? = nil) throws -> Run {
         let directory = other ?? certificates
         let certificateFlags = pair.map { ["--cert", "\(directory)/\($0).pem", "--key", "\(directory)/\($0)-key.pem"] } ?? []
-        return try Run("curl", ["-sS", "-m", "20", "--cacert", directory + "/ca.pem"] + certificateFlags + arguments + [url + path], seconds: 40)
+        return try Run(
+            "curl", ["-sS", "-m", "20", "--cacert", directory + "/ca.pem"] + certificateFlags + arguments + [url + path],
+            seconds: 40)
     }
 }

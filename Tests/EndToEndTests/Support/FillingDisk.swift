@@ -19,7 +19,8 @@ struct FillingDisk {
         armedMarker = testDir("armed")
         fullMarker = testDir("full")
         environment = [
-            "LD_PRELOAD": testDir("filling.so"), "TEST_FULL_FILE": "/member/" + file, "TEST_FULL_STEPS": "\(steps)", "TEST_FULL_ARMED": armedMarker,
+            "LD_PRELOAD": testDir("filling.so"), "TEST_FULL_FILE": "/member/" + file, "TEST_FULL_STEPS": "\(steps)",
+            "TEST_FULL_ARMED": armedMarker,
             "TEST_FULL_MARK": fullMarker,
         ]
     }
@@ -75,8 +76,11 @@ extension FillingDisk {
     func expectRecovery(of server: Server, _ ledger: Ledger, isKilled: Bool, whileFull: () throws -> Void = {}) throws {
         try arm()
         let load = Load(
-            on: server.port, ledger, .init(writers: 4, keysPerWriter: 30, maxValueBytes: 60_000, toleratesRejections: true, round: 1))
-        let isLogged = eventually(within: 120) { server.log.contains("no space left on the device") || server.child.termination != nil }
+            on: server.port, ledger,
+            .init(writers: 4, keysPerWriter: 30, maxValueBytes: 60_000, toleratesRejections: true, round: 1))
+        let isLogged = eventually(within: 120) {
+            server.log.contains("no space left on the device") || server.child.termination != nil
+        }
         try #require(isLogged && isFull && server.child.termination == nil, "\(server.log.suffix(1000))")
         #expect(try server.client().put("/full", "1").status == 500)
         #expect(try server.client().get("/load").isSuccess)

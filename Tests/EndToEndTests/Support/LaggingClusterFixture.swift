@@ -33,7 +33,9 @@ final class LaggingClusterFixture {
 
     private init() throws {
         testDir = try TestDirectory()
-        cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20", "--strict-reconfig-check=false"], usesFaultNetwork: true)
+        cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20", "--strict-reconfig-check=false"],
+            usesFaultNetwork: true)
         try cluster.start()
         let ledger = Ledger()
         let start = monotonicSeconds
@@ -45,7 +47,9 @@ final class LaggingClusterFixture {
         // with the new file.
         lagging.kill()
         try Self.writeV3Data(V3JSONClient(port: try cluster.leader().port))
-        let load = Load(on: [try cluster.leader().port], ledger, .init(writers: 32, keysPerWriter: 8, maxValueBytes: 900, postEvery: 40, round: 2))
+        let load = Load(
+            on: [try cluster.leader().port], ledger,
+            .init(writers: 32, keysPerWriter: 8, maxValueBytes: 900, postEvery: 40, round: 2))
         _ = eventually(within: 60) { ledger.acknowledged >= Self.writes }
         try load.stop()
         guard ledger.acknowledged >= Self.writes else {
@@ -65,7 +69,9 @@ final class LaggingClusterFixture {
             guard try client.call(name, body) != nil else { throw Failure("\(name) \(body) failed") }
         }
         try call("lease/grant", ["ID": "7", "TTL": "3600"])
-        for (key, value, lease) in [("/k", "1", "0"), ("/k", "2", "0"), ("/gone", "x", "0"), ("/k", "3", "0"), ("/leased", "x", "7")] {
+        for (key, value, lease) in [
+            ("/k", "1", "0"), ("/k", "2", "0"), ("/gone", "x", "0"), ("/k", "3", "0"), ("/leased", "x", "7"),
+        ] {
             try call("kv/put", ["key": V3JSONClient.base64(key), "value": V3JSONClient.base64(value), "lease": lease])
         }
         try call("kv/deleterange", ["key": V3JSONClient.base64("/gone")])

@@ -103,9 +103,12 @@ final class Ledger: Sendable {
             for (key, written) in state.written.sorted(by: { $0.key < $1.key }) {
                 let found = files[key]
                 if let value = found?.value, written.unacknowledged.contains(value) {
-                    if found?.modifiedIndex ?? 0 <= written.index { violations.append("\(key) has an old index: \(found as Any)") }
+                    if found?.modifiedIndex ?? 0 <= written.index {
+                        violations.append("\(key) has an old index: \(found as Any)")
+                    }
                 } else if found?.value != written.value {
-                    violations.append("\(key): \(written.value ?? "nothing") was acknowledged, found \(found?.value ?? "nothing")")
+                    violations.append(
+                        "\(key): \(written.value ?? "nothing") was acknowledged, found \(found?.value ?? "nothing")")
                 } else if written.value != nil, found?.modifiedIndex != written.index {
                     violations.append("\(key) was acknowledged at \(written.index), found at \(found?.modifiedIndex ?? 0)")
                 }
@@ -118,7 +121,9 @@ final class Ledger: Sendable {
             for (key, node) in queued {
                 let value = node.value ?? ""
                 if !values.insert(value).inserted { violations.append("\(value) is stored twice, once as \(key)") }
-                if state.posted[key] == nil, !state.unacknowledgedPosts.contains(value) { violations.append("\(key) was never posted") }
+                if state.posted[key] == nil, !state.unacknowledgedPosts.contains(value) {
+                    violations.append("\(key) was never posted")
+                }
             }
             return violations
         }
@@ -155,7 +160,9 @@ final class Load: Sendable {
     private let isStopping = Mutex(false)
     private let group = DispatchGroup()
 
-    convenience init(on port: UInt16, _ ledger: Ledger, _ configuration: LoadSettings = LoadSettings()) { self.init(on: [port], ledger, configuration) }
+    convenience init(on port: UInt16, _ ledger: Ledger, _ configuration: LoadSettings = LoadSettings()) {
+        self.init(on: [port], ledger, configuration)
+    }
 
     /// Starts writers that are spread over the members of one cluster.
     ///

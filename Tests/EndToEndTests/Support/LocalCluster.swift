@@ -38,11 +38,13 @@ final class LocalCluster {
         func spawn() throws {
             if isRunning { throw Failure("\(name) is still running") }
             let client = "http://127.0.0.1:\(port)"
-            let command = launcher + [
-                Program.server, "--name", name, "--data-dir", directory, "--listen-client-urls", client, "--advertise-client-urls", client,
-                "--listen-peer-urls", "http://127.0.0.1:\(listenPeerPort)", "--initial-advertise-peer-urls", peerURL,
-                "--initial-cluster", initialCluster.joined(separator: ","),
-            ] + flags
+            let command =
+                launcher + [
+                    Program.server, "--name", name, "--data-dir", directory, "--listen-client-urls", client,
+                    "--advertise-client-urls", client,
+                    "--listen-peer-urls", "http://127.0.0.1:\(listenPeerPort)", "--initial-advertise-peer-urls", peerURL,
+                    "--initial-cluster", initialCluster.joined(separator: ","),
+                ] + flags
             child = try Child(command[0], Array(command.dropFirst()), environment: environment, output: directory + ".log")
         }
 
@@ -59,7 +61,9 @@ final class LocalCluster {
         }
 
         func awaitLog(_ text: String, within seconds: Double = 20) throws {
-            guard eventually(within: seconds, { log.contains(text) }) else { throw Failure("\(name) did not log '\(text)': \(log)") }
+            guard eventually(within: seconds, { log.contains(text) }) else {
+                throw Failure("\(name) did not log '\(text)': \(log)")
+            }
         }
 
         func kill() { child?.kill() }
@@ -116,7 +120,8 @@ final class LocalCluster {
     ///   - usesFaultNetwork: Whether peer traffic passes through `network`.
     ///   - directories: Data directories, by name, of members that must not be stored in `testDir`.
     init(
-        _ names: [String], in testDir: TestDirectory, flags: [String] = [], usesFaultNetwork: Bool = false, token: String = "three",
+        _ names: [String], in testDir: TestDirectory, flags: [String] = [], usesFaultNetwork: Bool = false,
+        token: String = "three",
         directories: [String: String] = [:]
     ) throws {
         self.testDir = testDir
@@ -221,7 +226,9 @@ final class LocalCluster {
         if !haveConverged { violations.append("the members did not converge: \(positions)") }
         let stopped = running
         for member in stopped { member.child?.send(SIGTERM) }
-        for member in stopped where try member.stop() != .signal(SIGTERM) { violations.append("\(member.name) did not exit by SIGTERM") }
+        for member in stopped where try member.stop() != .signal(SIGTERM) {
+            violations.append("\(member.name) did not exit by SIGTERM")
+        }
         var hashes: [String: [String]] = [:]
         for member in members { hashes[try member.stateHash(), default: []].append(member.name) }
         if hashes.count != 1 || hashes.keys.contains("") { violations.append("the state hashes differ: \(hashes)") }

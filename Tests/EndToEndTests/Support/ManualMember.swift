@@ -28,7 +28,8 @@ final class ManualMember {
             flags: [
                 "--name", name, "--data-dir", directory, "--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
                 "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster-token", token,
-                "--initial-cluster-state", state, "--initial-cluster", members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ","),
+                "--initial-cluster-state", state, "--initial-cluster",
+                members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ","),
             ] + flags)
     }
 
@@ -60,7 +61,9 @@ final class ManualMember {
     }
 
     func awaitReady() throws {
-        let isReady = eventually(within: Server.startSeconds) { log.contains("ready to serve client requests") || child?.termination != nil }
+        let isReady = eventually(within: Server.startSeconds) {
+            log.contains("ready to serve client requests") || child?.termination != nil
+        }
         guard isReady, child?.termination == nil else { throw Failure("\(name) did not start: \(log)") }
     }
 
@@ -92,7 +95,9 @@ final class ManualMember {
         }
         let response = try other.client().request("GET", "/v2/members")
         let list = try JSONDecoder().decode(List.self, from: Data(response.body))
-        guard let found = list.members.first(where: { $0.peerURLs == [peerURL] }) else { throw Failure("no \(name) in \(response.text)") }
+        guard let found = list.members.first(where: { $0.peerURLs == [peerURL] }) else {
+            throw Failure("no \(name) in \(response.text)")
+        }
         return found.id
     }
 

@@ -29,10 +29,13 @@ final class NetworkNamespace {
         nameServer = try spawn(
             "dnsmasq",
             [
-                "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--listen-address=127.0.0.1", "--bind-interfaces",
+                "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--listen-address=127.0.0.1",
+                "--bind-interfaces",
                 "--user=root", "--pid-file=", "--local=/test/", "--log-queries", "--log-facility=-",
             ] + records, output: testDir("dnsmasq.log"))
-        guard eventually(within: 10, { nameServer?.text.contains("started") == true }) else { throw Failure(nameServer?.text ?? "") }
+        guard eventually(within: 10, { nameServer?.text.contains("started") == true }) else {
+            throw Failure(nameServer?.text ?? "")
+        }
     }
 
     deinit {

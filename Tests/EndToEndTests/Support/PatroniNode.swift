@@ -11,13 +11,17 @@ final class PatroniNode {
     private(set) var child: Child?
 
     /// The binary directory of the newest installed PostgreSQL.
-    static let binDirectory = Files.names("/usr/lib/postgresql").compactMap { Int($0) }.max().map { "/usr/lib/postgresql/\($0)/bin" }
-
-    static var isAvailable: Bool {
-        Program.isInstalled("patroni") && binDirectory != nil && Program.python.has("etcd") && (getuid() != 0 || getpwnam("postgres") != nil && Program.isInstalled("setpriv"))
+    static let binDirectory = Files.names("/usr/lib/postgresql").compactMap { Int($0) }.max().map {
+        "/usr/lib/postgresql/\($0)/bin"
     }
 
-    private static let userSwitchCommand = getuid() == 0 ? ["setpriv", "--reuid", "postgres", "--regid", "postgres", "--init-groups"] : []
+    static var isAvailable: Bool {
+        Program.isInstalled("patroni") && binDirectory != nil && Program.python.has("etcd")
+            && (getuid() != 0 || getpwnam("postgres") != nil && Program.isInstalled("setpriv"))
+    }
+
+    private static let userSwitchCommand =
+        getuid() == 0 ? ["setpriv", "--reuid", "postgres", "--regid", "postgres", "--init-groups"] : []
 
     /// - Parameters:
     ///   - section: The configuration section that selects the API: `etcd` or `etcd3`.
@@ -72,13 +76,17 @@ final class PatroniNode {
 
     /// Runs a query that returns a single value.
     func query(_ sql: String) throws -> String {
-        try Run((Self.binDirectory ?? "") + "/psql", ["-h", "127.0.0.1", "-p", "\(port)", "-U", "postgres", "-Atc", sql]).text.trimmingCharacters(in: .whitespacesAndNewlines)
+        try Run((Self.binDirectory ?? "") + "/psql", ["-h", "127.0.0.1", "-p", "\(port)", "-U", "postgres", "-Atc", sql]).text
+            .trimmingCharacters(in: .whitespacesAndNewlines)
     }
 
     /// Simulates a host failure by killing Patroni, then its database.
     func kill() {
         child?.kill()
-        let stop = Self.userSwitchCommand + [(Self.binDirectory ?? "") + "/pg_ctl", "-D", directory + "/data", "-m", "immediate", "stop"]
+        let stop =
+            Self.userSwitchCommand + [
+                (Self.binDirectory ?? "") + "/pg_ctl", "-D", directory + "/data", "-m", "immediate", "stop",
+            ]
         _ = try? Run(stop[0], Array(stop.dropFirst()))
     }
 }

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import SQLite
 import Storage
-import Codec
+import V2Store
 
 /// Bulk keys for the data directory of release "schema-7", inserted directly into its files without running migrations.
 struct Schema7Keys {
@@ -22,7 +22,9 @@ struct Schema7Keys {
     private func insertKeys(_ path: String) throws -> String {
         let tree = try Connection(path, as: .stateWriter)
         defer { tree.close() }
-        func numbers(_ end: Int) -> String { "WITH RECURSIVE numbers(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n + 1 < \(end))" }
+        func numbers(_ end: Int) -> String {
+            "WITH RECURSIVE numbers(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n + 1 < \(end))"
+        }
         // `/short` would expire at the first start, and change the hash.
         try tree.execute(
             """
@@ -33,7 +35,9 @@ struct Schema7Keys {
         let hash = try StateSummary(StateReader(tree)).hash.hex
         // The row may lack its checksum until it is written again.
         try tree.execute("UPDATE state SET state_hash = '\(hash)', checksum = NULL")
-        guard try tree.checkpoint(.truncate).isComplete, try Migrator.version(of: tree) == 7, try tree.integer("PRAGMA auto_vacuum") == 0 else {
+        guard try tree.checkpoint(.truncate).isComplete, try Migrator.version(of: tree) == 7,
+            try tree.integer("PRAGMA auto_vacuum") == 0
+        else {
             throw Failure("\(path) does not match the format of that release")
         }
         return hash

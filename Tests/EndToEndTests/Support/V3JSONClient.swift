@@ -42,7 +42,9 @@ final class V3JSONClient {
 
     static func base64(_ text: String) -> String { Data(text.utf8).base64EncodedString() }
 
-    static func revision(_ response: [String: Any]) -> Int64? { (response["header"] as? [String: Any])?["revision"].flatMap { Int64("\($0)") } }
+    static func revision(_ response: [String: Any]) -> Int64? {
+        (response["header"] as? [String: Any])?["revision"].flatMap { Int64("\($0)") }
+    }
 }
 
 extension V3JSONClient.KeyState {

@@ -12,7 +12,9 @@ struct EtcdMigrationTests {
     }
 
     private static func start(_ etcd: ManualMember) throws {
-        try etcd.spawn(bootstrapFlags: ["--enable-v2", "--snapshot-count", "100", "--initial-cluster", "etcd=\(etcd.peerURL)"], program: "etcd")
+        try etcd.spawn(
+            bootstrapFlags: ["--enable-v2", "--snapshot-count", "100", "--initial-cluster", "etcd=\(etcd.peerURL)"],
+            program: "etcd")
         try etcd.awaitReady()
     }
 
@@ -36,12 +38,23 @@ struct EtcdMigrationTests {
         }
         func base64(_ text: String) -> String { Data(text.utf8).base64EncodedString() }
         try v3("lease/grant", #"{"TTL":"6000","ID":"77"}"#)
-        for number in 1...90 { try v3("kv/put", #"{"key":"\#(base64("/registry/\(number % 30)"))","value":"\#(base64(String(repeating: "x", count: number * 7)))"}"#) }
+        for number in 1...90 {
+            try v3(
+                "kv/put",
+                #"{"key":"\#(base64("/registry/\(number % 30)"))","value":"\#(base64(String(repeating: "x", count: number * 7)))"}"#
+            )
+        }
         try v3("kv/put", #"{"key":"\#(base64("/leased"))","value":"\#(base64("1"))","lease":"77"}"#)
         try v3("kv/deleterange", #"{"key":"\#(base64("/registry/1"))"}"#)
         let put = #"{"request_put":{"key":"\#(base64("/txn"))","value":"\#(base64("1"))"}}"#
-        try v3("kv/txn", #"{"compare":[{"key":"\#(base64("/leased"))","target":"VERSION","version":"1","result":"EQUAL"}],"success":[\#(put)]}"#)
-        try v3("kv/txn", #"{"compare":[{"key":"\#(base64("/leased"))","target":"VERSION","version":"9","result":"EQUAL"}],"success":[\#(put)]}"#)
+        try v3(
+            "kv/txn",
+            #"{"compare":[{"key":"\#(base64("/leased"))","target":"VERSION","version":"1","result":"EQUAL"}],"success":[\#(put)]}"#
+        )
+        try v3(
+            "kv/txn",
+            #"{"compare":[{"key":"\#(base64("/leased"))","target":"VERSION","version":"9","result":"EQUAL"}],"success":[\#(put)]}"#
+        )
         // The last revision is a deletion, so no remaining key records it.
         try v3("kv/deleterange", #"{"key":"\#(base64("/registry/2"))"}"#)
     }
@@ -67,7 +80,9 @@ struct EtcdMigrationTests {
             }
             nodes = try client.get("/", "recursive=true&sorted=true&quorum=true").decodeBody().node?.nodes?.map(withoutTTL) ?? []
             hidden = try client.get("/_hidden/a").decodeBody().node
-            let found = try JSONDecoder().decode(RangeBody.self, from: Data(client.request("POST", "/v3/kv/range", json: #"{"key":"AA==","range_end":"AA=="}"#).body))
+            let found = try JSONDecoder().decode(
+                RangeBody.self,
+                from: Data(client.request("POST", "/v3/kv/range", json: #"{"key":"AA==","range_end":"AA=="}"#).body))
             (keys, revision) = (found.kvs, found.header.revision)
         }
     }
@@ -97,15 +112,20 @@ struct EtcdMigrationTests {
         // New indexes are higher than any that clients have seen.
         #expect(try (index + 1...index + 10).contains(server.client().put("/next", "1").decodeBody().node?.modifiedIndex ?? 0))
         let lease = try server.client().request("POST", "/v3/lease/timetolive", json: #"{"ID":"77","keys":true}"#)
-        #expect(lease.text.contains(#""grantedTTL":"6000""#) && lease.text.contains(Data("/leased".utf8).base64EncodedString()), "\(lease.text)")
+        #expect(
+            lease.text.contains(#""grantedTTL":"6000""#) && lease.text.contains(Data("/leased".utf8).base64EncodedString()),
+            "\(lease.text)")
     }
 
-    @Test("Auth changes consume the same indexes as in etcd, so that prevIndex swaps replay correctly, and the member keeps its peer URLs")
+    @Test(
+        "Auth changes consume the same indexes as in etcd, so that prevIndex swaps replay correctly, and the member keeps its peer URLs"
+    )
     func importPreservesIndexesAcrossAuthChanges() throws {
         let testDir = try TestDirectory()
         let etcd = try Self.etcd(in: testDir)
         func user(_ name: String) throws {
-            let response = try etcd.client().request("PUT", "/v2/auth/users/\(name)", json: #"{"user":"\#(name)","password":"p"}"#)
+            let response = try etcd.client().request(
+                "PUT", "/v2/auth/users/\(name)", json: #"{"user":"\#(name)","password":"p"}"#)
             #expect(response.isSuccess, "\(response.text)")
         }
         try user("root")
@@ -133,20 +153,28 @@ struct EtcdMigrationTests {
         // An incomplete directory is rejected with an explanation.
         try FileManager.default.moveItem(atPath: etcd.directory + "/member/wal", toPath: testDir("wal"))
         let lacking = try Program.etcliteutl("restore", etcd.directory, "--data-dir", testDir("none"))
-        #expect(lacking.termination != .exit(0) && lacking.text.contains("member/wal") && !Files.exists(testDir("none")), "\(lacking.text)")
+        #expect(
+            lacking.termination != .exit(0) && lacking.text.contains("member/wal") && !Files.exists(testDir("none")),
+            "\(lacking.text)")
         let part = try Program.etcliteutl("restore", etcd.directory + "/member", "--data-dir", testDir("none"))
         #expect(part.termination == .exit(1) && part.text.contains("use its parent directory"), "\(part.text)")
     }
 
-    @Test("A snapshot saved by etcdctl is restored with the usual snapshot restore command", .enabled(if: Program.isInstalled("etcdctl"), "etcdctl is not installed"))
+    @Test(
+        "A snapshot saved by etcdctl is restored with the usual snapshot restore command",
+        .enabled(if: Program.isInstalled("etcdctl"), "etcdctl is not installed"))
     func etcdSnapshotIsRestored() throws {
         let testDir = try TestDirectory()
         let etcd = try Self.etcd(in: testDir)
         try Self.fill(etcd.client())
         let before = try State(etcd.client())
         let environment = ["ETCDCTL_API": "3"]
-        #expect(try Run("etcdctl", ["--endpoints", etcd.clientURL, "snapshot", "save", testDir("saved.db")], environment: environment).succeeded)
-        let run = try Run(Program.client, ["snapshot", "restore", testDir("saved.db"), "--data-dir", testDir("new")], environment: environment)
+        #expect(
+            try Run(
+                "etcdctl", ["--endpoints", etcd.clientURL, "snapshot", "save", testDir("saved.db")], environment: environment
+            ).succeeded)
+        let run = try Run(
+            Program.client, ["snapshot", "restore", testDir("saved.db"), "--data-dir", testDir("new")], environment: environment)
         #expect(run.succeeded, "\(run.text)")
         let server = try Server(testDir("new"))
         let state = try State(server.client())
@@ -155,20 +183,33 @@ struct EtcdMigrationTests {
         var bytes = try Files.read(testDir("saved.db"))
         bytes[bytes.count / 2] ^= 1
         try Files.write(bytes, to: testDir("damaged.db"))
-        let rejected = try Run(Program.client, ["snapshot", "restore", testDir("damaged.db"), "--data-dir", testDir("none")], environment: environment)
+        let rejected = try Run(
+            Program.client, ["snapshot", "restore", testDir("damaged.db"), "--data-dir", testDir("none")],
+            environment: environment)
         #expect(!rejected.succeeded && rejected.text.contains("SHA-256"), "\(rejected.text)")
     }
 
-    @Test("etcdctl accepts an exported snapshot, and etcd continues from it", .enabled(if: Program.isInstalled("etcdctl"), "etcdctl is not installed"))
+    @Test(
+        "etcdctl accepts an exported snapshot, and etcd continues from it",
+        .enabled(if: Program.isInstalled("etcdctl"), "etcdctl is not installed"))
     func exportedSnapshotIsRestoredByEtcd() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("here"))
         try Self.fill(server.client())
         // Values that need overflow pages, and more keys than one branch page can index.
         let client = V3JSONClient(port: server.port)
-        for (number, size) in [4000, 4096, 300_000, 0].enumerated() { _ = try client.put("/size/\(number)", String(repeating: "v", count: size)) }
+        for (number, size) in [4000, 4096, 300_000, 0].enumerated() {
+            _ = try client.put("/size/\(number)", String(repeating: "v", count: size))
+        }
         for batch in 0..<60 {
-            let puts = (0..<100).map { ["requestPut": ["key": V3JSONClient.base64("/many/\(batch)/\($0)"), "value": V3JSONClient.base64(String(repeating: "m", count: 99))]] }
+            let puts = (0..<100).map {
+                [
+                    "requestPut": [
+                        "key": V3JSONClient.base64("/many/\(batch)/\($0)"),
+                        "value": V3JSONClient.base64(String(repeating: "m", count: 99)),
+                    ]
+                ]
+            }
             _ = try client.call("kv/txn", ["success": puts])
         }
         _ = try client.call("kv/compaction", ["revision": "40"])
@@ -180,14 +221,19 @@ struct EtcdMigrationTests {
         #expect(Files.names(testDir("")).filter { $0.hasPrefix("there") } == ["there.db"])
         let environment = ["ETCDCTL_API": "3"]
         // `snapshot status` reads every page, in both clients.
-        let status = try ["etcdctl", Program.client].map { try Run($0, ["snapshot", "status", testDir("there.db")], environment: environment) }
-        #expect(status[0].succeeded && status[0].text.contains(", \(before.revision), ") && status[1].text == status[0].text, "\(status.map(\.text))")
+        let status = try ["etcdctl", Program.client].map {
+            try Run($0, ["snapshot", "status", testDir("there.db")], environment: environment)
+        }
+        #expect(
+            status[0].succeeded && status[0].text.contains(", \(before.revision), ") && status[1].text == status[0].text,
+            "\(status.map(\.text))")
 
         let etcd = try ManualMember("etcd", in: testDir)
         let restoration = try Run(
             "etcdctl",
             [
-                "snapshot", "restore", testDir("there.db"), "--data-dir", etcd.directory, "--name", "etcd", "--initial-cluster", "etcd=\(etcd.peerURL)",
+                "snapshot", "restore", testDir("there.db"), "--data-dir", etcd.directory, "--name", "etcd", "--initial-cluster",
+                "etcd=\(etcd.peerURL)",
                 "--initial-advertise-peer-urls", etcd.peerURL,
             ], environment: environment)
         #expect(restoration.termination == .exit(0), "\(restoration.text)")
@@ -197,6 +243,8 @@ struct EtcdMigrationTests {
         let other = V3JSONClient(port: etcd.port)
         #expect(try other.range("/registry/", at: 60).states == history.states && !history.states.isEmpty)
         #expect(try other.call("kv/range", ["key": V3JSONClient.base64("/txn"), "revision": "39"]) == nil)
-        #expect(try etcd.client().request("POST", "/v3/lease/timetolive", json: #"{"ID":"77","keys":true}"#).text.contains(#""grantedTTL":"6000""#))
+        #expect(
+            try etcd.client().request("POST", "/v3/lease/timetolive", json: #"{"ID":"77","keys":true}"#).text.contains(
+                #""grantedTTL":"6000""#))
     }
 }

@@ -15,7 +15,9 @@ struct UpgradeTests {
     }
 
     private func expectRecordedResponses(_ release: String, _ server: Server) throws {
-        let lines = String(decoding: try Files.read(Self.releasesDirectory + release + ".txt"), as: UTF8.self).split(separator: "\n").map(String.init)
+        let lines = String(decoding: try Files.read(Self.releasesDirectory + release + ".txt"), as: UTF8.self).split(
+            separator: "\n"
+        ).map(String.init)
         try #require(lines.count > 20 && lines.count.isMultiple(of: 2))
         let client = server.client()
         // The remaining TTLs decrease over time.
@@ -87,7 +89,10 @@ struct UpgradeTests {
         // The symbolic link keeps the server's log file off the full disk.
         try FileManager.default.createSymbolicLink(atPath: testDir("data"), withDestinationPath: disk.path + "/data")
         let server = try Server(spawning: testDir("data"))
-        #expect(eventually(within: Server.startSeconds) { server.child.termination != nil || server.log.contains("ready to serve client requests") })
+        #expect(
+            eventually(within: Server.startSeconds) {
+                server.child.termination != nil || server.log.contains("ready to serve client requests")
+            })
         if let termination = server.child.termination {
             #expect(termination == .exit(1) && server.log.contains("no space left on the device"), "\(server.log)")
         }
@@ -112,9 +117,12 @@ struct UpgradeTests {
 
 extension UpgradeTests {
     /// `ETCLITE_UPGRADE_KEYS=1000000`, with a release build in `ETCLITE_BIN`, measures a large upgrade.
-    private static let bulkKeys = Schema7Keys(count: ProcessInfo.processInfo.environment["ETCLITE_UPGRADE_KEYS"].flatMap { Int($0) } ?? 20_000)
+    private static let bulkKeys = Schema7Keys(
+        count: ProcessInfo.processInfo.environment["ETCLITE_UPGRADE_KEYS"].flatMap { Int($0) } ?? 20_000)
 
-    private func listing(_ number: Int, _ client: HTTPClient) throws -> HTTPClient.Response { try client.get("/many\(number)", "sorted=true") }
+    private func listing(_ number: Int, _ client: HTTPClient) throws -> HTTPClient.Response {
+        try client.get("/many\(number)", "sorted=true")
+    }
 
     /// Verifies every key. Returns a hash of each listing, for faster comparison later.
     private func requireManyKeys(_ server: Server) throws -> [Int] {
@@ -149,7 +157,9 @@ extension UpgradeTests {
             Files.remove(testDir("data"))
             try Files.copy(testDir("older"), to: testDir("data"))
             // Otherwise the server's first fsync would also have to write out the copy.
-            for file in ["log.db", "log.db-wal", "tree.db"] { try FileHandle(forUpdatingAtPath: testDir("data/member/\(file)"))?.synchronize() }
+            for file in ["log.db", "log.db-wal", "tree.db"] {
+                try FileHandle(forUpdatingAtPath: testDir("data/member/\(file)"))?.synchronize()
+            }
         }
         try freshCopy()
         let start = monotonicSeconds
@@ -157,7 +167,9 @@ extension UpgradeTests {
         #expect(try first.client().get("/many0/key0").status == 200)
         let seconds = monotonicSeconds - start
         let (file, memory) = (Files.size(testDir("older/member/tree.db")) >> 20, try first.child.bytes(of: .peak) >> 20)
-        print("upgrade of \(Self.bulkKeys.count) keys (\(file) MB) to the first GET: \(Int(seconds * 1000)) ms, at most \(memory) MB of memory")
+        print(
+            "upgrade of \(Self.bulkKeys.count) keys (\(file) MB) to the first GET: \(Int(seconds * 1000)) ms, at most \(memory) MB of memory"
+        )
         let listings = try requireManyKeys(first)
         try requireUpgraded(first, hash: hash)
         var early = 0

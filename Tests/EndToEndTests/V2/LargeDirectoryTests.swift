@@ -20,7 +20,9 @@ struct LargeDirectoryTests {
         }
     }
 
-    @Test("A listing of thousands of keys is complete and sorted on every member, causes no election, and leaks no file when abandoned")
+    @Test(
+        "A listing of thousands of keys is complete and sorted on every member, causes no election, and leaks no file when abandoned"
+    )
     func largeListingIsCompleteAndCausesNoElection() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
@@ -33,7 +35,9 @@ struct LargeDirectoryTests {
             for query in ["", "recursive=true", "recursive=true&sorted=true&quorum=true"] {
                 let response = try member.client().get("/big", query)
                 let keys = try response.decodeBody().node?.nodes?.map(\.key) ?? []
-                #expect(response.status == 200 && keys == (0..<5000).map { "/big/k\($0)" }.sorted(), "\(member.name) \(query): \(keys.count)")
+                #expect(
+                    response.status == 200 && keys == (0..<5000).map { "/big/k\($0)" }.sorted(),
+                    "\(member.name) \(query): \(keys.count)")
                 #expect(Int(response.headers["x-etcd-index"] ?? "") ?? 0 >= Int(index ?? "") ?? .max)
             }
             let none = try member.client().get("/big/none", "recursive=true")

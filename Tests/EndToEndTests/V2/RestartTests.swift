@@ -33,7 +33,9 @@ struct RestartTests {
         }
         let expiredAt = monotonicSeconds
         #expect(expiredAt > up.asked, "the key expired early: \(expiredAt - up.asked) s")
-        #expect(expiredAt < max(up.told, started) + 1.5 && expiredAt - lastSeenAt < 1, "the key expired late: \(expiredAt - up.told) s")
+        #expect(
+            expiredAt < max(up.told, started) + 1.5 && expiredAt - lastSeenAt < 1,
+            "the key expired late: \(expiredAt - up.told) s")
         let later = try reader.get("/later").decodeBody()
         #expect((590...600).contains(later.node?.ttl ?? 0), "\(later)")
 
@@ -49,7 +51,9 @@ struct RestartTests {
         let server = try Server(testDir("data"))
         #expect(try server.client().put("/a", String(repeating: "v", count: 100_000)).isSuccess)
         let tree = server.directory + "/member/tree.db"
-        #expect(eventually(within: 30) { Files.size(tree) > 100_000 && Files.size(tree + "-wal") < 16 << 10 }, "the server never became idle")
+        #expect(
+            eventually(within: 30) { Files.size(tree) > 100_000 && Files.size(tree + "-wal") < 16 << 10 },
+            "the server never became idle")
         for _ in 0..<2 {
             server.kill()
             #expect(try Program.etcliteutl("check", server.directory).succeeded)
@@ -73,7 +77,8 @@ struct RestartTests {
         let event = try server.client().request("GET", "/v2/keys/a?wait=true&waitIndex=\(second)").decodeBody()
         #expect(event.action == "set" && event.node?.value == "2" && event.node?.modifiedIndex == second)
         #expect(event.prevNode?.value == "1" && event.prevNode?.modifiedIndex == first)
-        let removal = try server.client().request("GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(second + 2)").decodeBody()
+        let removal = try server.client().request("GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(second + 2)")
+            .decodeBody()
         #expect(removal.action == "delete" && removal.node?.key == "/b" && removal.prevNode?.value == "3")
         // A waiting watch receives the next event.
         let watcher = server.client()

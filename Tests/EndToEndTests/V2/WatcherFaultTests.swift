@@ -56,7 +56,8 @@ struct WatcherFaultTests {
         var stalled: [Socket] = []
         var behaviourCounts: [Int: Int] = [:]
         for number in 0..<500 {
-            try #require(server.child.termination == nil, "watcher \(number), behaviours \(behaviourCounts): \(server.log.suffix(2000))")
+            try #require(
+                server.child.termination == nil, "watcher \(number), behaviours \(behaviourCounts): \(server.log.suffix(2000))")
             let isStream = !Int.random(in: 0..<4, using: &generator).isMultiple(of: 4)
             let socket = try watch(server.port, number.isMultiple(of: 3) ? "/load" : "/", isStream: isStream)
             if Bool.random(using: &generator) { _ = try? socket.receive() }

@@ -13,7 +13,8 @@ struct ClientMemoryTests {
         let ranges = Array(repeating: #"{"request_range":{"key":"YQ=="}}"#, count: 16).joined(separator: ",")
         let inner = Array(repeating: #"{"request_txn":{"success":[\#(ranges)]}}"#, count: 8)
         let operations = (inner + (writes ? [#"{"request_put":{"key":"Yg=="}}"#] : [])).joined(separator: ",")
-        let response = try server.client(timeoutSeconds: 120).request("POST", "/v3/kv/txn", json: #"{"success":[\#(operations)]}"#)
+        let response = try server.client(timeoutSeconds: 120).request(
+            "POST", "/v3/kv/txn", json: #"{"success":[\#(operations)]}"#)
         try #require(response.status == 429)
         #expect(response.text.contains(writes ? "was applied" : "too many requests"))
         #expect(try client.range("b").states.count == (writes ? 1 : 0))

@@ -9,7 +9,9 @@ struct KeepAliveTests {
 
         init(_ client: V3JSONClient) throws {
             let status = try client.call("maintenance/status", [:]) ?? [:]
-            guard let committed = Int(status["raftIndex"] as? String ?? ""), let applied = Int(status["raftAppliedIndex"] as? String ?? "") else {
+            guard let committed = Int(status["raftIndex"] as? String ?? ""),
+                let applied = Int(status["raftAppliedIndex"] as? String ?? "")
+            else {
                 throw Failure("no indexes in \(status)")
             }
             self.committed = committed

@@ -45,7 +45,8 @@ struct V3ClusterTests {
         }
     }
 
-    @Test("After kill -9 of the leader, every acknowledged put exists at its revision, revisions are unique, and all members agree")
+    @Test(
+        "After kill -9 of the leader, every acknowledged put exists at its revision, revisions are unique, and all members agree")
     func leaderKillLosesNoAcknowledgedPut() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "500"])

@@ -15,7 +15,9 @@ struct V3CompactionTests {
         // Write sixty versions of a hundred keys.
         var revision: Int64 = 0
         for round in 1...60 {
-            let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": V3JSONClient.base64("\(round)")]] }
+            let puts = (0..<100).map {
+                ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": V3JSONClient.base64("\(round)")]]
+            }
             let response = try #require(try client.call("kv/txn", ["success": puts]))
             revision = try #require(V3JSONClient.revision(response))
         }
@@ -47,7 +49,9 @@ struct V3CompactionTests {
         func fill(_ value: String) throws -> Int64 {
             var revision: Int64 = 0
             for start in stride(from: 0, to: 20_000, by: 100) {
-                let puts = (start..<start + 100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": V3JSONClient.base64(value)]] }
+                let puts = (start..<start + 100).map {
+                    ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": V3JSONClient.base64(value)]]
+                }
                 revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
             }
             return revision
@@ -63,7 +67,8 @@ struct V3CompactionTests {
         reader.start()
         let hashed = Mutex<Bool?>(nil)
         Thread {
-            let succeeded = (try? V3JSONClient(port: port, timeoutSeconds: 60).call("maintenance/hashkv", ["revision": "\(old)"])) != nil
+            let succeeded =
+                (try? V3JSONClient(port: port, timeoutSeconds: 60).call("maintenance/hashkv", ["revision": "\(old)"])) != nil
             hashed.withLock { $0 = succeeded }
         }.start()
         Thread.sleep(forTimeInterval: 0.03)
@@ -100,6 +105,9 @@ struct V3CompactionTests {
         let next = try #require(try second.call("lock/lock", ["name": name, "lease": try grant(second, seconds: 60)]))
         let key = try #require(next["key"] as? String)
         #expect(key != owned["key"] as? String)
-        #expect(try second.range("lock/").states.map(\.key) == [String(decoding: try #require(Data(base64Encoded: key)), as: UTF8.self)])
+        #expect(
+            try second.range("lock/").states.map(\.key) == [
+                String(decoding: try #require(Data(base64Encoded: key)), as: UTF8.self)
+            ])
     }
 }

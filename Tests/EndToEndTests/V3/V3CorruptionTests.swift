@@ -26,12 +26,15 @@ struct V3CorruptionTests {
             for key in 0..<6 {
                 // A long value is stored only in the history. A short one is also stored in the key's row.
                 let value = "\(Self.valuePrefix)\(round).\(key)" + String(repeating: "v", count: key % 2 * 2000)
-                try call("kv/put", ["key": V3JSONClient.base64("/k/\(key)"), "value": V3JSONClient.base64(value), "lease": "\(key % 3)"])
+                try call(
+                    "kv/put",
+                    ["key": V3JSONClient.base64("/k/\(key)"), "value": V3JSONClient.base64(value), "lease": "\(key % 3)"])
             }
         }
         try call("kv/deleterange", ["key": V3JSONClient.base64("/k/5")])
         let isWritten = try eventually(within: 30) {
-            try Program.sqlite3(directory + "/member/tree.db", "select revision from state").text.hasPrefix("\(Self.lastRevision)")
+            try Program.sqlite3(directory + "/member/tree.db", "select revision from state").text.hasPrefix(
+                "\(Self.lastRevision)")
         }
         let baseline = responses(of: server)
         server.kill()
@@ -48,7 +51,9 @@ struct V3CorruptionTests {
             let revision = V3JSONClient.revision(response) ?? 0
             response["header"] = "\(revision)"
             response["TTL"] = nil
-            return (try? JSONSerialization.data(withJSONObject: response, options: .sortedKeys)).map { String(decoding: $0, as: UTF8.self) }
+            return (try? JSONSerialization.data(withJSONObject: response, options: .sortedKeys)).map {
+                String(decoding: $0, as: UTF8.self)
+            }
         }
         let leases = (1...2).map { query("lease/timetolive", ["ID": "\($0)", "keys": true]) }
         let (first, end) = (V3JSONClient.base64("/k/"), V3JSONClient.base64("/k0"))
@@ -69,18 +74,23 @@ struct V3CorruptionTests {
         }
         #expect(server.child.wait(seconds: 20) == .exit(1), "\(context): \(server.log.suffix(400))")
         let name = "/member/" + String(file.prefix { $0 != "-" })
-        #expect(server.messages.contains { $0.contains(name) && $0.contains("is damaged") }, "\(context): \(server.log.suffix(400))")
+        #expect(
+            server.messages.contains { $0.contains(name) && $0.contains("is damaged") }, "\(context): \(server.log.suffix(400))")
         #expect(!check.succeeded, "\(context): the server rejects a directory that passes etcliteutl check")
         return true
     }
 
-    @Test("A flipped bit in a value is harmless or is detected before the value is served", arguments: ["log.db", "log.db-wal", "tree.db", "tree.db-wal"])
+    @Test(
+        "A flipped bit in a value is harmless or is detected before the value is served",
+        arguments: ["log.db", "log.db-wal", "tree.db", "tree.db-wal"])
     func flippedBitInValueIsDetectedOrHarmless(in file: String) throws {
         let testDir = try TestDirectory()
         let baseline = try makeSample(testDir("sound"))
         let bytes = try Data(contentsOf: URL(fileURLWithPath: testDir("sound/member/" + file)))
         var offsets: [Int] = []
-        while let range = bytes.range(of: Data(Self.valuePrefix.utf8), in: (offsets.last ?? 0)..<bytes.count) { offsets.append(range.upperBound) }
+        while let range = bytes.range(of: Data(Self.valuePrefix.utf8), in: (offsets.last ?? 0)..<bytes.count) {
+            offsets.append(range.upperBound)
+        }
         try #require(!offsets.isEmpty, "\(file) holds no value")
         for offset in Set((0..<Self.maxFlipsPerFile).map { offsets[$0 * offsets.count / Self.maxFlipsPerFile] }).sorted() {
             let directory = testDir("at-\(offset)")
@@ -92,7 +102,8 @@ struct V3CorruptionTests {
     }
 
     private static let edits = [
-        "update newest set value = x'21' where sum is null", "update newest set lease = 2 where lease = 1", "delete from newest where lease = 0",
+        "update newest set value = x'21' where sum is null", "update newest set lease = 2 where lease = 1",
+        "delete from newest where lease = 0",
         "update revisions set value = x'21' where revision = 21", "update revisions set value = x'21' where revision = 8",
         "delete from revisions where revision = 8", "delete from deleted", "update leases set seconds = seconds + 1",
         "delete from leases where id = 1", "update state set compacted = 10",

@@ -5,7 +5,9 @@ import Testing
 @Suite("v3: leaders and learners", .blocking)
 struct V3MemberRoleTests {
     private func ctl(_ member: LocalCluster.Member, _ words: String...) throws -> Run {
-        try Run(Program.client, ["--endpoints=127.0.0.1:\(member.port)", "--command-timeout=20s"] + words, environment: ["ETCDCTL_API": "3"])
+        try Run(
+            Program.client, ["--endpoints=127.0.0.1:\(member.port)", "--command-timeout=20s"] + words,
+            environment: ["ETCDCTL_API": "3"])
     }
 
     /// Retries a put until it is acknowledged, because there may be an election. Returns its revision.
@@ -78,7 +80,9 @@ struct V3MemberRoleTests {
                 let client = V3JSONClient(port: member.port)
                 // The hash covers only applied entries, so wait for the rest with a linearizable read.
                 _ = try client.range("/")
-                guard let hash = try client.call("maintenance/hashkv", ["revision": "\(revision)"])?["hash"] else { throw Failure("\(member.name) has no hash") }
+                guard let hash = try client.call("maintenance/hashkv", ["revision": "\(revision)"])?["hash"] else {
+                    throw Failure("\(member.name) has no hash")
+                }
                 hashes.append("\(hash)")
             }
             #expect(Set(hashes).count == 1, "at \(revision): \(hashes)")
@@ -103,13 +107,17 @@ struct V3MemberRoleTests {
         let pausedLeader = try cluster.leader()
         let others = cluster.followers(of: pausedLeader)
         func grant(_ lease: String, seconds: Int, on member: LocalCluster.Member) throws {
-            guard try V3JSONClient(port: member.port).call("lease/grant", ["ID": lease, "TTL": seconds]) != nil else { throw Failure("no lease \(lease)") }
+            guard try V3JSONClient(port: member.port).call("lease/grant", ["ID": lease, "TTL": seconds]) != nil else {
+                throw Failure("no lease \(lease)")
+            }
         }
         /// Keeps lease 1 alive until `lease`, which is never renewed, has expired.
         func renewUntilExpiry(_ lease: String) -> Bool {
             eventually(within: 60) {
                 usleep(100_000)
-                for other in others { _ = try? V3JSONClient(port: other.port, timeoutSeconds: 1).call("lease/keepalive", ["ID": "1"]) }
+                for other in others {
+                    _ = try? V3JSONClient(port: other.port, timeoutSeconds: 1).call("lease/keepalive", ["ID": "1"])
+                }
                 let time = try? V3JSONClient(port: others[0].port, timeoutSeconds: 1).call("lease/timetolive", ["ID": lease])
                 return (time?["TTL"] as? String) == "-1"
             }

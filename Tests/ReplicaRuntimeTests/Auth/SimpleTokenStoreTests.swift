@@ -11,7 +11,9 @@ struct SimpleTokenStoreTests {
     func tokenExpiresWhenIdleAndUseRenewsIt() {
         var tokens = SimpleTokenStore(timeToLive: 300)
         tokens.add(V3User(name: [1], password: [9]), digest: [7], at: 0)
-        #expect(tokens.user([7], authStore, at: 299) == [1] && tokens.user([7], authStore, at: 598) == [1] && tokens.user([8], authStore, at: 598) == nil)
+        #expect(
+            tokens.user([7], authStore, at: 299) == [1] && tokens.user([7], authStore, at: 598) == [1]
+                && tokens.user([8], authStore, at: 598) == nil)
         #expect(tokens.user([7], authStore, at: 898) == nil && tokens.user([7], authStore, at: 600) == nil)
     }
 
@@ -29,7 +31,9 @@ struct SimpleTokenStoreTests {
         for number in 0..<200_000 {
             let digest = withUnsafeBytes(of: number) { Array($0) }
             tokens.add(V3User(name: [1], password: [9]), digest: digest, at: Int64(number))
-            if number % 1000 == 0 { #expect(tokens.user(withUnsafeBytes(of: 0) { Array($0) }, authStore, at: Int64(number)) == [1]) }
+            if number % 1000 == 0 {
+                #expect(tokens.user(withUnsafeBytes(of: 0) { Array($0) }, authStore, at: Int64(number)) == [1])
+            }
         }
         #expect(tokens.count <= 65_536)
     }

@@ -1,7 +1,7 @@
+import Codec
 import PeerTransport
 import Raft
 import Testing
-import Codec
 
 @testable import ReplicaRuntime
 
@@ -22,7 +22,9 @@ struct ClusterMembershipTests {
     }
 
     private func adding(_ id: MemberID, request: UInt64 = 7) -> LogEntry {
-        LogEntry(index: 9, term: 1, payload: MembershipCodec.encode(.add(member(id, name: "", urls: ["http://new:1"])), time: 0, request: request))
+        LogEntry(
+            index: 9, term: 1,
+            payload: MembershipCodec.encode(.add(member(id, name: "", urls: ["http://new:1"])), time: 0, request: request))
     }
 
     @Test("A member counts and is reachable as soon as its addition is in the log")
@@ -34,7 +36,9 @@ struct ClusterMembershipTests {
         let raftConfiguration = Configuration(voters: [one, two, three])
         #expect(membership.pendingMembers(raftConfiguration: raftConfiguration).map(\.id) == [three])
         #expect(membership.records(raftConfiguration: raftConfiguration).map(\.peerURLs.count) == [1, 1, 1])
-        #expect(membership.pendingMembers(raftConfiguration: Configuration(voters: [one, two])).isEmpty, "a new leader has truncated the addition")
+        #expect(
+            membership.pendingMembers(raftConfiguration: Configuration(voters: [one, two])).isEmpty,
+            "a new leader has truncated the addition")
         var removed = member(three)
         removed.isRemoved = true
         membership.update([member(one), member(two), removed])
@@ -55,7 +59,10 @@ struct ClusterMembershipTests {
     @Test("A member repeats its publish proposal only after it has timed out")
     func publishIsRepeatedOnlyAfterTimeout() {
         var membership = membership([])
-        let (first, second) = (membership.selfRegistrationChanges(isSingleVoter: true, at: 0), membership.selfRegistrationChanges(isSingleVoter: false, at: 1))
+        let (first, second) = (
+            membership.selfRegistrationChanges(isSingleVoter: true, at: 0),
+            membership.selfRegistrationChanges(isSingleVoter: false, at: 1)
+        )
         #expect(first.count == 2 && second.isEmpty)
         let late = TestReplica.configuration().requestTimeoutNanoseconds + 1
         let due = (membership.shouldRepublish(at: 1), membership.shouldRepublish(at: late))
@@ -77,7 +84,9 @@ struct ClusterMembershipTests {
         #expect(membership.versionToPropose(leadingSince: 0, at: 2_100_000_000, connected: []) == nil)
         #expect(membership.update(clusterVersion: "3.0.0") == nil)
         membership.serverVersions[two] = "3.2.1"
-        #expect(membership.versionToPropose(leadingSince: 0, at: 3_000_000_000, connected: []) == nil, "a disconnected member may have changed its version")
+        #expect(
+            membership.versionToPropose(leadingSince: 0, at: 3_000_000_000, connected: []) == nil,
+            "a disconnected member may have changed its version")
         let oldest = membership.versionToPropose(leadingSince: 0, at: 3_000_000_000, connected: [two])
         #expect(oldest == ClusterVersion(major: 3, minor: 2))
         #expect(membership.update(clusterVersion: "3.5.0") != nil, "newer than this server")
@@ -91,13 +100,24 @@ struct ClusterMembershipTests {
         let add = MemberChange.add(peerURLs: ["http://new:1"], isStarting: false)
         let all = [two: 6 * seconds, three: 6 * seconds]
         #expect(membership.rejectionReason(of: add, raftConfiguration: raftConfiguration, connections: all) == nil)
-        #expect(membership.rejectionReason(of: add, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds, three: seconds]) != nil)
+        #expect(
+            membership.rejectionReason(
+                of: add, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds, three: seconds]) != nil)
         let joining = MemberChange.add(peerURLs: ["http://new:1"], isStarting: true)
-        #expect(membership.rejectionReason(of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds, three: seconds]) == nil)
-        #expect(membership.rejectionReason(of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds]) != nil)
-        #expect(membership.rejectionReason(of: .remove(3), raftConfiguration: raftConfiguration, connections: [two: 0]) == nil, "the disconnected member")
-        #expect(membership.rejectionReason(of: .remove(2), raftConfiguration: raftConfiguration, connections: [two: 0]) != nil, "the connected member")
+        #expect(
+            membership.rejectionReason(
+                of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds, three: seconds]) == nil)
+        #expect(
+            membership.rejectionReason(of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds]) != nil)
+        #expect(
+            membership.rejectionReason(of: .remove(3), raftConfiguration: raftConfiguration, connections: [two: 0]) == nil,
+            "the disconnected member")
+        #expect(
+            membership.rejectionReason(of: .remove(2), raftConfiguration: raftConfiguration, connections: [two: 0]) != nil,
+            "the connected member")
         #expect(membership.rejectionReason(of: .remove(9), raftConfiguration: raftConfiguration, connections: [:]) == nil)
-        #expect(self.membership([member(one)]).rejectionReason(of: .remove(1), raftConfiguration: Configuration(voters: [one]), connections: [:]) != nil)
+        #expect(
+            self.membership([member(one)]).rejectionReason(
+                of: .remove(1), raftConfiguration: Configuration(voters: [one]), connections: [:]) != nil)
     }
 }

@@ -7,7 +7,9 @@ struct ClusterVersionTests {
     @Test("Valid versions are parsed", arguments: [("3.4.23", "3.4.0"), ("3.4", "3.4.0"), ("10.0.1", "10.0.0")])
     func validVersionIsParsed(text: String, expected: String) { #expect(ClusterVersion(text)?.text == expected) }
 
-    @Test("Invalid versions are rejected", arguments: ["", "3", "3.4.5.6", "3.x", "-3.4", "3..4", "not_decided", "3.4.", "99999999999999999999.1"])
+    @Test(
+        "Invalid versions are rejected",
+        arguments: ["", "3", "3.4.5.6", "3.x", "-3.4", "3..4", "not_decided", "3.4.", "99999999999999999999.1"])
     func invalidVersionIsRejected(text: String) { #expect(ClusterVersion(text) == nil) }
 
     @Test("The oldest member determines the version, unknown members block an upgrade, and the version never decreases")

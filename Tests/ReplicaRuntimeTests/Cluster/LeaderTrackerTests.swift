@@ -10,7 +10,8 @@ struct LeaderTrackerTests {
     private func timeoutReason(_ leader: MemberID, start: Int64, connections: [MemberID: Int64]) -> Unavailable {
         var tracker = LeaderTracker()
         _ = tracker.update(leader, wall: 5, monotonic: 1000)
-        return tracker.timeoutReason(since: start, at: 3000, localID: MemberID(1), election: 100, configuration: three, connections: connections)
+        return tracker.timeoutReason(
+            since: start, at: 3000, localID: MemberID(1), election: 100, configuration: three, connections: connections)
     }
 
     @Test("A timeout is attributed to a lost leader, a lost connection or neither")
@@ -27,7 +28,10 @@ struct LeaderTrackerTests {
     @Test("A stall begins with the first full file and ends when the last one recovers")
     func stallLastsFromFirstFullFileToLastRecovered() {
         var diskState = DiskState()
-        let changes = [diskState.update(.log, .diskFull, at: 0), diskState.update(.state, .diskFull, at: 0), diskState.update(.log, nil, at: 0)]
+        let changes = [
+            diskState.update(.log, .diskFull, at: 0), diskState.update(.state, .diskFull, at: 0),
+            diskState.update(.log, nil, at: 0),
+        ]
         #expect(changes == [true, false, false] && diskState.writeRejection() == .diskFull)
         #expect(diskState.update(.state, nil, at: 0) && diskState.writeRejection() == nil)
         diskState.enter(.stopping)
@@ -53,10 +57,16 @@ struct LeaderTrackerTests {
             if let change = diskState.changeToLog(at: Int64(step) * second / 4) { logged.append(change) }
         }
         #expect(logged == [.stalled(.diskFull)])
-        #expect(diskState.changeToLog(at: 26 * second) == nil && diskState.changeToLog(at: 27 * second) == .recovered && diskState.changeToLog(at: 30 * second) == nil)
+        #expect(
+            diskState.changeToLog(at: 26 * second) == nil && diskState.changeToLog(at: 27 * second) == .recovered
+                && diskState.changeToLog(at: 30 * second) == nil)
         _ = diskState.update(.state, .locked, at: 31 * second)
-        #expect(diskState.changeToLog(at: 31 * second) == .stalled(.locked) && diskState.writeRejection() == .filesLocked && diskState.isStateDatabaseFull)
+        #expect(
+            diskState.changeToLog(at: 31 * second) == .stalled(.locked) && diskState.writeRejection() == .filesLocked
+                && diskState.isStateDatabaseFull)
         _ = diskState.update(.log, .removed, at: 32 * second)
-        #expect(diskState.changeToLog(at: 32 * second) == .stalled(.removed) && diskState.writeRejection() == .filesRemoved && diskState.writeRejection(isServedByOthers: true) == nil)
+        #expect(
+            diskState.changeToLog(at: 32 * second) == .stalled(.removed) && diskState.writeRejection() == .filesRemoved
+                && diskState.writeRejection(isServedByOthers: true) == nil)
     }
 }

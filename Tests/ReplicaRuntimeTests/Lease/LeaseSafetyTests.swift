@@ -1,5 +1,5 @@
-import Raft
 import MVCC
+import Raft
 import Testing
 
 @testable import ReplicaRuntime

@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import ReplicaCore
 import Testing
-import Codec
 
 @testable import ReplicaRuntime
 
@@ -10,11 +10,15 @@ struct ApplyPipelineTests {
     private var pipeline = ApplyPipeline(applied: 10)
 
     private func entries(_ range: ClosedRange<UInt64>, bytes: Int = 1) -> [LogEntry] {
-        range.map { LogEntry(index: Index($0), term: 1, payload: EntryPayload(kind: .keys, value: [UInt8](repeating: 0, count: bytes))) }
+        range.map {
+            LogEntry(index: Index($0), term: 1, payload: EntryPayload(kind: .keys, value: [UInt8](repeating: 0, count: bytes)))
+        }
     }
 
     /// Describes the next dispatch to the apply thread. `firstInMemory` is the first entry that is still in memory.
-    private mutating func next(_ committed: UInt64, firstInMemory: UInt64 = 0, bytes: Int = 1, isBacklogged: Bool = false) -> String {
+    private mutating func next(_ committed: UInt64, firstInMemory: UInt64 = 0, bytes: Int = 1, isBacklogged: Bool = false)
+        -> String
+    {
         guard let end = pipeline.dispatchTarget(committed: Index(committed), isBacklogged: isBacklogged) else { return "nothing" }
         let first = pipeline.dispatched.value + 1
         guard first >= firstInMemory else {
@@ -27,7 +31,8 @@ struct ApplyPipelineTests {
 
     private func request(_ range: ClosedRange<UInt64>, isSingleVoter: Bool, bytes: Int = 1) -> PersistRequest {
         PersistRequest(
-            hardState: nil, entries: entries(range, bytes: bytes), durableIsCommitted: isSingleVoter, ticket: PersistTicket(number: range.upperBound))
+            hardState: nil, entries: entries(range, bytes: bytes), durableIsCommitted: isSingleVoter,
+            ticket: PersistTicket(number: range.upperBound))
     }
 
     @Test("Entries in memory are dispatched once and in order as they are committed")
@@ -74,11 +79,14 @@ struct ApplyPipelineTests {
 
     @Test("On a single voter, the log thread dispatches what it writes and any earlier undispatched entries")
     mutating func logThreadDispatchesOnSingleVoter() {
-        #expect(pipeline.beginPersist(request(11...12, isSingleVoter: true), then: .init(messages: [], completedRequests: [])) == 10)
-        #expect(pipeline.beginPersist(request(13...13, isSingleVoter: true), then: .init(messages: [], completedRequests: [])) == 12)
+        #expect(
+            pipeline.beginPersist(request(11...12, isSingleVoter: true), then: .init(messages: [], completedRequests: [])) == 10)
+        #expect(
+            pipeline.beginPersist(request(13...13, isSingleVoter: true), then: .init(messages: [], completedRequests: [])) == 12)
         #expect(next(13) == "nothing")
         // A second voter has been added.
-        #expect(pipeline.beginPersist(request(14...15, isSingleVoter: false), then: .init(messages: [], completedRequests: [])) == 13)
+        #expect(
+            pipeline.beginPersist(request(14...15, isSingleVoter: false), then: .init(messages: [], completedRequests: [])) == 13)
         #expect(next(13) == "nothing")
         #expect(next(15) == "entries 14...15")
     }
@@ -86,7 +94,8 @@ struct ApplyPipelineTests {
     @Test("Deferred work is returned in order when its persist request completes, and its bytes count until then")
     mutating func deferredWorkIsReturnedWhenPersistCompletes() {
         #expect(pipeline.isLogIdle)
-        _ = pipeline.beginPersist(request(11...11, isSingleVoter: true, bytes: 1000), then: .init(messages: [], completedRequests: [1]))
+        _ = pipeline.beginPersist(
+            request(11...11, isSingleVoter: true, bytes: 1000), then: .init(messages: [], completedRequests: [1]))
         _ = pipeline.beginPersist(request(12...12, isSingleVoter: true), then: .init(messages: [], completedRequests: []))
         _ = pipeline.beginPersist(request(13...13, isSingleVoter: true), then: .init(messages: [], completedRequests: [3]))
         #expect(!pipeline.isLogIdle && pipeline.bytesUnwritten > 1000)

@@ -12,7 +12,9 @@ struct GroupCommitPolicyTests {
         return policy
     }
 
-    private func delayDeadline(_ policy: GroupCommitPolicy, _ count: Int, bytes: Int = 0, isSingleVoter: Bool = false, at now: Int64 = 1100) -> Int64? {
+    private func delayDeadline(
+        _ policy: GroupCommitPolicy, _ count: Int, bytes: Int = 0, isSingleVoter: Bool = false, at now: Int64 = 1100
+    ) -> Int64? {
         var policy = policy
         return policy.delayDeadline(count: count, bytes: bytes, waiting: count, isSingleVoter: isSingleVoter, at: now)
     }
@@ -22,7 +24,9 @@ struct GroupCommitPolicyTests {
         let policy = afterRound(of: 64)
         #expect(delayDeadline(policy, 1) == 2000 && delayDeadline(policy, 63) == 2000)
         #expect(delayDeadline(policy, 64) == nil && delayDeadline(policy, 1, at: 2000) == nil)
-        #expect(delayDeadline(policy, 1, bytes: 1 << 20) == nil && delayDeadline(policy, 30, isSingleVoter: true) == nil && delayDeadline(afterRound(of: 1000), 200) == nil)
+        #expect(
+            delayDeadline(policy, 1, bytes: 1 << 20) == nil && delayDeadline(policy, 30, isSingleVoter: true) == nil
+                && delayDeadline(afterRound(of: 1000), 200) == nil)
     }
 
     @Test("A batch is never delayed when there are few clients", arguments: 0...3)
@@ -32,7 +36,9 @@ struct GroupCommitPolicyTests {
     func delayIsBoundedAfterSlowRound() {
         var policy = GroupCommitPolicy()
         policy.recordProposal(waiting: 10, at: 0)
-        let deadlines = [100, 200, 100 + GroupCommitPolicy.maxDelayNanoseconds].map { policy.delayDeadline(count: 1, bytes: 0, waiting: 11, isSingleVoter: false, at: $0) }
+        let deadlines = [100, 200, 100 + GroupCommitPolicy.maxDelayNanoseconds].map {
+            policy.delayDeadline(count: 1, bytes: 0, waiting: 11, isSingleVoter: false, at: $0)
+        }
         #expect(deadlines == [100 + GroupCommitPolicy.maxDelayNanoseconds, 100 + GroupCommitPolicy.maxDelayNanoseconds, nil])
         policy = GroupCommitPolicy()
         policy.recordProposal(waiting: 10, at: 0)
@@ -47,8 +53,11 @@ struct GroupCommitPolicyTests {
             (0..<2000).count { _ in
                 policy.recordProposal(waiting: 10, at: 0)
                 policy.recordCompletion(at: 1000)
-                guard let deadline = policy.delayDeadline(count: 1, bytes: 0, waiting: 1, isSingleVoter: false, at: 1000) else { return false }
-                return policy.delayDeadline(count: arriving, bytes: 0, waiting: arriving, isSingleVoter: false, at: deadline) == nil
+                guard let deadline = policy.delayDeadline(count: 1, bytes: 0, waiting: 1, isSingleVoter: false, at: 1000) else {
+                    return false
+                }
+                return policy.delayDeadline(count: arriving, bytes: 0, waiting: arriving, isSingleVoter: false, at: deadline)
+                    == nil
             }
         }
         #expect((1..<10).contains(delayedBatches(arriving: 5)))

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Storage
 import Testing
-import Codec
+import V2Store
 
 @testable import ReplicaRuntime
 
@@ -20,7 +20,8 @@ struct ProposalTrackerTests {
     private mutating func add(_ bytes: Int = 10, start: Int64 = 0) -> UInt64 {
         let request = tracker.newRequest()
         let payload = CommandCodec.encode(command(bytes), time: 0, client: [], request: request)
-        tracker.add(payload, start: start, timeout: 10, .v2 { [results] result in results.change { $0.append("\(request): \(result)") } })
+        tracker.add(
+            payload, start: start, timeout: 10, .v2 { [results] result in results.change { $0.append("\(request): \(result)") } })
         _ = tracker.addToBatch(payload, isSingleVoter: false, isLogIdle: false)
         return request
     }
@@ -84,12 +85,16 @@ struct ProposalTrackerTests {
         }
         #expect(now == 2)
         for expected in [false, true] {
-            #expect(isNow(tracker.addToBatch(payload(1), isSingleVoter: true, isLogIdle: true)) == expected, "more proposals are expected after a batch, but not after a single proposal")
+            #expect(
+                isNow(tracker.addToBatch(payload(1), isSingleVoter: true, isLogIdle: true)) == expected,
+                "more proposals are expected after a batch, but not after a single proposal")
             #expect(tracker.takeBatch(at: 0).count == 1)
         }
         var scheduled = 0
         for number in 0..<100 {
-            if case .endOfTick = tracker.addToBatch(payload(UInt64(number)), isSingleVoter: false, isLogIdle: true) { scheduled += 1 }
+            if case .endOfTick = tracker.addToBatch(payload(UInt64(number)), isSingleVoter: false, isLogIdle: true) {
+                scheduled += 1
+            }
         }
         #expect(scheduled == 0, "the task of the previous tick has not run yet")
         tracker.handleEndOfTick()

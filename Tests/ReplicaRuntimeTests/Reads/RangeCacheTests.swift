@@ -1,5 +1,5 @@
-import NIOCore
 import MVCC
+import NIOCore
 import Testing
 
 @testable import ReplicaRuntime

@@ -1,7 +1,7 @@
-import V2Store
 import NIOCore
 import Storage
 import Testing
+import V2Store
 
 @testable import ReplicaRuntime
 
@@ -60,7 +60,9 @@ struct V2ReadsTests {
     mutating func pendingReadsAreBoundedAndWithdrawnReadsDoNotComplete() throws {
         let plain = try (0..<2).map { _ in try unwrap(reads.dispatch("/k", recursive: false, completion("plain"))) }
         #expect(reads.dispatch("/k", recursive: false, completion("plain")) == nil)
-        let quorumReads = try (0..<2).map { _ in try unwrap(reads.awaitReadIndex("/k", recursive: false, start: 0, timeout: 10, completion("asked"))) }
+        let quorumReads = try (0..<2).map { _ in
+            try unwrap(reads.awaitReadIndex("/k", recursive: false, start: 0, timeout: 10, completion("asked")))
+        }
         #expect(reads.awaitReadIndex("/k", recursive: false, start: 0, timeout: 10, completion("asked")) == nil)
         #expect(reads.withdraw(quorumReads[0]) && !reads.withdraw(plain[0].number))
         #expect(plain[0].cancellation.isCancelled && !plain[1].cancellation.isCancelled)

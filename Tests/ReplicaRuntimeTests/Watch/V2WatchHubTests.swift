@@ -1,6 +1,6 @@
-import V2Store
 import Storage
 import Testing
+import V2Store
 
 @testable import ReplicaRuntime
 
@@ -23,13 +23,16 @@ struct V2WatchHubTests {
     }
 
     private func event(_ index: UInt64, _ path: TreePath = "/w/k") -> Event {
-        Event(.set, index: index, path: path, node: TreeNode(isDirectory: false, created: index, modified: index), previous: nil, time: 0)
+        Event(
+            .set, index: index, path: path, node: TreeNode(isDirectory: false, created: index, modified: index), previous: nil,
+            time: 0)
     }
 
     private func describe(_ callbacks: [DeferredCallback]) -> [String] {
         callbacks.map {
             switch $0 {
-            case .event(let watcher, let event, let isTwice): "\(watcher.token.number) event \(event.event.index)\(isTwice ? " twice" : "")"
+            case .event(let watcher, let event, let isTwice):
+                "\(watcher.token.number) event \(event.event.index)\(isTwice ? " twice" : "")"
             case .flush(let watcher): "\(watcher.token.number) flush"
             case .started(let watcher, let index): "\(watcher.token.number) started \(index)"
             case .cleared(let watcher, let oldest, _): "\(watcher.token.number) cleared \(oldest)"

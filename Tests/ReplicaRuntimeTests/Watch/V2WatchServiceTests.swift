@@ -1,10 +1,10 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaRuntime
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("v2 watches with concurrent writers")
 struct V2WatchServiceTests {

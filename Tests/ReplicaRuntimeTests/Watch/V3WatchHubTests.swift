@@ -38,9 +38,15 @@ struct V3WatchHubTests {
                 case .v3Events(let watch, let events, _): if watch.shouldDeliver(events) { sendEvents(events, to: watch) }
                 case .v3History(let watch, let events, _): sendEvents(events, to: watch)
                 case .progress(let stream, let watch, let revision):
-                    if stream.isSynced { stream.sink.progress(watch: watch, revision: revision) } else if watch == nil { stream.wantsProgress = true }
+                    if stream.isSynced {
+                        stream.sink.progress(watch: watch, revision: revision)
+                    } else if watch == nil {
+                        stream.wantsProgress = true
+                    }
                 case .catchUp(let stream):
-                    guard stream.sink.acceptsEvents, let query = hub.nextHistoryQuery(of: stream.number, into: &callbacks) else { continue }
+                    guard stream.sink.acceptsEvents, let query = hub.nextHistoryQuery(of: stream.number, into: &callbacks) else {
+                        continue
+                    }
                     queries.append(query)
                 case .other(let body): body()
                 default: break
@@ -93,7 +99,9 @@ struct V3WatchHubTests {
     private let driver = HubDriver()
     private let sink = RecordingSink()
 
-    private func watch(_ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false, on stream: WatchStreamToken) {
+    private func watch(
+        _ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false, on stream: WatchStreamToken
+    ) {
         var watch = MVCCWatch(id: id, range: KeyRange(Array(key.utf8)))
         watch.since = since
         watch.wantsProgress = wantsProgress
@@ -126,7 +134,8 @@ struct V3WatchHubTests {
         driver.apply(28...28)
         #expect(
             sink.calls.filter { $0.hasPrefix("events") } == [
-                "events 1: 11", "events 1: 12 13", "events 1: 14 15 16 17 18 19 20 21 22 23 24 25 26 27", "events 2: 25 26 27", "events 1: 28", "events 2: 28",
+                "events 1: 11", "events 1: 12 13", "events 1: 14 15 16 17 18 19 20 21 22 23 24 25 26 27", "events 2: 25 26 27",
+                "events 1: 28", "events 2: 28",
             ])
     }
 

@@ -1,5 +1,5 @@
-import ReplicaRuntime
 import MVCC
+import ReplicaRuntime
 import TestSupport
 import Testing
 

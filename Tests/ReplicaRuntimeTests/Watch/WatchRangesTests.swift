@@ -30,7 +30,9 @@ struct WatchRangesTests {
         }
     }
 
-    @Test("Inserting and removing thousands of watchers of one range does not take quadratic time", arguments: [KeyRange.End.single, .open])
+    @Test(
+        "Inserting and removing thousands of watchers of one range does not take quadratic time",
+        arguments: [KeyRange.End.single, .open])
     func massInsertionAndRemovalIsNotQuadratic(end: KeyRange.End) {
         let range = KeyRange(Array("key".utf8), end)
         let counter = Counted.Counter()

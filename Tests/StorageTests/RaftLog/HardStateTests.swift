@@ -70,7 +70,9 @@ struct HardStateTests {
         #expect(location == "table hard_state, vote" && reason.contains(text))
     }
 
-    @Test("A cleared or changed vote, a changed term or a missing checksum is detected", arguments: ["vote = ''", "vote = '1'", "term = 4661", "checksum = NULL"])
+    @Test(
+        "A cleared or changed vote, a changed term or a missing checksum is detected",
+        arguments: ["vote = ''", "vote = '1'", "term = 4661", "checksum = NULL"])
     func modifiedHardStateFailsChecksum(assignment: String) throws {
         try edit("UPDATE hard_state SET \(assignment)", path)
         #expect(try corruption(path).place == "table hard_state, checksum")
@@ -141,11 +143,15 @@ struct HardStateTests {
         return old
     }
 
-    @Test("A header that forbids writes is corruption, because reads would work and every write would fail", arguments: ["log.db", "tree.db"])
+    @Test(
+        "A header that forbids writes is corruption, because reads would work and every write would fail",
+        arguments: ["log.db", "tree.db"])
     func headerThatForbidsWritesIsCorruption(name: String) throws {
         let directory = try TemporaryDirectory()
         let path = directory.file(name)
-        func open() throws { if name == "log.db" { try LogStore(path).close() } else { try StateWriter(path, historyEvents: 1).close() } }
+        func open() throws {
+            if name == "log.db" { try LogStore(path).close() } else { try StateWriter(path, historyEvents: 1).close() }
+        }
         if name == "log.db" { try LogStore.create(path, identity: Logs.identity) }
         try open()
         var bytes = try Files.read(path)

@@ -1,9 +1,9 @@
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 /// A crash image of a log whose last transactions are only in the WAL.
 private struct CrashedLog {
@@ -175,7 +175,9 @@ struct TornTailTests {
             }
             // Make the file older than the last boot.
             try Files.setTime(of: path + "-wal", secondsSince1970: 1_000_000_000)
-            #expect(try Logs.contents(of: LogStore(path)) == log.entries.filter { $0.index <= log.lastDurableIndex(start) }, "byte \(position)")
+            #expect(
+                try Logs.contents(of: LogStore(path)) == log.entries.filter { $0.index <= log.lastDurableIndex(start) },
+                "byte \(position)")
         }
     }
 
@@ -210,7 +212,9 @@ struct TornTailTests {
         for index: UInt64 in 1...30 { try store.write(nil, [Logs.entry(index)]) }
         try store.close()
         // The frames that closing the log wrote.
-        guard case .intact(let frames) = try WALFile.inspect(source + "-wal") else { throw StorageError.rejected("the WAL is not intact") }
+        guard case .intact(let frames) = try WALFile.inspect(source + "-wal") else {
+            throw StorageError.rejected("the WAL is not intact")
+        }
         let reopened = try LogStore(source)
         for index: UInt64 in 31...35 { try reopened.write(nil, [Logs.entry(index)]) }
         let wal = try Files.read(source + "-wal")

@@ -1,9 +1,9 @@
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Reading the log for replication")
 struct LogReaderTests {
@@ -104,7 +104,9 @@ struct LogStartupQueryTests {
         let compactedUpTo = UInt64.random(in: 0...UInt64(entries.count), using: &generator)
         _ = try store.compactStep(upTo: Index(compactedUpTo))
         var expected: [LogPosition] = []
-        for entry in entries.dropFirst(Int(compactedUpTo)) where expected.last?.term != entry.term { expected.append(entry.position) }
+        for entry in entries.dropFirst(Int(compactedUpTo)) where expected.last?.term != entry.term {
+            expected.append(entry.position)
+        }
         let termRuns = try store.termRuns()
         #expect(termRuns.runs.map { LogPosition(index: $0.first, term: $0.term) } == expected, "seed \(seed)")
         #expect(termRuns.compacted == store.compactionPoint.position && termRuns.last == store.tail.position, "seed \(seed)")

@@ -1,9 +1,9 @@
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Raft log on real files")
 struct LogStoreTests {
@@ -35,7 +35,9 @@ struct LogStoreTests {
         #expect(Files.size(path + "-wal") == once, "commits overwrite the WAL in place")
         try store.close()
         #expect(Files.size(path + "-wal") == once)
-        guard case .intact(let frames) = try WALFile.inspect(path + "-wal") else { throw StorageError.rejected("the WAL is not intact") }
+        guard case .intact(let frames) = try WALFile.inspect(path + "-wal") else {
+            throw StorageError.rejected("the WAL is not intact")
+        }
         #expect(frames < 5, "a clean shutdown leaves almost nothing to recover")
     }
 
@@ -43,7 +45,8 @@ struct LogStoreTests {
     func smallCommitsAreCheckpointedIncrementally() throws {
         let store = try LogStore(path)
         for index: UInt64 in 1...4000 {
-            try store.write(HardState(term: 5, commit: Index(index)), [Logs.entry(index, value: [UInt8](repeating: 0x78, count: 500))])
+            try store.write(
+                HardState(term: 5, commit: Index(index)), [Logs.entry(index, value: [UInt8](repeating: 0x78, count: 500))])
             try store.checkpointIfDue()
             guard index == 1000 else { continue }
             let copied = try Connection(path, as: .immutable).integer("SELECT count(*) FROM log") ?? 0
@@ -218,7 +221,8 @@ struct LogCompactionTests {
             try DiskImage(of: path).restore(to: crashed)
             let reopened = try LogStore(crashed)
             #expect(reopened.compactionPoint == store.compactionPoint)
-            #expect(reopened.compactionPoint.position.index.value == min(UInt64(steps) * LogStore.compactionStepRows, target.value))
+            #expect(
+                reopened.compactionPoint.position.index.value == min(UInt64(steps) * LogStore.compactionStepRows, target.value))
             #expect(reopened.tail == store.tail)
             #expect(try Logs.contents(of: reopened) == Logs.entries((reopened.compactionPoint.position.index.value + 1)...total))
             try reopened.write(nil, [Logs.entry(total + 1)])

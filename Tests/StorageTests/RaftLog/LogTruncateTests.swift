@@ -1,10 +1,10 @@
+import Codec
 import Raft
 import SQLite
 import Storage
 import Synchronization
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Log truncation")
 struct LogTruncateTests {
@@ -86,7 +86,8 @@ struct LogTruncateTests {
         try store.write(nil, Logs.entries(1...10))
         let crashes = CrashImages(of: [path], into: directory)
         try crashes.observe { try store.write(nil, truncateFrom: 6, Logs.entries(6...6, term: 2)) }
-        #expect(crashes.names == ["log.append.begin", "log.truncate.deleted", "log.append.before-commit", "log.append.after-commit"])
+        #expect(
+            crashes.names == ["log.append.begin", "log.truncate.deleted", "log.append.before-commit", "log.append.after-commit"])
         for (name, files) in crashes.images {
             let contents = try Logs.contents(of: LogStore(files[0]))
             let isNew = name == "log.append.after-commit"

@@ -1,8 +1,8 @@
+import Codec
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Forcing a new cluster")
 struct RemoveOtherMembersTests {
@@ -36,7 +36,8 @@ struct RemoveOtherMembersTests {
 
     @Test("All other members are removed, even uncommitted ones, and the whole log is committed in a new term")
     func otherMembersAreRemovedInNewCommittedTerm() throws {
-        let store = try log([.add(member(0xa)), .add(member(0xb)), .add(member(0xc)), .remove(MemberID(0xb)), .add(member(0xd))], uncommitted: 2)
+        let store = try log(
+            [.add(member(0xa)), .add(member(0xb)), .add(member(0xc)), .remove(MemberID(0xb)), .add(member(0xd))], uncommitted: 2)
         #expect(try store.removeOtherMembers(members: [], applied: 0, peerURLs: []))
         #expect(try changes(in: store, after: 5) == [.remove(MemberID(0xc)), .remove(MemberID(0xd))])
         #expect(store.hardState == HardState(term: 8, vote: localID, commit: 7))
@@ -71,7 +72,9 @@ struct RemoveOtherMembersTests {
     @Test("A removed member cannot force a new cluster")
     func removedMemberCannotForceNewCluster() throws {
         let store = try log([.add(member(0xa)), .add(member(0xb)), .remove(localID)])
-        let error = try #require(throws: StorageError.self) { try store.removeOtherMembers(members: [], applied: 0, peerURLs: []) }
+        let error = try #require(throws: StorageError.self) {
+            try store.removeOtherMembers(members: [], applied: 0, peerURLs: [])
+        }
         #expect(error.description.contains("was removed"))
         #expect(store.tail.position.index == 3)
     }

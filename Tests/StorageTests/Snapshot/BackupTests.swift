@@ -1,10 +1,10 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("Backup files")
 struct BackupTests {
@@ -57,7 +57,8 @@ struct BackupTests {
             try BackupFile.make(stateDatabase: fixture.path, identity: Logs.identity, to: file, cancellation: cancellation)
         }
         #expect(throws: StorageError.self) {
-            try SnapshotFile.make(stateDatabase: fixture.path, log: "", cluster: Logs.identity.cluster, to: file, cancellation: cancellation)
+            try SnapshotFile.make(
+                stateDatabase: fixture.path, log: "", cluster: Logs.identity.cluster, to: file, cancellation: cancellation)
         }
         for suffix in ["", ".partial", "-wal", "-journal"] { #expect(FileOperations.kind(file + suffix) == nil) }
         _ = try backUp()

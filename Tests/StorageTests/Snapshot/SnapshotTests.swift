@@ -1,9 +1,9 @@
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 /// A member's log and state database, opened as a server opens them.
 private final class MemberDatabases {
@@ -29,7 +29,8 @@ private final class MemberDatabases {
     }
 
     func snapshot(to path: String) throws -> SnapshotManifest {
-        try SnapshotFile.make(stateDatabase: directory.stateDatabase, log: directory.log, cluster: Logs.identity.cluster, to: path)
+        try SnapshotFile.make(
+            stateDatabase: directory.stateDatabase, log: directory.log, cluster: Logs.identity.cluster, to: path)
     }
 }
 
@@ -71,10 +72,12 @@ struct SnapshotTests {
         "A tampered snapshot is rejected, and nothing in it runs",
         arguments: [
             "UPDATE snapshot SET \"index\" = 91", "UPDATE snapshot SET term = 1", "UPDATE snapshot SET checksum = -1",
-            "UPDATE snapshot SET state_hash = '00'", "UPDATE nodes SET value = 'x' WHERE name = '7'", "DELETE FROM nodes WHERE name = '7'",
+            "UPDATE snapshot SET state_hash = '00'", "UPDATE nodes SET value = 'x' WHERE name = '7'",
+            "DELETE FROM nodes WHERE name = '7'",
             "UPDATE snapshot SET nodes = nodes + 1", "DELETE FROM snapshot", "DROP TABLE snapshot",
             "CREATE TRIGGER trap AFTER INSERT ON nodes BEGIN DELETE FROM nodes; END", "CREATE TABLE extra(x)",
-            "UPDATE snapshot SET \"index\" = 9223372036854775807", "UPDATE members SET id = 'zz'; INSERT INTO members VALUES ('zz','','','',0,0,'')",
+            "UPDATE snapshot SET \"index\" = 9223372036854775807",
+            "UPDATE members SET id = 'zz'; INSERT INTO members VALUES ('zz','','','',0,0,'')",
             "INSERT INTO schema_migrations VALUES (99, 'future', '')",
         ])
     func tamperedSnapshotIsRejected(sql: String) throws {
@@ -107,7 +110,8 @@ struct SnapshotTests {
         #expect(Files.size(receiver.directory.stateDatabase + "-wal") > 0)
 
         let crashes = CrashImages(
-            of: [receiver.directory.log, receiver.directory.stateDatabase, receiver.directory.incomingStateDatabase, file], into: temporary)
+            of: [receiver.directory.log, receiver.directory.stateDatabase, receiver.directory.incomingStateDatabase, file],
+            into: temporary)
         try crashes.observe {
             try SnapshotInstall.stage(file, in: receiver.directory)
             try receiver.log.beginInstall(manifest)
@@ -155,7 +159,8 @@ struct SnapshotTests {
     @Test("A snapshot with an older schema is installed and migrated, and then accepts v3 keys")
     func snapshotWithOlderSchemaIsInstalledAndMigrated() throws {
         let older = try OlderDirectory(in: temporary, schema: 7, Logs.entries(1...90, term: 2))
-        _ = try SnapshotFile.make(stateDatabase: older.directory.stateDatabase, log: sender.directory.log, cluster: Logs.identity.cluster, to: file)
+        _ = try SnapshotFile.make(
+            stateDatabase: older.directory.stateDatabase, log: sender.directory.log, cluster: Logs.identity.cluster, to: file)
         let manifest = try SnapshotFile.verify(file, cluster: Logs.identity.cluster)
         #expect(manifest.schema == 7 && manifest.stateHash == older.state.hash.hex)
         let data = try MemberDatabases(temporary.file("receiver")).directory

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// Limits on apply thread work that would otherwise be unbounded.
 @Suite("Large listings, mass expiration and long history searches")
@@ -48,7 +48,8 @@ struct BoundedWorkTests {
         try reader.beginRead()
         for path in [.root, "/a", "/a/b", "/d", "/d/_e", "/d/empty", "/d/x"] as [TreePath] {
             for recursive in [false, true] {
-                guard case .success(.directory(_, let expected)) = try fixture.stateMachine.tree.get(path, recursive: recursive) else { continue }
+                guard case .success(.directory(_, let expected)) = try fixture.stateMachine.tree.get(path, recursive: recursive)
+                else { continue }
                 let cursor = try reader.makeListingCursor(path, recursive: recursive)
                 var lines: [ListedNode] = []
                 while let line = try cursor.next() { lines.append(line) }

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("The buffered v2 table compared with an in-memory model")
 struct BufferedNodeTableTests {
@@ -41,7 +41,9 @@ struct BufferedNodeTableTests {
                     try fixture.stateMachine.tree.get(path, recursive: recursive) == model.tree.get(path, recursive: recursive),
                     "\(path.text), \(context)")
             }
-            #expect(try fixture.stateMachine.tree.table.hasChildren(path) == model.tree.table.hasChildren(path), "\(path.text), \(context)")
+            #expect(
+                try fixture.stateMachine.tree.table.hasChildren(path) == model.tree.table.hasChildren(path),
+                "\(path.text), \(context)")
         }
         let time = (source.now + Int64.random(in: -10...30, using: &source.generator)) * 1_000_000_000
         let due = try fixture.stateMachine.tree.table.due(at: time)
@@ -49,7 +51,9 @@ struct BufferedNodeTableTests {
         #expect(due.map(\.path) == expected.map(\.path) && due.map(\.expiration) == expected.map(\.expiration), "due, \(context)")
         let earliest = expected.first?.expiration ?? model.tree.table.due(at: .max).first?.expiration
         if let earliest {
-            #expect((try fixture.stateMachine.tree.table.earliestExpiration() ?? .max) <= earliest, "must be a lower bound, \(context)")
+            #expect(
+                (try fixture.stateMachine.tree.table.earliestExpiration() ?? .max) <= earliest,
+                "must be a lower bound, \(context)")
         }
     }
 
@@ -100,7 +104,8 @@ struct BufferedNodeTableTests {
         #expect(summary.nodes == model.tree.table.count && summary.orphans.isEmpty, "seed \(seed)")
     }
 
-    @Test("A directory that is removed and recreated agrees with the model for every flush pattern", arguments: 0..<81, [nil, 0, 2])
+    @Test(
+        "A directory that is removed and recreated agrees with the model for every flush pattern", arguments: 0..<81, [nil, 0, 2])
     func recreatedDirectoryAgreesWithModelForEveryFlushPattern(pattern: Int, maxHashedSubtreeNodes: Int?) throws {
         let directory = try TemporaryDirectory()
         let fixture = try StateFixture(directory.file("tree.db"), maxHashedSubtreeNodes: maxHashedSubtreeNodes)
@@ -137,7 +142,8 @@ struct BufferedNodeTableTests {
                     try fixture.stateMachine.tree.get(path, recursive: true) == model.tree.get(path, recursive: true),
                     "pattern \(pattern), step \(number)")
                 #expect(
-                    try fixture.stateMachine.tree.table.hasChildren(path) == model.tree.table.hasChildren(path), "pattern \(pattern)")
+                    try fixture.stateMachine.tree.table.hasChildren(path) == model.tree.table.hasChildren(path),
+                    "pattern \(pattern)")
             }
             #expect(
                 try fixture.stateMachine.tree.table.due(at: 100).map(\.path) == model.tree.table.due(at: 100).map(\.path),
@@ -161,7 +167,8 @@ struct BufferedNodeTableTests {
             var command = Command(operation, path)
             (command.isRecursive, command.isDirectory) = (recursive, operation == .delete)
             return try fixture.stateMachine.apply(
-                LogEntry(index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index)))
+                LogEntry(index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index))
+            )
         }
         for number in 0..<5000 { _ = try apply(.set, TreePath("/d/\(number % 50)/\(number)")) }
         _ = try apply(.set, "/e")

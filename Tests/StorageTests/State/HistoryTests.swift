@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("v2 event history for watches with a waitIndex")
 struct HistoryTests {
@@ -22,7 +22,8 @@ struct HistoryTests {
             LogEntry(index: index, term: 1, payload: CommandCodec.encode(command, time: 5, client: [], request: 1)))
     }
 
-    private func searchHistory(_ fixture: StateFixture, _ path: TreePath, recursive: Bool = false, since: UInt64) throws -> String {
+    private func searchHistory(_ fixture: StateFixture, _ path: TreePath, recursive: Bool = false, since: UInt64) throws -> String
+    {
         switch try fixture.stateMachine.searchHistory(of: path, recursive: recursive, since: since) {
         case .event(let event): "\(event.action) \(event.path.text) \(event.index)"
         case .nothing: "nothing"
@@ -102,7 +103,9 @@ struct HistoryTests {
         for location in ["in memory", "in the file"] {
             #expect(try searchHistory(fixture, "/d", recursive: true, since: 1) == "set /d/_hidden/x 1", "\(location)")
             #expect(try searchHistory(fixture, "/d", recursive: false, since: 1) == "delete /d 5", "\(location)")
-            #expect(try searchHistory(fixture, "/d/plain", since: 3) == "delete /d 5", "neither the refresh nor the version, \(location)")
+            #expect(
+                try searchHistory(fixture, "/d/plain", since: 3) == "delete /d 5",
+                "neither the refresh nor the version, \(location)")
             #expect(try searchHistory(fixture, "/d/never/was", since: 3) == "delete /d 5", "\(location)")
             #expect(try searchHistory(fixture, "/d2", since: 3) == "delete /d 5", "etcd compares string prefixes, \(location)")
             #expect(try searchHistory(fixture, "/e", since: 1) == "nothing", "\(location)")
@@ -164,7 +167,8 @@ struct HistoryTests {
             } else {
                 expected = "nothing"
             }
-            #expect(try searchHistory(fixture, path, recursive: recursive, since: since) == expected, "seed \(seed), step \(step)")
+            #expect(
+                try searchHistory(fixture, path, recursive: recursive, since: since) == expected, "seed \(seed), step \(step)")
         }
     }
 }
@@ -183,7 +187,11 @@ struct HistoryBytesTests {
     }
 
     private func cleared(_ stateMachine: StateMachine, since: UInt64) throws -> UInt64? {
-        if case .cleared(let oldest) = try stateMachine.searchHistory(of: "/k", recursive: false, since: since) { oldest } else { nil }
+        if case .cleared(let oldest) = try stateMachine.searchHistory(of: "/k", recursive: false, since: since) {
+            oldest
+        } else {
+            nil
+        }
     }
 
     @Test("Large values shrink the window to at least one event, independently of flushes and restarts", arguments: [1, 3, 1000])

@@ -23,7 +23,10 @@ struct KeyCacheTests {
     @Test("LastChanges lists the first and last change of each key, in key order")
     func lastChangesListsFirstAndLastChangeInKeyOrder() {
         let keys = ["b", "", "a long key/2", "b", "a long key", "a long key/2", "b"].map { Array($0.utf8) }
-        #expect(LastChanges(count: keys.count) { keys[$0] }.indexes.map { [$0.first, $0.last] } == [[1, 1], [4, 4], [2, 5], [0, 6]])
+        #expect(
+            LastChanges(count: keys.count) { keys[$0] }.indexes.map { [$0.first, $0.last] } == [
+                [1, 1], [4, 4], [2, 5], [0, 6],
+            ])
         #expect(LastChanges(count: 0) { keys[$0] }.indexes.isEmpty)
     }
 }

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("Key existence filter")
 struct KeyExistenceFilterTests {
@@ -66,7 +66,9 @@ struct KeyExistenceFilterTests {
             var command = Command(.set, TreePath(clean: key(number)))
             command.value = Array("\(index)".utf8)
             let payload = CommandCodec.encode(command, time: 1, client: [], request: index)
-            guard case .event(let event) = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload)) else { return nil }
+            guard
+                case .event(let event) = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+            else { return nil }
             return event
         }
         for number in 0..<1500 { _ = try set(number) }

@@ -1,9 +1,9 @@
+import Codec
 import MVCC
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Lease checkpoints on disk")
 struct LeaseCheckpointTests {

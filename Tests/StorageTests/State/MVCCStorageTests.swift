@@ -1,10 +1,10 @@
-import Raft
+import Codec
 import MVCC
+import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 /// An MVCC store on disk, and an in-memory model that receives the same commands.
 final class MVCCFixture {
@@ -17,7 +17,8 @@ final class MVCCFixture {
     var stateMachine: StateMachine { fixture.stateMachine }
 
     func apply(_ command: MVCCCommand, wantsPrevious: Bool = false) throws {
-        let payload = MVCCCodec.encode(command, time: Int64(next) * 1_000_000_000, client: Array("u@1.2.3.4:5".utf8), request: next)
+        let payload = MVCCCodec.encode(
+            command, time: Int64(next) * 1_000_000_000, client: Array("u@1.2.3.4:5".utf8), request: next)
         stateMachine.wantsPrevious = wantsPrevious
         let outcome = try stateMachine.apply(LogEntry(index: Index(next), term: 1, payload: payload))
         next += 1
@@ -45,8 +46,12 @@ final class MVCCFixture {
         let request = commands.range(&random, current: model.current, compacted: model.compacted)
         #expect(try stateMachine.read(.range(request)) == model.read(.range(request)), "\(request)")
         #expect(stateMachine.revisions == (model.current, model.compacted))
-        #expect(stateMachine.leases.map(\.id) == model.table.leases.map(\.id) && stateMachine.leases.map(\.seconds) == model.table.leases.map(\.seconds))
-        for lease in 1...4 as ClosedRange<Int64> { #expect(try stateMachine.keys(ofLease: lease) == model.table.keys(ofLease: lease)) }
+        #expect(
+            stateMachine.leases.map(\.id) == model.table.leases.map(\.id)
+                && stateMachine.leases.map(\.seconds) == model.table.leases.map(\.seconds))
+        for lease in 1...4 as ClosedRange<Int64> {
+            #expect(try stateMachine.keys(ofLease: lease) == model.table.keys(ofLease: lease))
+        }
     }
 
     func compareHistory(_ random: inout SeededGenerator, _ commands: RandomCommands) throws {
@@ -58,7 +63,8 @@ final class MVCCFixture {
         let maxChanges = 1 + random.below(20)
         while from <= last {
             let found = try stateMachine.changes(
-                from: from, upTo: last, maxChanges: maxChanges, maxBytes: random.below(1000), wantsPrevious: wantsPrevious, in: [range])
+                from: from, upTo: last, maxChanges: maxChanges, maxBytes: random.below(1000), wantsPrevious: wantsPrevious,
+                in: [range])
             #expect(found.next > from && found.next <= last + 1)
             #expect(found.events.allSatisfy { (from..<found.next).contains($0.state.modified) })
             guard found.next > from else { return }
@@ -146,7 +152,12 @@ struct MVCCStorageTests {
                 let whole = Array("d\(random.below(6))/".utf8)
                 // Occasionally count at a recent revision.
                 let revision = random.chance(30) ? max(2, store.model.current - Int64(random.below(5))) : 0
-                for range in [KeyRange(whole, .before(whole.dropLast() + [0x30])), KeyRange(one.lexicographicallyPrecedes(other) ? one : other, .before(one.lexicographicallyPrecedes(other) ? other : one)), KeyRange([], .open), KeyRange(one)] {
+                for range in [
+                    KeyRange(whole, .before(whole.dropLast() + [0x30])),
+                    KeyRange(
+                        one.lexicographicallyPrecedes(other) ? one : other,
+                        .before(one.lexicographicallyPrecedes(other) ? other : one)), KeyRange([], .open), KeyRange(one),
+                ] {
                     var request = RangeRequest(range)
                     (request.isCountOnly, request.revision) = (true, revision)
                     #expect(try store.read(request) == store.model.read(.range(request)), "\(range)")
@@ -197,10 +208,15 @@ struct MVCCStorageTests {
         try store.fixture.close()
         let connection = try Connection(path, as: .reader)
         func text(_ sql: String) throws -> String? { try connection.text(sql) }
-        #expect(try text("SELECT key || value || modified || version || lease FROM v3_keys") == "/registry/ä{}\n" + "21" + "000000000000002a")
         #expect(
-            try text("SELECT group_concat(revision || action || key || ifnull(value, '-') || time || client, ' ') FROM v3_history WHERE revision > 2")
-                == "3putX'6100'X'FF'1970-01-01T00:00:03.000000000Zu@1.2.3.4:5 4deleteX'6100'-1970-01-01T00:00:04.000000000Zu@1.2.3.4:5")
+            try text("SELECT key || value || modified || version || lease FROM v3_keys") == "/registry/ä{}\n" + "21"
+                + "000000000000002a")
+        #expect(
+            try text(
+                "SELECT group_concat(revision || action || key || ifnull(value, '-') || time || client, ' ') FROM v3_history WHERE revision > 2"
+            )
+                == "3putX'6100'X'FF'1970-01-01T00:00:03.000000000Zu@1.2.3.4:5 4deleteX'6100'-1970-01-01T00:00:04.000000000Zu@1.2.3.4:5"
+        )
         #expect(try text("SELECT lease || seconds || keys FROM v3_leases") == "000000000000002a601")
         #expect(try text("SELECT revision || compacted || removed FROM v3_compaction") == "400")
     }

@@ -1,8 +1,8 @@
+import Codec
 import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Applying membership changes")
 struct MembershipTests {
@@ -22,7 +22,8 @@ struct MembershipTests {
         let payload = MembershipCodec.encode(change, time: 1, request: 1)
         return try fixture.stateMachine.apply(
             LogEntry(
-                index: fixture.stateMachine.applied.index.next, term: 1, payload: isVoid ? MembershipCodec.voided(payload) : payload))
+                index: fixture.stateMachine.applied.index.next, term: 1,
+                payload: isVoid ? MembershipCodec.voided(payload) : payload))
     }
 
     /// Applies the change and returns why it was rejected; nil if it took effect.
@@ -35,7 +36,9 @@ struct MembershipTests {
             return nil
         case .membershipRejected(let rejected, let reason):
             #expect(rejected == change)
-            #expect(fixture.stateMachine.members == before.0 && fixture.stateMachine.tree.index == before.1, "a rejected change has no effect")
+            #expect(
+                fixture.stateMachine.members == before.0 && fixture.stateMachine.tree.index == before.1,
+                "a rejected change has no effect")
             return reason
         default:
             Issue.record("unexpected outcome")
@@ -64,7 +67,9 @@ struct MembershipTests {
         #expect(MembershipRules.canonicalURLConflict(add, in: fixture.stateMachine.members) == .peerURLExists("http://[0::1]:01"))
         #expect(MembershipRules.canonicalURLConflict(update, in: fixture.stateMachine.members) == .peerURLExists("http://B:1"))
         let own = MembershipChange.update(local.id, peerURLs: ["http://[0::1]:1"])
-        #expect(MembershipRules.canonicalURLConflict(own, in: fixture.stateMachine.members) == nil, "a member may rewrite its own URL")
+        #expect(
+            MembershipRules.canonicalURLConflict(own, in: fixture.stateMachine.members) == nil, "a member may rewrite its own URL"
+        )
         #expect(try rejection(add, isVoid: true) == .peerURLExists("http://[0::1]:01"))
         #expect(try rejection(update, isVoid: true) == .peerURLExists("http://B:1"))
         #expect(try rejection(add) == nil)
@@ -76,7 +81,8 @@ struct MembershipTests {
         #expect(try rejection(.update(MemberID(9), peerURLs: ["http://x:1"])) == .unknownID(MemberID(9)))
         #expect(try rejection(.publish(MemberID(9), name: "x", clientURLs: [])) == .unknownID(MemberID(9)))
         #expect(try rejection(.update(Self.one.id, peerURLs: ["http://b:1"])) == .peerURLExists("http://b:1"))
-        #expect(try rejection(.update(Self.one.id, peerURLs: ["http://a:2", "http://a:3"])) == nil, "a member may keep its own URL")
+        #expect(
+            try rejection(.update(Self.one.id, peerURLs: ["http://a:2", "http://a:3"])) == nil, "a member may keep its own URL")
         #expect(try rejection(.remove(Self.two.id)) == nil)
         #expect(try rejection(.remove(Self.two.id)) == .idWasRemoved(Self.two.id))
         #expect(try rejection(.update(Self.two.id, peerURLs: ["http://y:1"])) == .idWasRemoved(Self.two.id))
@@ -105,6 +111,7 @@ struct MembershipTests {
         #expect(try rejection(.remove(Self.two.id), isVoid: true) == .notNow)
         #expect(try rejection(.remove(MemberID(9)), isVoid: true) == .unknownID(MemberID(9)))
         #expect(MembershipCodec.encode(.remove(Self.two.id), time: 1, request: 1).configurationChange == .remove(Self.two.id))
-        #expect(MembershipCodec.voided(MembershipCodec.encode(.remove(Self.two.id), time: 1, request: 1)).configurationChange == nil)
+        #expect(
+            MembershipCodec.voided(MembershipCodec.encode(.remove(Self.two.id), time: 1, request: 1)).configurationChange == nil)
     }
 }

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @testable import Storage
 

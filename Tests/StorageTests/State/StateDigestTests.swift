@@ -1,11 +1,11 @@
 import Auth
-import V2Store
-import Raft
+import Codec
 import MVCC
+import Raft
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @Suite("State digests")
 struct StateDigestTests {

@@ -1,10 +1,10 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// A state database with `entries` keys.
 private func makeStateDatabase(_ path: String, entries: UInt64 = 100) throws -> StateFixture {
@@ -95,7 +95,9 @@ struct StateWriterTests {
         let connection = try Connection(path, as: .stateWriter)
         try connection.execute("INSERT INTO schema_migrations VALUES (99, 'future', '')")
         connection.close()
-        for open in [{ _ = try StateWriter(self.path, historyEvents: 10) }, { _ = try StateReader(path: self.path, as: .reader) }] {
+        for open in [
+            { _ = try StateWriter(self.path, historyEvents: 10) }, { _ = try StateReader(path: self.path, as: .reader) },
+        ] {
             let error = try #require(throws: StorageError.self) { try open() }
             guard case .rejected(let text) = error, text.contains("99"), text.contains(path) else {
                 Issue.record("\(error)")
@@ -191,7 +193,9 @@ struct StateWriterTests {
         try fixture.close()
         let copy = directory.file("copy.db")
         var found = 0
-        let pages = (0..<before.main.count / 4096).map { $0 * 4096..<($0 + 1) * 4096 }.filter { before.main[$0] != after.main[$0] }
+        let pages = (0..<before.main.count / 4096).map { $0 * 4096..<($0 + 1) * 4096 }.filter {
+            before.main[$0] != after.main[$0]
+        }
         #expect(pages.count > 3)
         // A committed but corrupt transaction may have been checkpointed. Without a commit frame it is what a kill leaves,
         // whatever its pages contain.
@@ -242,7 +246,8 @@ struct StateWriterTests {
     }
 
     @Test(
-        "The sqlite3 shell reads the views", .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
+        "The sqlite3 shell reads the views",
+        .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
     func sqliteShellReadsViews() throws {
         let fixture = try makeStateDatabase(path, entries: 2)
         #expect(

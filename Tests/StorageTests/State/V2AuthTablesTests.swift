@@ -1,10 +1,10 @@
 import Auth
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Testing
 import TestSupport
-import Codec
+import Testing
+import V2Store
 
 @testable import Storage
 
@@ -26,13 +26,15 @@ struct V2AuthTablesTests {
     ]
 
     private func entry(_ index: UInt64, _ command: V2AuthCommand, client: String = "root@1.2.3.4:5") -> LogEntry {
-        LogEntry(index: Index(index), term: 1, payload: V2AuthCodec.encode(command, time: 5, client: name(client), request: index))
+        LogEntry(
+            index: Index(index), term: 1, payload: V2AuthCodec.encode(command, time: 5, client: name(client), request: index))
     }
 
     private func key(_ index: UInt64, _ path: String, client: String, recursive: Bool = false) -> LogEntry {
         var command = Command(.set, TreePath(path))
         command.isRecursive = recursive
-        return LogEntry(index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 5, client: name(client), request: index))
+        return LogEntry(
+            index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 5, client: name(client), request: index))
     }
 
     @Test("Users and roles survive a restart unchanged and appear in the SQL view")
@@ -54,21 +56,26 @@ struct V2AuthTablesTests {
         #expect(try store.reader().access() == expected)
         #expect(try StateMachine(reader: store.reader(), historyEvents: 10).access == expected)
         try store.close()
-        let rows = try Shell.run(path, "SELECT user || ' ' || role || ' ' || ifnull(act || ' ' || pattern, '-') FROM rights ORDER BY 1")
-        #expect(rows.contains("alice dev read /b/*") && rows.contains("alice missing -") && rows.contains("(guests) guest write /*"))
+        let rows = try Shell.run(
+            path, "SELECT user || ' ' || role || ' ' || ifnull(act || ' ' || pattern, '-') FROM rights ORDER BY 1")
+        #expect(
+            rows.contains("alice dev read /b/*") && rows.contains("alice missing -") && rows.contains("(guests) guest write /*"))
     }
 
     @Test(
         "A row modified outside the server fails the next start",
         arguments: [
-            "UPDATE access SET enabled = 0", "UPDATE users SET password = 'x' WHERE name = 'root'", "DELETE FROM user_roles WHERE user = 'alice'",
+            "UPDATE access SET enabled = 0", "UPDATE users SET password = 'x' WHERE name = 'root'",
+            "DELETE FROM user_roles WHERE user = 'alice'",
             "UPDATE role_patterns SET pattern = '/*' WHERE pattern = '/a'", "UPDATE roles SET has_write = 1 WHERE name = 'dev'",
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {
         do {
             let store = try StateWriter(path, historyEvents: 10)
             let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 10)
-            for (position, command) in Self.commands.enumerated() { _ = try stateMachine.apply(entry(UInt64(position) + 1, command)) }
+            for (position, command) in Self.commands.enumerated() {
+                _ = try stateMachine.apply(entry(UInt64(position) + 1, command))
+            }
             try stateMachine.flush(to: store)
             try store.close()
         }

@@ -1,10 +1,10 @@
 import Auth
-import Raft
+import Codec
 import MVCC
+import Raft
 import SQLite
 import TestSupport
 import Testing
-import Codec
 
 @testable import Storage
 
@@ -18,14 +18,17 @@ struct V3AuthTablesTests {
     init() throws { directory = try TemporaryDirectory() }
 
     private static let commands: [V3AuthCommand] = [
-        .addUser(BuiltIn.root, password: name("h1")), .grantRole(BuiltIn.root, to: BuiltIn.root), .addUser(name("cn"), password: nil),
+        .addUser(BuiltIn.root, password: name("h1")), .grantRole(BuiltIn.root, to: BuiltIn.root),
+        .addUser(name("cn"), password: nil),
         .addRole(name("dev")), .grantRange(RangePermission(.read, KeyRange(name("/a"), .before(name("/b")))), to: name("dev")),
-        .grantRange(RangePermission(.write, KeyRange([0, 255])), to: name("dev")), .grantRange(RangePermission(.readWrite, KeyRange(name("x"), .open)), to: name("dev")),
+        .grantRange(RangePermission(.write, KeyRange([0, 255])), to: name("dev")),
+        .grantRange(RangePermission(.readWrite, KeyRange(name("x"), .open)), to: name("dev")),
         .addRole(name("none")), .grantRole(name("dev"), to: name("cn")), .enable,
     ]
 
     private func entry(_ index: UInt64, _ command: V3AuthCommand, client: String = "root@1.2.3.4:5") -> LogEntry {
-        LogEntry(index: Index(index), term: 1, payload: V3AuthCodec.encode(command, time: 5, client: name(client), request: index))
+        LogEntry(
+            index: Index(index), term: 1, payload: V3AuthCodec.encode(command, time: 5, client: name(client), request: index))
     }
 
     private func fill() throws {
@@ -46,9 +49,14 @@ struct V3AuthTablesTests {
         for command in Self.commands { _ = expected.apply(command) }
         let store = try StateWriter(path, historyEvents: 10)
         #expect(try store.reader().access().v3 == expected)
-        #expect(try StateMachine(reader: store.reader(), historyEvents: 10).access == V2AuthStore(isEnabled: false, users: [], roles: [], v3: expected))
+        #expect(
+            try StateMachine(reader: store.reader(), historyEvents: 10).access
+                == V2AuthStore(isEnabled: false, users: [], roles: [], v3: expected))
         try store.close()
-        let rows = try Shell.run(path, "SELECT user || ' ' || role || ' ' || act || ' ' || key || ' ' || extent || ifnull(' ' || until, '') FROM v3_rights ORDER BY 1")
+        let rows = try Shell.run(
+            path,
+            "SELECT user || ' ' || role || ' ' || act || ' ' || key || ' ' || extent || ifnull(' ' || until, '') FROM v3_rights ORDER BY 1"
+        )
         #expect(rows.contains("cn dev read /a to before /b") && rows.contains("cn dev readwrite x and all behind it"))
         #expect(rows.contains("root root readwrite  and all behind it") && rows.contains("cn dev write X'00FF' alone"))
     }
@@ -57,7 +65,8 @@ struct V3AuthTablesTests {
         "A row modified outside the server fails the next start",
         arguments: [
             "UPDATE range_access SET enabled = 0", "UPDATE range_users SET password = 'x' WHERE name = 'cn'",
-            "INSERT INTO range_user_roles VALUES ('cn', 'root')", "UPDATE range_grants SET range_end = x'00' WHERE key = CAST('/a' AS BLOB)",
+            "INSERT INTO range_user_roles VALUES ('cn', 'root')",
+            "UPDATE range_grants SET range_end = x'00' WHERE key = CAST('/a' AS BLOB)",
             "UPDATE range_grants SET act = 'readwrite'", "DELETE FROM range_roles WHERE name = 'none'",
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {

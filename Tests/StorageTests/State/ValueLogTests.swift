@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 @testable import Storage
 
@@ -35,7 +35,9 @@ struct ValueLogTests {
         try apply(command)
     }
 
-    private func long(_ letter: Character, _ count: Int = ValueLog.maxInlineBytes + 1) -> String { String(repeating: letter, count: count) }
+    private func long(_ letter: Character, _ count: Int = ValueLog.maxInlineBytes + 1) -> String {
+        String(repeating: letter, count: count)
+    }
 
     /// Makes enough short changes to another key to push all earlier events out of the history.
     private func advanceHistory() throws {
@@ -75,7 +77,9 @@ struct ValueLogTests {
         #expect(try integer("SELECT count(*) FROM keys WHERE path = '/long' AND value = '\(long("m"))'") == 1)
         #expect(try integer("SELECT sum(length(value)) FROM keys") == Int64(2 * ValueLog.maxInlineBytes + 1 + 1 << 20))
         #expect(try integer("SELECT count(*) FROM history WHERE value = '\(long("m"))' AND previous_value = '\(long("l"))'") == 1)
-        for (path, expected) in [("/short", long("s", ValueLog.maxInlineBytes)), ("/long", long("m")), ("/d/huge", long("h", 1 << 20))] {
+        for (path, expected) in [
+            ("/short", long("s", ValueLog.maxInlineBytes)), ("/long", long("m")), ("/d/huge", long("h", 1 << 20)),
+        ] {
             #expect(try value(TreePath(path)) == expected)
         }
         #expect(try value("/d") == "")
@@ -91,10 +95,15 @@ struct ValueLogTests {
             events.append([event.node.value.count, event.previous?.value.count])
             return true
         }
-        #expect(events == [[ValueLog.maxInlineBytes + 1, nil], [ValueLog.maxInlineBytes + 1, ValueLog.maxInlineBytes + 1], [1 << 20, nil]])
+        #expect(
+            events == [
+                [ValueLog.maxInlineBytes + 1, nil], [ValueLog.maxInlineBytes + 1, ValueLog.maxInlineBytes + 1], [1 << 20, nil],
+            ])
     }
 
-    @Test("A value is deleted with its last reference: its node, its event, or the event that replaced it", arguments: ["together", "apart", "after a start"])
+    @Test(
+        "A value is deleted with its last reference: its node, its event, or the event that replaced it",
+        arguments: ["together", "apart", "after a start"])
     func valueIsDeletedWithItsLastReference(flushing: String) throws {
         func next() throws {
             if flushing == "apart" { try fixture.flush() }
@@ -175,7 +184,8 @@ struct ValueLogTests {
     }
 
     @Test(
-        "A missing value row is reported as corruption, not read as an empty value", arguments: ["node", "children", "walk", "everything", "events", "previous"])
+        "A missing value row is reported as corruption, not read as an empty value",
+        arguments: ["node", "children", "walk", "everything", "events", "previous"])
     func missingValueRowIsCorruption(readPath: String) throws {
         try set("/d/a", long("1"))
         try set("/d/a", readPath == "previous" ? "short" : long("2"))
@@ -223,7 +233,8 @@ struct ValueLogTests {
         let path = directory.file("old.db")
         let old = try Connection(path, as: .stateWriter)
         _ = try Migrator.migrate(old, Schema.state.filter { $0.number < ValueLog.schema })
-        try old.execute("INSERT INTO nodes VALUES ('', 'a', 0, '\(long("1"))', 1, 1, NULL), ('', 'b', 0, '\(long("2"))', 2, 2, NULL)")
+        try old.execute(
+            "INSERT INTO nodes VALUES ('', 'a', 0, '\(long("1"))', 1, 1, NULL), ('', 'b', 0, '\(long("2"))', 2, 2, NULL)")
         try old.execute("INSERT INTO events VALUES (2, 1, '/b', 0, '\(long("2"))', 2, NULL, 0, '\(long("0"))', 2, 1, NULL, 5, 0)")
         let before = try StateReader(old)
         #expect(try before.node(at: "/b")?.value.count == ValueLog.maxInlineBytes + 1)
@@ -246,12 +257,17 @@ struct ValueLogTests {
         _ = try stateMachine.apply(
             LogEntry(index: 3, term: 1, payload: CommandCodec.encode(command, time: 3, client: [], request: 1)))
         try stateMachine.flush(to: store)
-        #expect(try store.connection.integer("SELECT count(*) FROM change_values") == 2, "includes the previous value, to which the event refers")
-        #expect(try reader.node(at: "/a")?.value == Array(long("3").utf8) && reader.node(at: "/b")?.value == Array(long("2").utf8))
+        #expect(
+            try store.connection.integer("SELECT count(*) FROM change_values") == 2,
+            "includes the previous value, to which the event refers")
+        #expect(
+            try reader.node(at: "/a")?.value == Array(long("3").utf8) && reader.node(at: "/b")?.value == Array(long("2").utf8))
         #expect(try StateSummary(reader).hash == store.state.hash && ValueLog.findProblem(reader) == nil)
         var values: [String] = []
         try reader.events(from: 0) { event in
-            values += [String(decoding: event.node.value, as: UTF8.self), String(decoding: event.previous?.value ?? [], as: UTF8.self)]
+            values += [
+                String(decoding: event.node.value, as: UTF8.self), String(decoding: event.previous?.value ?? [], as: UTF8.self),
+            ]
             return true
         }
         #expect(values == [long("2"), long("0"), long("3"), long("1")])

@@ -1,11 +1,11 @@
-import V2Store
-import Raft
+import Codec
 import MVCC
+import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
+import V2Store
 
 /// A data directory at an older schema version, filled with the rows that the current schema has for the same entries.
 struct OlderDirectory {
@@ -29,16 +29,20 @@ struct OlderDirectory {
         directory = DataDirectory(path: temporary.file("older"))
         try FileOperations.makeDirectories(directory.member)
         try Self.fill(Connection(directory.log, as: .durableWriter), Schema.log.filter { $0.number <= schema }, from: logPath)
-        try Self.fill(Connection(directory.stateDatabase, as: .stateWriter), Schema.state.filter { $0.number <= schema }, from: statePath)
+        try Self.fill(
+            Connection(directory.stateDatabase, as: .stateWriter), Schema.state.filter { $0.number <= schema }, from: statePath)
     }
 
     private static func fill(_ connection: Connection, _ migrations: [Migration], from source: String) throws {
         defer { connection.close() }
         _ = try Migrator.migrate(connection, migrations)
-        let tables = try connection.text("SELECT group_concat(name) FROM sqlite_schema WHERE type = 'table' AND name <> 'schema_migrations'") ?? ""
+        let tables =
+            try connection.text(
+                "SELECT group_concat(name) FROM sqlite_schema WHERE type = 'table' AND name <> 'schema_migrations'") ?? ""
         var sql = "ATTACH '\(source)' AS source;"
         for table in tables.split(separator: ",") {
-            let columns = try connection.text("SELECT group_concat('\"' || name || '\"') FROM pragma_table_info('\(table)')") ?? ""
+            let columns =
+                try connection.text("SELECT group_concat('\"' || name || '\"') FROM pragma_table_info('\(table)')") ?? ""
             sql += "INSERT OR REPLACE INTO main.\(table)(\(columns)) SELECT \(columns) FROM source.\(table);"
         }
         try connection.execute(sql + "DETACH source")

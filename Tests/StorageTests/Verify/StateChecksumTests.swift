@@ -1,9 +1,9 @@
+import Codec
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 @Suite("State checksum")
 struct StateChecksumTests {
@@ -23,7 +23,9 @@ struct StateChecksumTests {
         _ = try fixture.stateMachine.apply(LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: payload))
     }
 
-    private func set(_ fixture: StateFixture) throws { _ = try fixture.stateMachine.apply(Logs.entry(fixture.stateMachine.applied.index.value + 1)) }
+    private func set(_ fixture: StateFixture) throws {
+        _ = try fixture.stateMachine.apply(Logs.entry(fixture.stateMachine.applied.index.value + 1))
+    }
 
     /// A state database with one member and ten keys.
     private func makeSmallDatabase() throws -> StateFixture {
@@ -83,7 +85,8 @@ struct StateChecksumTests {
             "UPDATE members SET learner = 1", "DELETE FROM members", "UPDATE members SET peer_urls = 'http://a:1'",
             "UPDATE members SET removed = 1", "INSERT INTO members VALUES ('2', '', '', '', 0, 0, '')",
             "UPDATE state SET applied_index = 12", "UPDATE state SET applied_term = 2", "UPDATE state SET applied_time = 3",
-            "UPDATE state SET keys_index = 10", "UPDATE state SET cluster_version = '9.9.0'", "UPDATE state SET checksum = checksum + 1",
+            "UPDATE state SET keys_index = 10", "UPDATE state SET cluster_version = '9.9.0'",
+            "UPDATE state SET checksum = checksum + 1",
             "DELETE FROM events WHERE \"index\" = 1", "DELETE FROM events WHERE \"index\" = 11", "DELETE FROM events",
         ])
     func modifiedMetadataIsDetectedAtStart(sql: String) throws {
@@ -111,7 +114,8 @@ struct StateChecksumTests {
             if round == 3 { try add(Self.two, to: fixture) }
             if round == 6 {
                 let empty = EntryPayload(kind: .empty)
-                _ = try fixture.stateMachine.apply(LogEntry(index: fixture.stateMachine.applied.index.next, term: 2, payload: empty))
+                _ = try fixture.stateMachine.apply(
+                    LogEntry(index: fixture.stateMachine.applied.index.next, term: 2, payload: empty))
             } else {
                 for _ in 0..<round { try set(fixture) }
             }
@@ -128,7 +132,9 @@ struct StateChecksumTests {
         let old = try Connection(path, as: .stateWriter)
         _ = try Migrator.migrate(old, Schema.state.filter { $0.number < 4 })
         let hash = StateMetadata().hash.hex
-        try old.execute("INSERT INTO state VALUES (1, 3, 1, 7, 0, '\(hash)', '', 1000); INSERT INTO members VALUES ('1', '', 'http://a:1', '', 0, 0)")
+        try old.execute(
+            "INSERT INTO state VALUES (1, 3, 1, 7, 0, '\(hash)', '', 1000); INSERT INTO members VALUES ('1', '', 'http://a:1', '', 0, 0)"
+        )
         old.close()
         #expect(try StateReader(path: path, as: .reader).state().applied.index == 3)
         try StateWriter.verify(path)

@@ -3,7 +3,9 @@ import Storage
 import TestSupport
 import Testing
 
-@Suite("The state database and the sqlite3 shell", .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
+@Suite(
+    "The state database and the sqlite3 shell",
+    .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)"))
 struct StateDatabaseShellTests {
     private let directory: TemporaryDirectory
     /// The file of the running member.

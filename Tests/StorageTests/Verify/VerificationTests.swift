@@ -1,10 +1,10 @@
+import Codec
 import Glibc
 import Raft
 import SQLite
 import Storage
 import TestSupport
 import Testing
-import Codec
 
 @Suite("Start-up check of the log against the state database")
 struct VerificationTests {

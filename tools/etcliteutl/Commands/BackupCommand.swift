@@ -29,22 +29,30 @@ struct BackupCommand: AsyncParsableCommand {
 
     @Option(
         name: [.customLong("username"), .customShort("u")],
-        help: "name:password of a user with the root role, for --endpoint. Defaults to ETCDCTL_USERNAME, which is hidden from other users of the host.")
+        help:
+            "name:password of a user with the root role, for --endpoint. Defaults to ETCDCTL_USERNAME, which is hidden from other users of the host."
+    )
     var username: String?
 
     @Flag(help: "Back up only the state database (tree.db), for when the log is unreadable. The latest writes may be missing.")
     var treeOnly = false
 
-    @Argument(help: ArgumentHelp("The data directory (omitted with --endpoint) and the backup file to create.", valueName: "dir file"))
+    @Argument(
+        help: ArgumentHelp("The data directory (omitted with --endpoint) and the backup file to create.", valueName: "dir file"))
     var paths: [String]
 
     func validate() throws {
         guard paths.count == (endpoint == nil ? 2 : 1) else {
-            throw ValidationError(endpoint == nil ? "expected a data directory and a backup file" : "expected only a backup file with --endpoint")
+            throw ValidationError(
+                endpoint == nil ? "expected a data directory and a backup file" : "expected only a backup file with --endpoint")
         }
         guard endpoint == nil || !treeOnly else { throw ValidationError("--tree-only cannot be used with --endpoint") }
-        guard (certificateFile == nil) == (keyFile == nil) else { throw ValidationError("--cert-file and --key-file must be used together") }
-        guard endpoint == nil || credentials?.contains(":") != false else { throw ValidationError("--username and ETCDCTL_USERNAME must have the form name:password") }
+        guard (certificateFile == nil) == (keyFile == nil) else {
+            throw ValidationError("--cert-file and --key-file must be used together")
+        }
+        guard endpoint == nil || credentials?.contains(":") != false else {
+            throw ValidationError("--username and ETCDCTL_USERNAME must have the form name:password")
+        }
     }
 
     /// Falls back to etcdctl's environment variable, so that one setting serves both tools.
@@ -58,12 +66,14 @@ struct BackupCommand: AsyncParsableCommand {
         if let endpoint {
             var tls = TLSSettings()
             (tls.trustedCAFile, tls.certificateFile, tls.keyFile) = (caFile, certificateFile, keyFile)
-            manifest = try await BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials).run(to: paths[0], progress: common.progressReporter())
+            manifest = try await BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials).run(
+                to: paths[0], progress: common.progressReporter())
         } else if treeOnly {
             manifest = try Backup.make(ofStateIn: paths[0], to: paths[1], progress: common.progressReporter())
             Output.standardError("note: the log was not read; writes after index \(manifest.applied.index) are omitted")
         } else {
-            manifest = try Backup.make(of: paths[0], to: paths[1], progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
+            manifest = try Backup.make(
+                of: paths[0], to: paths[1], progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
         }
         if let omittedTail { Output.standardError("note: \(omittedTail.omissionNotice)") }
         let file = paths[paths.count - 1]

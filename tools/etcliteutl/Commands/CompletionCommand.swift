@@ -17,12 +17,14 @@ struct CompletionCommand: ParsableCommand {
     /// The manual page, which consists of the unmodified help texts.
     private static var manual: ProgramManual {
         ProgramManual(
-            name: "etcliteutl", summary: "inspect, back up, restore and rebuild etclite data directories", version: "1", chapter: 1,
+            name: "etcliteutl", summary: "inspect, back up, restore and rebuild etclite data directories", version: "1",
+            chapter: 1,
             synopsis: ["etcliteutl <subcommand> [options]"],
             sections: [ProgramManual.Section("Description", [Etcliteutl.helpMessage(columns: 78)], isPreformatted: true)]
                 + Etcliteutl.configuration.subcommands.map { command in
                     ProgramManual.Section(
-                        command.configuration.commandName ?? "", [Etcliteutl.helpMessage(for: command, columns: 78)], isPreformatted: true)
+                        command.configuration.commandName ?? "", [Etcliteutl.helpMessage(for: command, columns: 78)],
+                        isPreformatted: true)
                 }, seeAlso: ["etclite (8)", "etclitectl (1)"])
     }
 }

@@ -19,10 +19,18 @@ struct ExportCommand: ParsableCommand {
 
     func run() throws {
         let report = try EtcdExport.run(source, to: file, progress: common.progressReporter())
-        if report.backup.nodes > 0 { Output.standardError("note: v2 nodes are not exported (\(report.backup.nodes) omitted), because etcd snapshots cannot hold them") }
+        if report.backup.nodes > 0 {
+            Output.standardError(
+                "note: v2 nodes are not exported (\(report.backup.nodes) omitted), because etcd snapshots cannot hold them")
+        }
         if let tail = report.omittedTail { Output.standardError("note: \(tail.omissionNotice)") }
         let summary = report.summary
-        if common.json { return Output.print(json: ExportJSON(file: file, revision: report.revision, keys: report.backup.keys, hash: Int(summary.hash), bytes: summary.bytes)) }
+        if common.json {
+            return Output.print(
+                json: ExportJSON(
+                    file: file, revision: report.revision, keys: report.backup.keys, hash: Int(summary.hash), bytes: summary.bytes
+                ))
+        }
         Output.print(table: [
             ("snapshot", file), ("revision", "\(report.revision)"), ("v3 keys", "\(report.backup.keys)"),
             ("hash", String(summary.hash, radix: 16)), ("size", "\(summary.bytes) bytes"),

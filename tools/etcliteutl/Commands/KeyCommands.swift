@@ -1,15 +1,16 @@
 import ArgumentParser
-import V2Store
-import Recovery
 import MVCC
+import Recovery
 import Storage
+import V2Store
 
 /// The arguments that select the data directory or backup, and the store to read.
 struct KeySource: ParsableArguments {
     @Argument(help: "A data directory or a backup file.")
     var source: String
 
-    @Flag(name: .customLong("v3"), help: "Use the v3 keys instead of the v2 keys. Binary keys are printed and entered as X'00FF'.")
+    @Flag(
+        name: .customLong("v3"), help: "Use the v3 keys instead of the v2 keys. Binary keys are printed and entered as X'00FF'.")
     var isV3 = false
 
     /// Opens the source, and reports the log entries that are omitted.
@@ -23,7 +24,9 @@ struct KeySource: ParsableArguments {
 struct ListCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List v2 keys, or v3 keys with --v3.",
-        discussion: "Prints one key per line; directories end with a slash. With --json, prints one object per line. Only writes that are known to be committed are included.")
+        discussion:
+            "Prints one key per line; directories end with a slash. With --json, prints one object per line. Only writes that are known to be committed are included."
+    )
 
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
@@ -41,7 +44,9 @@ struct ListCommand: ParsableCommand {
         let listing = try target.open(progress: common.progressReporter())
         let (start, prefix) = (treePath(path ?? "/"), KeyFormat.parse(path ?? ""))
         if target.isV3 { return try listKeys(listing, prefix, orHintAt: start) }
-        if try listing.hasKeys(prefix: prefix) { Output.standardError("etcliteutl: there are also matching v3 keys; --v3 lists them") }
+        if try listing.hasKeys(prefix: prefix) {
+            Output.standardError("etcliteutl: there are also matching v3 keys; --v3 lists them")
+        }
         try listing.visit(start, recursive: recursive, hidden: hidden) { path, node in
             if common.json {
                 Output.print(json: NodeJSON(path, node))
@@ -64,7 +69,9 @@ struct ListCommand: ParsableCommand {
 struct GetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "Print the value of a v2 key, or of a v3 key with --v3.",
-        discussion: "Prints the raw value and a newline; binary values are escaped on a terminal. With --json, also prints the key's metadata. Only writes that are known to be committed are included.")
+        discussion:
+            "Prints the raw value and a newline; binary values are escaped on a terminal. With --json, also prints the key's metadata. Only writes that are known to be committed are included."
+    )
 
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
@@ -84,7 +91,9 @@ struct GetCommand: ParsableCommand {
             return Output.print(value: state.value)
         }
         guard let node = try listing.node(at: path) else {
-            if try listing.state(of: key) != nil { throw RecoveryError.rejected("\(KeyFormat.format(key)): key not found; it exists in the v3 store: add --v3") }
+            if try listing.state(of: key) != nil {
+                throw RecoveryError.rejected("\(KeyFormat.format(key)): key not found; it exists in the v3 store: add --v3")
+            }
             throw RecoveryError.rejected(path.isRoot ? "/: is a directory" : "\(path.text): key not found")
         }
         if common.json { return Output.print(json: NodeJSON(path, node)) }

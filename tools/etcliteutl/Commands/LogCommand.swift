@@ -1,12 +1,14 @@
 import ArgumentParser
 import Foundation
-import V2Store
 import Recovery
+import V2Store
 
 struct LogCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "log", abstract: "List the entries of the Raft log: who changed which key, and when.",
-        discussion: "Prints one entry per line: index, term, time, client, operation, key and value. With --json, prints one object per line.")
+        discussion:
+            "Prints one entry per line: index, term, time, client, operation, key and value. With --json, prints one object per line."
+    )
 
     @OptionGroup var target: DirectoryArgument
     @OptionGroup var common: CommonOptions
@@ -20,7 +22,10 @@ struct LogCommand: ParsableCommand {
     @Option(help: "Show only changes to v2 or v3 keys with this prefix.")
     var key: String?
 
-    @Option(help: "Show only entries at or after this time (2026-11-21T11:22:33Z, 2026-11-21) or within this duration before now (90s, 15m, 2h30m, 3d).")
+    @Option(
+        help:
+            "Show only entries at or after this time (2026-11-21T11:22:33Z, 2026-11-21) or within this duration before now (90s, 15m, 2h30m, 3d)."
+    )
     var since: String?
 
     @Option(help: "Show only requests made by this user.")

@@ -19,7 +19,8 @@ struct ReplayCommand: ParsableCommand {
     @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
-    @Option(help: "The last log index to apply. Later entries are dropped, and the new directory gets new member and cluster IDs.")
+    @Option(
+        help: "The last log index to apply. Later entries are dropped, and the new directory gets new member and cluster IDs.")
     var to: UInt64?
 
     func run() throws {
@@ -53,7 +54,8 @@ private func printRetainedTail(_ tail: UncommittedTail?) {
 
 struct CompactCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "compact", abstract: "Copy a data directory with the same identity and state, but without the applied log entries.",
+        commandName: "compact",
+        abstract: "Copy a data directory with the same identity and state, but without the applied log entries.",
         discussion: "The server must be stopped. Entries that are not known to be committed stay in the log and are not applied.")
 
     @OptionGroup var target: DirectoryArgument
@@ -68,7 +70,8 @@ struct CompactCommand: ParsableCommand {
         Output.print(table: [
             ("compacted", report.directory), ("applied", "\(report.state.applied.index)"),
             ("v2 index", "\(report.state.keysIndex)"), ("state hash", "\(report.state.hash.hex) (unchanged)"),
-            ("entries removed", "\(report.compactedEntries)"), ("bytes", "\(report.bytesBefore) before, \(report.bytesAfter) after"),
+            ("entries removed", "\(report.compactedEntries)"),
+            ("bytes", "\(report.bytesBefore) before, \(report.bytesAfter) after"),
         ])
         printRetainedTail(report.uncommittedTail)
     }

@@ -3,7 +3,8 @@ import Recovery
 
 struct RestoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Create a data directory for a new single-member cluster from a backup or from etcd's data.",
+        commandName: "restore",
+        abstract: "Create a data directory for a new single-member cluster from a backup or from etcd's data.",
         discussion: """
             The source is an etclite backup, an etcd snapshot, or the data directory of a stopped etcd. From an etcd data \
             directory, both v2 and v3 keys are imported with their indexes, revisions, leases and TTLs. etcd's users and roles \
@@ -24,7 +25,10 @@ struct RestoreCommand: ParsableCommand {
     @Option(help: "Token from which the member and cluster IDs are derived, to make a restore repeatable. Random by default.")
     var initialClusterToken: String?
 
-    @Option(help: "Comma-separated peer URLs of the member. Defaults to those in the etcd data directory, or else http://localhost:2380.")
+    @Option(
+        help:
+            "Comma-separated peer URLs of the member. Defaults to those in the etcd data directory, or else http://localhost:2380."
+    )
     var initialAdvertisePeerUrls: String?
 
     @Flag(help: "Do not verify the SHA-256 digest of an etcd snapshot.")
@@ -33,7 +37,9 @@ struct RestoreCommand: ParsableCommand {
     @Flag(help: "Create a single-member cluster from the data directory of a multi-member etcd cluster.")
     var singleMember = false
 
-    @Option(help: "Add this amount to the v2 index and the v3 revision, for when clients have seen higher values than the backup has.")
+    @Option(
+        help: "Add this amount to the v2 index and the v3 revision, for when clients have seen higher values than the backup has."
+    )
     var bumpIndex: UInt64 = 0
 
     @OptionGroup var common: CommonOptions
@@ -59,7 +65,8 @@ struct RestoreCommand: ParsableCommand {
             ("restored", report.directory), ("member", report.identity.member.description),
             ("cluster", report.identity.cluster.description), ("origin", report.identity.origin),
             ("applied", "\(report.backup.applied.index)"), ("v2 index", "\(report.keysIndex)"),
-            ("v2 keys", "\(report.backup.nodes) nodes"), ("v3 keys", "\(report.backup.keys)"), ("state hash", report.backup.stateHash),
+            ("v2 keys", "\(report.backup.nodes) nodes"), ("v3 keys", "\(report.backup.keys)"),
+            ("state hash", report.backup.stateHash),
         ])
     }
 }

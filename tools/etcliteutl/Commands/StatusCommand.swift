@@ -5,7 +5,8 @@ import Storage
 struct StatusCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show identity, indexes and sizes of a data directory.",
-        discussion: "Log entries that are not yet in the state database are applied in memory, if they are known to be committed.")
+        discussion: "Log entries that are not yet in the state database are applied in memory, if they are known to be committed."
+    )
 
     @OptionGroup var target: DirectoryArgument
     @OptionGroup var common: CommonOptions
@@ -27,7 +28,8 @@ struct StatusCommand: ParsableCommand {
             ("term", "\(status.term)"), ("log", "\(status.entries) entries, \(first) to \(status.last)"),
             ("committed", "at least \(status.commit)\(uncommitted)"),
             ("applied", "\(status.applied.index)" + (unflushed > 0 ? " (\(unflushed) not yet in the state database)" : "")),
-            ("v2 index", "\(status.keysIndex)"), ("v3 revision", "\(status.revisions.current), compacted up to \(status.revisions.compacted)"),
+            ("v2 index", "\(status.keysIndex)"),
+            ("v3 revision", "\(status.revisions.current), compacted up to \(status.revisions.compacted)"),
             ("state hash", status.stateHash.hex),
             ("last entry", status.lastTime.map(TimestampFormat.format) ?? "unknown"),
             ("v2 keys", "\(status.nodes) nodes, including \(status.directories) directories"),

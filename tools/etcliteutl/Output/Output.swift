@@ -1,6 +1,6 @@
 import Foundation
-import V2Store
 import Recovery
+import V2Store
 
 /// Writes all of the tool's output.
 enum Output {

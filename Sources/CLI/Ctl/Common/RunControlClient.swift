@@ -4,9 +4,9 @@ import NIOPosix
 import Synchronization
 
 #if canImport(Glibc)
-import Glibc
+    import Glibc
 #elseif canImport(Musl)
-import Musl
+    import Musl
 #endif
 
 /// Runs one etclitectl command line on the process's standard streams.
@@ -19,7 +19,9 @@ package func runControlClient(arguments: [String], environment: [String: String]
     let loop = MultiThreadedEventLoopGroup.singleton.next()
     let isCalledEtcdctl = arguments.first?.split(separator: "/").last == "etcdctl"
     let context = ControlContext(
-        environment: environment, console: .standard(style: isCalledEtcdctl ? .plain : OutputStyle(of: STDOUT_FILENO, environment: environment)), http: HTTPClient(eventLoop: loop),
+        environment: environment,
+        console: .standard(style: isCalledEtcdctl ? .plain : OutputStyle(of: STDOUT_FILENO, environment: environment)),
+        http: HTTPClient(eventLoop: loop),
         exitOnInterrupt: { signal(SIGINT) { _ in _exit(0) } }, waitForInterrupt: waitForInterrupt)
     return await CommandLineRunner(context: context).run(arguments)
 }

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Membership changes queued at the leader, to be proposed one at a time.
 ///

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// The digests that one member has reported recently, in ascending order of their indexes.
 struct DigestHistory: Sendable {

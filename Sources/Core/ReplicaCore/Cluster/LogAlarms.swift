@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// The alarms that are raised at the end of this member's log, which are those in force when the next entry is applied.
 ///

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// A difference between this member's state and that of its peers.
 package struct StateDifference: Equatable, Sendable {

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Splits an append and its payloads into consecutive appends that each fit the message size limit.
 package enum AppendSplitter {

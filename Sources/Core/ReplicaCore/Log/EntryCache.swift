@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Caches the payloads of the newest entries, so that an up-to-date peer is served without reading the disk. The size is limited,
 /// but entries that are not yet both durable and committed are always retained, because log readers have no other source for

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Limits the bytes of unacknowledged entries per peer, like `Inflights` in etcd-io/raft. Entries for a peer with a slow disk or
 /// network would otherwise pile up locally, in the network or in the peer's memory. The core limits only their number, since it
@@ -33,7 +33,8 @@ struct Inflights: Sendable {
     func hasCapacity(for member: MemberID) -> Bool { (peers[member]?.bytes ?? 0) < maxBytes }
 
     mutating func recordSent(_ message: PeerMessage) {
-        guard case .raft(let raft, let payloads) = message, case .append(_, let entries, _) = raft.body, let last = entries.last else { return }
+        guard case .raft(let raft, let payloads) = message, case .append(_, let entries, _) = raft.body, let last = entries.last
+        else { return }
         let bytes = payloads.reduce(0) { $0 + $1.size }
         peers[raft.to, default: Peer()].messages.append((last.position.index, bytes))
         peers[raft.to, default: Peer()].bytes += bytes

@@ -33,7 +33,8 @@ package struct LogCompactionPolicy: Sendable {
     ///   - last: The last index of the log.
     ///   - bytes: The payload size of the log.
     package init(
-        entriesPerCompaction: UInt64, bytesPerCompaction: Int = 64 << 20, retainedEntries: UInt64 = 5000, retainedBytes: Int = 48 << 20,
+        entriesPerCompaction: UInt64, bytesPerCompaction: Int = 64 << 20, retainedEntries: UInt64 = 5000,
+        retainedBytes: Int = 48 << 20,
         compactedIndex: Index, durable: Index, last: Index = 0, bytes: Int = 0
     ) {
         self.entriesPerCompaction = entriesPerCompaction
@@ -62,7 +63,9 @@ package struct LogCompactionPolicy: Sendable {
         pin.snapshotStarted(member, at: durable, written: sizes.written)
     }
 
-    mutating func snapshotFinished(to member: MemberID, succeeded: Bool, at now: UInt64) { pin.snapshotFinished(member, succeeded, at: now) }
+    mutating func snapshotFinished(to member: MemberID, succeeded: Bool, at now: UInt64) {
+        pin.snapshotFinished(member, succeeded, at: now)
+    }
 
     /// Records that a snapshot has replaced the state, and that the log now starts after `index`.
     mutating func snapshotInstalled(_ index: Index) {
@@ -78,7 +81,9 @@ package struct LogCompactionPolicy: Sendable {
     private func compactionTarget(_ end: Index) -> Index? {
         let entries = end.value - min(compactedIndex.value, end.value)
         var target = entries > retainedEntries ? Index(end.value - retainedEntries) : compactedIndex
-        if let byteTarget = sizes.lastIndex(followedBy: min(retainedBytes, bytesAllowed / 2)) { target = max(target, min(byteTarget, end)) }
+        if let byteTarget = sizes.lastIndex(followedBy: min(retainedBytes, bytesAllowed / 2)) {
+            target = max(target, min(byteTarget, end))
+        }
         guard target > compactedIndex else { return nil }
         let count = target.value - compactedIndex.value
         let maxBytes = min(bytesPerCompaction, max(bytesAllowed, LogCompactionPolicy.minBytesPerCompaction))
@@ -110,7 +115,9 @@ package struct LogCompactionPolicy: Sendable {
     /// progress.
     mutating func wantsDurableState(committed: Index) -> Bool {
         guard compactionTarget(committed) != nil, compactionTarget(min(durable, committed)) == nil else { return false }
-        if let durabilityRequestedAt, committed.value < durabilityRequestedAt.value + LogCompactionPolicy.entriesBetweenRequests { return false }
+        if let durabilityRequestedAt, committed.value < durabilityRequestedAt.value + LogCompactionPolicy.entriesBetweenRequests {
+            return false
+        }
         durabilityRequestedAt = committed
         return true
     }

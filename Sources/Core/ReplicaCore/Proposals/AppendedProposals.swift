@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Local proposals that this member appended as leader and has not applied yet. The outcome of each is decided by the entry that
 /// is committed at its index.

@@ -5,7 +5,11 @@ struct ForwardInbox: Sendable {
     private var term: Term = 0
     private var lastAccepted: [MemberID: UInt64] = [:]
 
-    enum Verdict { case next, duplicate(lastAccepted: UInt64), gap }
+    enum Verdict {
+        case next
+        case duplicate(lastAccepted: UInt64)
+        case gap
+    }
 
     mutating func classify(_ number: UInt64, from member: MemberID, term current: Term) -> Verdict {
         if term != current {

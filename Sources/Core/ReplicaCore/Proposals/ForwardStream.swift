@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Sequence numbers, send window and retransmission timer for the proposals forwarded to the leader of one term.
 ///
@@ -47,7 +47,9 @@ struct ForwardStream: Sendable {
 
     /// Nil while the window is full or the counter is exhausted.
     var nextNumber: UInt64? {
-        guard inflightMessages == 0 || (inflightMessages < settings.forwardWindowMessages && inflightBytes < settings.forwardWindowBytes),
+        guard
+            inflightMessages == 0
+                || (inflightMessages < settings.forwardWindowMessages && inflightBytes < settings.forwardWindowBytes),
             count < ForwardStream.maxCount
         else { return nil }
         return lastNumber + 1

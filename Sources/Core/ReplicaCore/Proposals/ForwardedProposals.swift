@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Tracks the proposals of local clients until they are applied, so that a leader change neither loses nor duplicates any.
 ///
@@ -56,7 +56,8 @@ struct ForwardedProposals: Sendable {
         while scanned < waiting.count {
             let payload = waiting[scanned]
             let isChange = payload.kind == EntryKind.membership.rawValue
-            guard batch.isEmpty || (payload.size <= remainingBytes && batch.count < settings.maxMessageEntries && !isChange) else { break }
+            guard batch.isEmpty || (payload.size <= remainingBytes && batch.count < settings.maxMessageEntries && !isChange)
+            else { break }
             scanned += 1
             waitingBytes -= payload.size
             if !abandoned.isEmpty, abandoned.remove(payload.request) != nil { continue }
@@ -72,7 +73,9 @@ struct ForwardedProposals: Sendable {
     // MARK: Appended and sent
 
     /// Records that this member, as the leader of `term`, appended the payloads starting at index `first`.
-    mutating func recordAppended(_ payloads: [EntryPayload], at first: Index, term: Term) { appended.add(payloads, at: first, term: term) }
+    mutating func recordAppended(_ payloads: [EntryPayload], at first: Index, term: Term) {
+        appended.add(payloads, at: first, term: term)
+    }
 
     /// Returns the messages that the window allows to be sent to the leader of `term` now.
     mutating func forward(from: MemberID, to leader: MemberID, term: Term, at now: UInt64) -> [PeerMessage] {
@@ -89,10 +92,14 @@ struct ForwardedProposals: Sendable {
 
     /// Returns the unacknowledged messages if a retransmission is due.
     mutating func retransmit(from: MemberID, to leader: MemberID, term: Term, at now: UInt64) -> [PeerMessage] {
-        sent.dueForRetry(in: term, at: now).map { .forward(from: from, to: leader, term: term, number: $0.number, payloads: $0.payloads) }
+        sent.dueForRetry(in: term, at: now).map {
+            .forward(from: from, to: leader, term: term, number: $0.number, payloads: $0.payloads)
+        }
     }
 
-    mutating func acknowledge(term: Term, number: UInt64, at now: UInt64) { sent.acknowledge(term: term, number: number, at: now) }
+    mutating func acknowledge(term: Term, number: UInt64, at now: UInt64) {
+        sent.acknowledge(term: term, number: number, at: now)
+    }
 
     mutating func handleLinkLost(at now: UInt64) { sent.handleLinkLost(at: now) }
 

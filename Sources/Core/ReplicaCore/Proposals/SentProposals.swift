@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Proposals that were forwarded to the leader and are not yet applied locally. The messages are numbered, so duplicates are
 /// harmless (`ForwardStream`, `ForwardInbox`). Their log indexes are unknown here, so outcomes are determined from request

@@ -20,7 +20,8 @@ struct DNSMessage: Equatable {
 
     static func == (left: DNSMessage, right: DNSMessage) -> Bool {
         left.id == right.id && left.isTruncated == right.isTruncated && left.code == right.code && left.name == right.name
-            && left.records.map(\.owner) == right.records.map(\.owner) && left.records.map(\.record) == right.records.map(\.record)
+            && left.records.map(\.owner) == right.records.map(\.owner)
+            && left.records.map(\.record) == right.records.map(\.record)
     }
 
     /// Encodes an SRV query with recursion desired. Returns nil if `name` is not a valid domain name.
@@ -39,7 +40,8 @@ struct DNSMessage: Equatable {
     /// Returns nil unless `bytes` is a well-formed response to a single SRV question.
     init?(response bytes: [UInt8]) {
         var reader = Reader(bytes: bytes)
-        guard let id = reader.readUInt16(), let flags = reader.readUInt16(), let questionCount = reader.readUInt16(), let answerCount = reader.readUInt16(),
+        guard let id = reader.readUInt16(), let flags = reader.readUInt16(), let questionCount = reader.readUInt16(),
+            let answerCount = reader.readUInt16(),
             reader.skip(4), flags & 0x8000 != 0, questionCount == 1, let name = reader.name(), let type = reader.readUInt16(),
             let kind = reader.readUInt16(), type == Self.srvType, kind == Self.internetClass
         else { return nil }
@@ -108,7 +110,9 @@ struct DNSMessage: Equatable {
                     let label = bytes[cursor + 1..<cursor + 1 + count]
                     length += count + 1
                     // Reject names that cannot appear in a URL.
-                    guard length <= 255, label.allSatisfy({ $0 > 0x20 && $0 < 0x7f && $0 != UInt8(ascii: ".") }) else { return nil }
+                    guard length <= 255, label.allSatisfy({ $0 > 0x20 && $0 < 0x7f && $0 != UInt8(ascii: ".") }) else {
+                        return nil
+                    }
                     labels.append(String(decoding: label, as: UTF8.self).lowercased())
                     cursor += 1 + count
                 case 0xc0...0xff:

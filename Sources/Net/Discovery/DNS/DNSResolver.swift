@@ -41,7 +41,9 @@ package struct DNSResolver: Sendable {
                 return try records(of: candidate).shuffled()
             } catch {
                 // Prefer the error for the name itself to those for names with a search suffix.
-                if candidate == name || last.server.isEmpty { last = DNSLookupError(name: name, server: error.server, reason: error.reason) }
+                if candidate == name || last.server.isEmpty {
+                    last = DNSLookupError(name: name, server: error.server, reason: error.reason)
+                }
             }
         }
         throw last
@@ -51,7 +53,8 @@ package struct DNSResolver: Sendable {
         var last = DNSLookupError(name: name, server: "", reason: "no such host")
         for _ in 0..<configuration.attempts {
             for server in configuration.servers {
-                let text = server.address.contains(":") ? "[\(server.address)]:\(server.port)" : "\(server.address):\(server.port)"
+                let text =
+                    server.address.contains(":") ? "[\(server.address)]:\(server.port)" : "\(server.address):\(server.port)"
                 switch resolveAliases(name, at: server) {
                 case .records(let records): return records
                 case .noSuchName: throw DNSLookupError(name: name, server: text, reason: "no such host")
@@ -77,7 +80,9 @@ package struct DNSResolver: Sendable {
             }
             let end = message.canonicalName(of: name)
             let records = message.records.compactMap { owner, record -> SRVRecord? in
-                guard owner == end, case .service(let service) = record, !service.target.isEmpty, service.port != 0 else { return nil }
+                guard owner == end, case .service(let service) = record, !service.target.isEmpty, service.port != 0 else {
+                    return nil
+                }
                 return service
             }
             if !records.isEmpty { return .records(records) }
@@ -102,14 +107,17 @@ package struct DNSResolver: Sendable {
             try datagrams.send(query)
             while true {
                 // Ignore datagrams that are not the response to this query.
-                guard let response = DNSMessage(response: try datagrams.receive(atMost: Self.maxDatagramBytes)), matchesQuery(response) else { continue }
+                guard let response = DNSMessage(response: try datagrams.receive(atMost: Self.maxDatagramBytes)),
+                    matchesQuery(response)
+                else { continue }
                 guard response.isTruncated else { return .success(response) }
                 break
             }
             let stream = try DNSSocket(server, isStream: true, deadline: deadline)
             try stream.send([UInt8(query.count >> 8), UInt8(query.count & 0xff)] + query)
             let length = try stream.receive(exactly: 2)
-            guard let response = DNSMessage(response: try stream.receive(exactly: Int(length[0]) << 8 | Int(length[1]))), matchesQuery(response),
+            guard let response = DNSMessage(response: try stream.receive(exactly: Int(length[0]) << 8 | Int(length[1]))),
+                matchesQuery(response),
                 !response.isTruncated
             else { return .failure(DNSQueryError(reason: "cannot unmarshal DNS message")) }
             return .success(response)

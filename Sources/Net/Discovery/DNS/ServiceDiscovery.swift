@@ -16,10 +16,15 @@ package enum ServiceDiscovery {
     }
 
     /// Splits client targets into the usable ones and etcd's messages about the ignored, insecure ones.
-    package static func secure(_ targets: [Target], allowInsecure isInsecureAllowed: Bool) -> (targets: [Target], ignored: [String]) {
+    package static func secure(_ targets: [Target], allowInsecure isInsecureAllowed: Bool) -> (
+        targets: [Target], ignored: [String]
+    ) {
         func isAccepted(_ target: Target) -> Bool { isInsecureAllowed || target.scheme == "https" }
         let ignored = targets.filter { !isAccepted($0) }
-        return (targets.filter(isAccepted), ignored.map { "ignoring discovered insecure endpoint \"\($0.scheme)://\($0.host).:\($0.port)\"" })
+        return (
+            targets.filter(isAccepted),
+            ignored.map { "ignoring discovered insecure endpoint \"\($0.scheme)://\($0.host).:\($0.port)\"" }
+        )
     }
 
     /// Neither the `-ssl` service nor the plain one has records.
@@ -50,7 +55,9 @@ package enum ServiceDiscovery {
         let end = suffix.isEmpty ? "" : "-" + suffix
         for (scheme, name) in [("https", "\(service)-ssl\(end)"), ("http", service + end)] {
             do {
-                let records = try resolver.srvRecords("_\(name)._tcp.\(domain)").sorted { ($0.target, $0.port) < ($1.target, $1.port) }
+                let records = try resolver.srvRecords("_\(name)._tcp.\(domain)").sorted {
+                    ($0.target, $0.port) < ($1.target, $1.port)
+                }
                 targets += records.map { Target(scheme: scheme, service: name, host: $0.target, port: $0.port) }
             } catch {
                 reasons.append((name, error.description))

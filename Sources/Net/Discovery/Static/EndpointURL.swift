@@ -1,5 +1,5 @@
-import Glibc
 import Codec
+import Glibc
 
 /// A URL to listen on or to advertise: only scheme, host and port, or the path of a Unix socket.
 ///

@@ -75,14 +75,16 @@ package struct InitialCluster: Equatable, Sendable {
         let unadvertised = local.peerURLs.filter { !advertised.contains($0) }
         if !unadvertised.isEmpty {
             let missing = text([Member(name: local.name, peerURLs: unadvertised)])
-            throw InitialClusterError(text:
-                "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(ours) (\(difference))"
+            throw InitialClusterError(
+                text:
+                    "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(ours) (\(difference))"
             )
         }
         let unlisted = advertised.filter { !local.peerURLs.contains($0) }
         if !unlisted.isEmpty {
             let missing = unlisted.map(\.text).joined(separator: ",")
-            throw InitialClusterError(text: "--initial-advertise-peer-urls has \(missing) but missing from --initial-cluster=\(cluster)")
+            throw InitialClusterError(
+                text: "--initial-advertise-peer-urls has \(missing) but missing from --initial-cluster=\(cluster)")
         }
         throw InitialClusterError(text: "failed to resolve \(ours) to match --initial-cluster=\(cluster) (\(difference))")
     }

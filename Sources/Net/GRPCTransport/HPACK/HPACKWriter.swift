@@ -104,13 +104,18 @@ struct HPACKWriter {
 
     /// Percent-encodes `%` and all bytes that are not printable ASCII, as `grpc-message` requires.
     static func percentEncoded(_ message: String) -> String {
-        let isPlain = message.utf8.count <= maxMessageBytes && message.utf8.allSatisfy { (0x20...0x7e).contains($0) && $0 != 0x25 }
+        let isPlain =
+            message.utf8.count <= maxMessageBytes && message.utf8.allSatisfy { (0x20...0x7e).contains($0) && $0 != 0x25 }
         if isPlain { return message }
         let digits = Array("0123456789ABCDEF".utf8)
         var bytes: [UInt8] = []
         for byte in message.utf8 {
             if bytes.count >= maxMessageBytes { break }
-            if (0x20...0x7e).contains(byte), byte != 0x25 { bytes.append(byte) } else { bytes += [0x25, digits[Int(byte >> 4)], digits[Int(byte & 15)]] }
+            if (0x20...0x7e).contains(byte), byte != 0x25 {
+                bytes.append(byte)
+            } else {
+                bytes += [0x25, digits[Int(byte >> 4)], digits[Int(byte & 15)]]
+            }
         }
         return String(decoding: bytes, as: UTF8.self)
     }

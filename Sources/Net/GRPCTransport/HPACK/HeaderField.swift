@@ -10,8 +10,10 @@ struct HeaderField {
         case other
 
         private static let byText: [String: Name] = [
-            ":method": .method, ":scheme": .scheme, ":authority": .authority, ":path": .path, "content-type": .contentType, "grpc-encoding": .encoding,
-            "grpc-timeout": .timeout, "te": .te, "token": .token, "hasleader": .hasLeader, "authorization": .authorization, "connection": .forbidden, "keep-alive": .forbidden,
+            ":method": .method, ":scheme": .scheme, ":authority": .authority, ":path": .path, "content-type": .contentType,
+            "grpc-encoding": .encoding,
+            "grpc-timeout": .timeout, "te": .te, "token": .token, "hasleader": .hasLeader, "authorization": .authorization,
+            "connection": .forbidden, "keep-alive": .forbidden,
             "proxy-connection": .forbidden, "transfer-encoding": .forbidden, "upgrade": .forbidden,
         ]
 
@@ -19,7 +21,9 @@ struct HeaderField {
             if let name = Self.byText[String(decoding: text, as: UTF8.self)] {
                 self = name
             } else {
-                let isMalformed = text.isEmpty || text.contains { $0 <= 0x20 || $0 >= 0x7f || $0 == UInt8(ascii: ":") || (0x41...0x5a).contains($0) }
+                let isMalformed =
+                    text.isEmpty
+                    || text.contains { $0 <= 0x20 || $0 >= 0x7f || $0 == UInt8(ascii: ":") || (0x41...0x5a).contains($0) }
                 self = isMalformed ? .malformed : .other
             }
         }
@@ -86,13 +90,20 @@ struct HeaderField {
 
     /// The HPACK static table, starting at index 1 (RFC 7541, Appendix A).
     static let staticTable: [HeaderField] = [
-        ":authority", ":method=GET", ":method=POST", ":path=/", ":path=/index.html", ":scheme=http", ":scheme=https", ":status=200", ":status=204",
-        ":status=206", ":status=304", ":status=400", ":status=404", ":status=500", "accept-charset", "accept-encoding=gzip, deflate",
-        "accept-language", "accept-ranges", "accept", "access-control-allow-origin", "age", "allow", "authorization", "cache-control",
-        "content-disposition", "content-encoding", "content-language", "content-length", "content-location", "content-range", "content-type",
-        "cookie", "date", "etag", "expect", "expires", "from", "host", "if-match", "if-modified-since", "if-none-match", "if-range",
-        "if-unmodified-since", "last-modified", "link", "location", "max-forwards", "proxy-authenticate", "proxy-authorization", "range", "referer",
-        "refresh", "retry-after", "server", "set-cookie", "strict-transport-security", "transfer-encoding", "user-agent", "vary", "via",
+        ":authority", ":method=GET", ":method=POST", ":path=/", ":path=/index.html", ":scheme=http", ":scheme=https",
+        ":status=200", ":status=204",
+        ":status=206", ":status=304", ":status=400", ":status=404", ":status=500", "accept-charset",
+        "accept-encoding=gzip, deflate",
+        "accept-language", "accept-ranges", "accept", "access-control-allow-origin", "age", "allow", "authorization",
+        "cache-control",
+        "content-disposition", "content-encoding", "content-language", "content-length", "content-location", "content-range",
+        "content-type",
+        "cookie", "date", "etag", "expect", "expires", "from", "host", "if-match", "if-modified-since", "if-none-match",
+        "if-range",
+        "if-unmodified-since", "last-modified", "link", "location", "max-forwards", "proxy-authenticate", "proxy-authorization",
+        "range", "referer",
+        "refresh", "retry-after", "server", "set-cookie", "strict-transport-security", "transfer-encoding", "user-agent", "vary",
+        "via",
         "www-authenticate",
     ].map { (text: String) in
         let parts = text.split(separator: "=", maxSplits: 1)

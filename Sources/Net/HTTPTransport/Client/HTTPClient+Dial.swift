@@ -22,7 +22,9 @@ extension HTTPClient {
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 if let handshakeDone {
-                    try pipeline.addHandlers([tls.clientHandler(to: url.serverName), TLSHandshakeWaiter(handshakeDone, until: deadline)])
+                    try pipeline.addHandlers([
+                        tls.clientHandler(to: url.serverName), TLSHandshakeWaiter(handshakeDone, until: deadline),
+                    ])
                 }
                 try pipeline.addHTTPClientHandlers()
                 try initialize(channel)

@@ -42,7 +42,9 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
         }
         let line = String(decoding: response.readableBytesView.prefix { $0 != UInt8(ascii: "\r") }, as: UTF8.self)
         let statusLineParts = line.split(separator: " ", maxSplits: 2)
-        guard statusLineParts.count >= 2, statusLineParts[0].hasPrefix("HTTP/1."), let status = UInt16(statusLineParts[1]) else { return failTunnel("malformed HTTP response", context) }
+        guard statusLineParts.count >= 2, statusLineParts[0].hasPrefix("HTTP/1."), let status = UInt16(statusLineParts[1]) else {
+            return failTunnel("malformed HTTP response", context)
+        }
         guard (200..<300).contains(status) else { return failTunnel(statusLineParts.dropFirst().joined(separator: " "), context) }
         isFinished = true
         timer?.cancel()

@@ -5,9 +5,9 @@ import NIOTLS
 import TLS
 
 #if canImport(Glibc)
-import Glibc
+    import Glibc
 #elseif canImport(Musl)
-import Musl
+    import Musl
 #endif
 
 /// Enforces the deadlines of a response and converts every failure into one `HTTPClientError`: a timeout, an early close, a
@@ -75,17 +75,22 @@ final class ResponseDeadlines: ChannelInboundHandler {
         if let error = error as? HTTPClientError { return fail(error, context: context) }
         let reason = TLSErrorText.text(error)
         switch state {
-        case .handshaking: fail(reason.map(handshakeError) ?? HTTPClientError(reading: error, headReceived: false), context: context)
+        case .handshaking:
+            fail(reason.map(handshakeError) ?? HTTPClientError(reading: error, headReceived: false), context: context)
         // Without close_notify the response may have been truncated by an attacker.
         case .awaitingHead where TLSErrorText.isUncleanShutdown(error), .inBody where TLSErrorText.isUncleanShutdown(error):
             fail(.closedEarly(headReceived: state == .inBody), context: context)
         case .awaitingHead, .inBody, .finished:
-            fail(reason.map { .connectionBroken(reason: $0) } ?? HTTPClientError(reading: error, headReceived: state == .inBody), context: context)
+            fail(
+                reason.map { .connectionBroken(reason: $0) } ?? HTTPClientError(reading: error, headReceived: state == .inBody),
+                context: context)
         }
     }
 
     /// No byte of the request has been sent.
-    private func handshakeError(_ reason: String) -> HTTPClientError { .handshakeFailed(address: deadlines.address, reason: reason) }
+    private func handshakeError(_ reason: String) -> HTTPClientError {
+        .handshakeFailed(address: deadlines.address, reason: reason)
+    }
 
     private func schedule(
         _ phase: HTTPClientError.Phase, at deadline: NIODeadline?, context: ChannelHandlerContext

@@ -91,7 +91,8 @@ extension HTTPConnection {
                 request.bodyState = .complete
                 dispatch(request)
             } else {
-                waitForBody(of: head, .bytes(remaining: length), reserving: length > HTTPServerLimits.maxSmallMessageBytes ? length : nil)
+                waitForBody(
+                    of: head, .bytes(remaining: length), reserving: length > HTTPServerLimits.maxSmallMessageBytes ? length : nil)
             }
         case .chunked:
             waitForBody(of: head, .chunked(ChunkedBody()))
@@ -124,7 +125,9 @@ extension HTTPConnection {
             if body.capacity == 0 {
                 body = context?.channel.allocator.buffer(capacity: min(body.readableBytes + remaining, 1 << 20)) ?? ByteBuffer()
             }
-            guard let part = withInput({ $0.readSlice(length: min(remaining, $0.readableBytes)) }), part.readableBytes > 0 else { return false }
+            guard let part = withInput({ $0.readSlice(length: min(remaining, $0.readableBytes)) }), part.readableBytes > 0 else {
+                return false
+            }
             body.writeImmutableBuffer(part)
             guard part.readableBytes == remaining else {
                 phase = .body(head, .bytes(remaining: remaining - part.readableBytes))

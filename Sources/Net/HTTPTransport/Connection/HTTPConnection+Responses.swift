@@ -16,7 +16,8 @@ extension HTTPConnection {
             closeAfterResponse()
             return respond(.serviceUnavailable, .text, body: HTTPConnection.overloadedBody, fields: { _ in })
         }
-        var response = encodeHead(status, type, contentLength: status.hasNoBody ? nil : UInt64(body.readableBytes), fields: fields)
+        var response = encodeHead(
+            status, type, contentLength: status.hasNoBody ? nil : UInt64(body.readableBytes), fields: fields)
         let isInline = !isHead && body.readableBytes <= HTTPServerLimits.maxInlineBodyBytes
         if isInline { response.writeImmutableBuffer(body) }
         if isHead || isInline, maySendDirectly(context) {
@@ -48,7 +49,8 @@ extension HTTPConnection {
         needsFlush = true
     }
 
-    private static let overloadedBody = ByteBuffer(string: "503 Service Unavailable: too many unread responses are buffered for clients")
+    private static let overloadedBody = ByteBuffer(
+        string: "503 Service Unavailable: too many unread responses are buffered for clients")
 
     /// Encodes the response head into the listener's scratch buffer, which the caller must return. The buffer is reusable as soon
     /// as the socket has accepted the bytes, so a response normally allocates nothing.

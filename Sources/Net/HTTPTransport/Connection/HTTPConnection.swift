@@ -274,7 +274,8 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
         guard mustLimit != isNotSentLowWaterSet else { return }
         isNotSentLowWaterSet = mustLimit
         // Fails for a Unix domain socket. 0 restores the kernel's default.
-        try? context?.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: mustLimit ? HTTPServerLimits.maxKernelUnsentBytes : 0)
+        try? context?.channel.syncOptions?.setOption(
+            .tcpOption(.notSentLowWater), value: mustLimit ? HTTPServerLimits.maxKernelUnsentBytes : 0)
     }
 
     /// Closes without close_notify, to free the connection slot or its memory at once.

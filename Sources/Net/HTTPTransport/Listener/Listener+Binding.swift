@@ -70,7 +70,11 @@ extension ServerBootstrap {
     /// Binds without resolving an IP literal. The system resolver returns no IPv6 results if only the loopback interface has an
     /// IPv6 address, as in most containers.
     package func bind(toHost host: String, port: Int) -> EventLoopFuture<any Channel> {
-        if let address = try? SocketAddress(ipAddress: host, port: port) { bind(to: address) } else { bind(host: host, port: port) }
+        if let address = try? SocketAddress(ipAddress: host, port: port) {
+            bind(to: address)
+        } else {
+            bind(host: host, port: port)
+        }
     }
 
     /// TCP keep-alive detects a client that vanished, for example after a power loss, within about 150 seconds. An idle watch has

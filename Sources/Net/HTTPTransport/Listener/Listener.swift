@@ -75,7 +75,8 @@ package final class Listener {
         self.loop = loop
         sanResolver = SANResolver(loop: loop)
         scheduler = FairScheduler(loop: loop)
-        self.budget = budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
+        self.budget =
+            budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
         scratch = ByteBufferAllocator().buffer(capacity: 2048)
     }
 
@@ -100,8 +101,10 @@ package final class Listener {
         }
         switch security {
         case .plaintext: try startProtocol(channel, tlsSession: nil, after: nil)
-        case .encrypted(let policy): try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: false))
-        case .both(let policy): try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: true))
+        case .encrypted(let policy):
+            try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: false))
+        case .both(let policy):
+            try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: true))
         }
     }
 
@@ -257,7 +260,9 @@ package final class Listener {
             return connectionCount < limits.maxConnections
         }
         guard secondaryProtocol?.evictsIdleConnections == true else { return false }
-        let waiting = sniffedConnections.all.filter(\.isWaiting).min { ($0.deadline, $0.sequenceNumber) < ($1.deadline, $1.sequenceNumber) }
+        let waiting = sniffedConnections.all.filter(\.isWaiting).min {
+            ($0.deadline, $0.sequenceNumber) < ($1.deadline, $1.sequenceNumber)
+        }
         // A connection with a request in service has no deadline and is never evicted.
         let idle = connections.nextToExpire.flatMap { $0.deadline == .max ? nil : $0 }
         if let waiting, waiting.deadline <= idle?.deadline ?? .max {

@@ -10,7 +10,9 @@ package struct SecondaryProtocol {
     /// connection, and so does a half-close by the client.
     package var begin: (any Channel, AcceptedSocket) throws -> Void
 
-    package init(preface: [UInt8], evictsIdleConnections: Bool = true, begin: @escaping (any Channel, AcceptedSocket) throws -> Void) {
+    package init(
+        preface: [UInt8], evictsIdleConnections: Bool = true, begin: @escaping (any Channel, AcceptedSocket) throws -> Void
+    ) {
         self.preface = preface
         self.evictsIdleConnections = evictsIdleConnections
         self.begin = begin
@@ -81,7 +83,9 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
             input.writeBuffer(&received)
         }
         let count = min(input.readableBytes, secondary.preface.count)
-        guard input.readableBytesView.prefix(count).elementsEqual(secondary.preface.prefix(count)) else { return switchToHTTP(context) }
+        guard input.readableBytesView.prefix(count).elementsEqual(secondary.preface.prefix(count)) else {
+            return switchToHTTP(context)
+        }
         if count == secondary.preface.count { switchToSecondary(context) }
     }
 
@@ -127,7 +131,9 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         phase = .secondaryProtocol
         input.moveReaderIndex(forwardBy: secondary.preface.count)
         do {
-            let socket = AcceptedSocket(isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? []) { [weak self] in self?.close() }
+            let socket = AcceptedSocket(isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? []) { [weak self] in
+                self?.close()
+            }
             try secondary.begin(context.channel, socket)
         } catch {
             return context.close(promise: nil)

@@ -3,7 +3,9 @@ import NIOCore
 /// The request head as received, for forwarding. The parser has ensured that it has no folded lines and no control characters
 /// except tabs.
 extension HTTPRequest {
-    package var method: String { String(decoding: head.bytes.readableBytesView.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self) }
+    package var method: String {
+        String(decoding: head.bytes.readableBytesView.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self)
+    }
 
     package var target: String { withTarget { target in target.withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) } } }
 

@@ -29,7 +29,8 @@ package struct HTTPRequest {
     /// The common name that identifies the sender of this request. Empty for a forwarded request, whose certificate is the proxy's.
     package var commonName: [UInt8] {
         guard !connectionCommonName.isEmpty else { return [] }
-        return allFields.contains { ["x-forwarded-for", "forwarded", "via"].contains($0.name.lowercased()) } ? [] : connectionCommonName
+        return allFields.contains { ["x-forwarded-for", "forwarded", "via"].contains($0.name.lowercased()) }
+            ? [] : connectionCommonName
     }
 
     /// A class, because a request is passed by value many times.

@@ -118,7 +118,8 @@ struct HeadLines {
             if isChunked { throw .malformed }
             guard value.equalsIgnoringCase("chunked") else { throw .unsupportedTransferCoding }
             isChunked = true
-        case 19 where name.equalsIgnoringCase("grpc-metadata-token"), 27 where name.equalsIgnoringCase("grpc-metadata-authorization"):
+        case 19 where name.equalsIgnoringCase("grpc-metadata-token"),
+            27 where name.equalsIgnoringCase("grpc-metadata-authorization"):
             if fields.token == nil { fields.token = range }
         case 23 where name.equalsIgnoringCase("grpc-metadata-hasleader"):
             if fields.hasLeader == nil { fields.hasLeader = range }

@@ -27,7 +27,9 @@ struct HeadParser {
         if searchedBytes == 0 {
             skipEmptyLines(&input)
             // No method starts with this byte. It is usually a TLS client, which would otherwise wait until the deadline.
-            if let first = input.getInteger(at: input.readerIndex, as: UInt8.self), !Token.contains(first) { return .rejected(.malformed) }
+            if let first = input.getInteger(at: input.readerIndex, as: UInt8.self), !Token.contains(first) {
+                return .rejected(.malformed)
+            }
         }
         guard let length = endOfHead(in: input.readableBytesUInt8Span) else {
             if searchedBytes > maxBytes { return .rejected(.headTooLarge) }

@@ -39,7 +39,9 @@ extension Span<UInt8> {
     package func skip(from index: Int, mask: (SWARWord) -> UInt64) -> Int {
         let text = bytes
         var index = index
-        while text.byteCount - index >= 8, mask(SWARWord(text.unsafeLoadUnaligned(fromByteOffset: index, as: UInt64.self))) & 0x8080_8080_8080_8080 == 0 {
+        while text.byteCount - index >= 8,
+            mask(SWARWord(text.unsafeLoadUnaligned(fromByteOffset: index, as: UInt64.self))) & 0x8080_8080_8080_8080 == 0
+        {
             index += 8
         }
         return index

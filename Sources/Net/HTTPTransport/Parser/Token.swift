@@ -45,7 +45,9 @@ extension Span where Element == UInt8 {
     package func firstIndex(_ byte: UInt8, from start: Int) -> Int? {
         withUnsafeBufferPointer { bytes in
             // `memchr` compares many bytes at a time.
-            guard start < bytes.count, let base = bytes.baseAddress, let found = memchr(base + start, CInt(byte), bytes.count - start) else { return nil }
+            guard start < bytes.count, let base = bytes.baseAddress,
+                let found = memchr(base + start, CInt(byte), bytes.count - start)
+            else { return nil }
             return UnsafeRawPointer(found) - UnsafeRawPointer(base)
         }
     }

@@ -29,7 +29,8 @@ final class SANResolver {
 
     /// - Parameter timeout: No further name is resolved after this time.
     /// - Returns: A future that fails only during shutdown.
-    func admit(_ info: CertificateInfo, from address: String, within timeout: TimeAmount) -> EventLoopFuture<TLSPolicy.Admission> {
+    func admit(_ info: CertificateInfo, from address: String, within timeout: TimeAmount) -> EventLoopFuture<TLSPolicy.Admission>
+    {
         guard pendingCount < Self.maxPending else {
             return loop.makeSucceededFuture(.rejected("tls: too many certificates are waiting for DNS lookups"))
         }

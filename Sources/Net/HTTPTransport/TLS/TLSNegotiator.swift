@@ -101,7 +101,10 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         context.fireUserInboundEventTriggered(event)
     }
 
-    private func checkAdmission(_ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, _ socket: TLSSocketHandle, _ negotiated: ApplicationProtocol) {
+    private func checkAdmission(
+        _ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, _ socket: TLSSocketHandle,
+        _ negotiated: ApplicationProtocol
+    ) {
         switch negotiated {
         // The listener recognizes HTTP/2 by its connection preface, so the ALPN result is not needed.
         case .http1, .http2: break
@@ -161,7 +164,9 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         case .waiting, .resolvingNames: close()
         case .handshaking:
             // A disconnect during the handshake is not logged, because port scanners and load balancers cause many.
-            if let reason = revocationReason ?? TLSErrorText.text(error), reason != "EOF" { listener.reportRejectedHandshake(context.remoteAddress, reason) }
+            if let reason = revocationReason ?? TLSErrorText.text(error), reason != "EOF" {
+                listener.reportRejectedHandshake(context.remoteAddress, reason)
+            }
             close()
         case .handedOver: context.fireErrorCaught(error)
         }

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// The metadata that the sender transmits before a snapshot's data.
 package struct SnapshotHeader: Equatable, Sendable {

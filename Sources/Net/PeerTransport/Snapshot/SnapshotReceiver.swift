@@ -1,6 +1,6 @@
+import Codec
 import NIOCore
 import Raft
-import Codec
 
 /// Receives one snapshot from one connection into a file. File operations run off the event loop, one at a time. An aborted
 /// transfer leaves no file behind. Confined to the event loop.

@@ -1,7 +1,7 @@
+import Codec
 import HTTPTransport
 import NIOCore
 import Raft
-import Codec
 
 /// Sends one snapshot file to one peer: header, the peer's acceptance, chunks, end frame, the peer's final reply. The file is
 /// read off the event loop, only as fast as the peer receives it, with at most two chunks in memory. Confined to the event loop.

@@ -1,6 +1,6 @@
+import Codec
 import Glibc
 import NIOCore
-import Codec
 
 /// A failed file operation, described by operation, path and cause.
 struct TransferFileError: Error, CustomStringConvertible {

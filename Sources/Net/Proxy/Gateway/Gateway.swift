@@ -58,7 +58,8 @@ package final class Gateway {
                     channel.eventLoop.makeCompletedFuture { try gateway.value.accept(channel) }
                 }
         }
-        let bound = host.isEmpty ? ServerBootstrap.bindDualStack(port: port, on: loop, make) : make().bind(toHost: host, port: port)
+        let bound =
+            host.isEmpty ? ServerBootstrap.bindDualStack(port: port, on: loop, make) : make().bind(toHost: host, port: port)
         return bound.map { channel in
             gateway.value.listener = channel
             gateway.value.startTimer()
@@ -74,7 +75,9 @@ package final class Gateway {
 
     private func accept(_ client: any Channel) throws {
         guard clients.count < configuration.maxConnections else {
-            if !hasLoggedLimit { log.warning("reached the limit of \(clients.count) connections; no more are accepted until some close") }
+            if !hasLoggedLimit {
+                log.warning("reached the limit of \(clients.count) connections; no more are accepted until some close")
+            }
             hasLoggedLimit = true
             throw ChannelError.operationUnsupported
         }
@@ -141,7 +144,8 @@ package final class Gateway {
                         channel.close(promise: nil)
                         bound.value.remotes.activate(remote)
                     case .failure(let error):
-                        bound.value.log.warning("failed to activate endpoint [\(remote.text)] due to \(Self.text(error, remote)) (stay inactive)")
+                        bound.value.log.warning(
+                            "failed to activate endpoint [\(remote.text)] due to \(Self.text(error, remote)) (stay inactive)")
                     }
                 }
             }

@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
+import V2Store
 
 /// Serves `/health`. A member is healthy if it is ready, has free disk space, knows a leader, and completes a quorum read within
 /// a second.
@@ -35,11 +35,14 @@ final class HealthProbe {
         let query = ProbeQuery(request, query)
         let alarms = (replica as? any MaintenanceBackend)?.alarms ?? []
         if let stall = status.writeStall, stall != .diskFull {
-            return finish(false, ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"\(V3Error(stall).message)\"}\n"), on: exchange)
+            return finish(
+                false, ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"\(V3Error(stall).message)\"}\n"), on: exchange)
         }
         let isFull = status.writeStall != nil || alarms.contains { $0.kind == .noSpace }
         if isFull, !query.excluded.contains("NOSPACE") { return finish(false, Self.full, on: exchange) }
-        if alarms.contains(where: { $0.kind == .corrupt }), !query.excluded.contains("CORRUPT") { return finish(false, Self.corrupt, on: exchange) }
+        if alarms.contains(where: { $0.kind == .corrupt }), !query.excluded.contains("CORRUPT") {
+            return finish(false, Self.corrupt, on: exchange)
+        }
         if query.isSerializable { return finish(true, on: exchange) }
         confirmQuorum(on: exchange) { [self] problem in finish(problem == nil, on: exchange) }
     }

@@ -10,6 +10,7 @@ package enum ProcessMetricsWriter {
         ] {
             page.writeString("# TYPE \(name) gauge\n\(name) \(value)\n")
         }
-        page.writeString("# TYPE process_cpu_seconds_total counter\nprocess_cpu_seconds_total \(Double(process.cpuMicroseconds) / 1e6)\n")
+        page.writeString(
+            "# TYPE process_cpu_seconds_total counter\nprocess_cpu_seconds_total \(Double(process.cpuMicroseconds) / 1e6)\n")
     }
 }

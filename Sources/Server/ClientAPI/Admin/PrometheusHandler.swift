@@ -1,7 +1,7 @@
 import HTTPTransport
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// Serves `/metrics` in the Prometheus text format, with etcd's metric names.
 ///
@@ -49,7 +49,11 @@ final class PrometheusHandler {
         ownCountRequests += 1
         services.context.kv.read(.range(all), isSerializable: true) { result in
             timer.cancel()
-            if case .done(.range(let counted), _) = result { once.value.complete(UInt64(counted.count)) } else { once.value.complete(nil) }
+            if case .done(.range(let counted), _) = result {
+                once.value.complete(UInt64(counted.count))
+            } else {
+                once.value.complete(nil)
+            }
         }
     }
 
@@ -163,14 +167,16 @@ final class PrometheusHandler {
         let now = ProcessMetrics.secondsNow()
         page.writeType("etclite_tls_days_until_expiry", .gauge)
         for certificate in certificates {
-            for (kind, expires) in [("certificate", certificate.certificateExpires), ("authority", certificate.authorityExpires)] {
+            for (kind, expires) in [("certificate", certificate.certificateExpires), ("authority", certificate.authorityExpires)]
+            {
                 guard let expires else { continue }
                 let days = Double(expires - now) / 86_400
                 page.writeString("etclite_tls_days_until_expiry{port=\"\(certificate.port)\",kind=\"\(kind)\"} \(days)\n")
             }
         }
         page.writeMetric("etclite_tls_renewals_total", .counter, certificates.map { ("port", $0.port, String($0.renewals)) })
-        page.writeMetric("etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.failures)) })
+        page.writeMetric(
+            "etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.failures)) })
         if let listener {
             page.writeMetric("etclite_client_handshakes_rejected_total", .counter, listener.rejectedHandshakesTotal)
             page.writeMetric("etclite_client_handshakes_in_progress", .gauge, UInt64(listener.handshakesInProgress))

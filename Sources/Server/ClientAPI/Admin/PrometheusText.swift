@@ -20,7 +20,8 @@ extension ByteBuffer {
     }
 
     /// - Parameter counts: The non-cumulative count of each bucket, plus one for values above the last bound.
-    mutating func writeHistogram(_ name: String, _ labels: String, _ bounds: [String], _ counts: [UInt64], _ nanoseconds: UInt64) {
+    mutating func writeHistogram(_ name: String, _ labels: String, _ bounds: [String], _ counts: [UInt64], _ nanoseconds: UInt64)
+    {
         let comma = labels.isEmpty ? "" : ","
         let braces = labels.isEmpty ? "" : "{\(labels)}"
         var total: UInt64 = 0

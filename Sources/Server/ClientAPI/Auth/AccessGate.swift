@@ -38,8 +38,12 @@ final class AccessGate {
     func stillAllows(_ caller: V3Caller?, _ rule: AccessRule) -> Bool {
         let state = replica.authStore
         var principal = AccessPolicy.Principal()
-        if let identity = caller?.v2Identity, state.user(identity.user)?.password == identity.password { principal.v2 = identity.user }
-        if let identity = caller?.identity, state.v3.user(identity.user)?.password == identity.password { principal.v3 = identity.user }
+        if let identity = caller?.v2Identity, state.user(identity.user)?.password == identity.password {
+            principal.v2 = identity.user
+        }
+        if let identity = caller?.identity, state.v3.user(identity.user)?.password == identity.password {
+            principal.v3 = identity.user
+        }
         return authorizer.policy.allows(rule, principal, in: state)
     }
 

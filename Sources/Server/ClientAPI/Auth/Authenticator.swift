@@ -49,12 +49,16 @@ final class Authenticator {
 
     /// Calls `then` once, before returning if the verdict is already known.
     func authenticate(_ request: HTTPRequest, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void) {
-        guard let field = request.bytes(of: .authorization), !field.isEmpty else { return completion(verdictFromCertificate(request)) }
+        guard let field = request.bytes(of: .authorization), !field.isEmpty else {
+            return completion(verdictFromCertificate(request))
+        }
         if let verdict = cachedVerdict(request, on: exchange) { return completion(verdict) }
         let finish = { [replica] (verdict: Verdict) in
             switch verdict {
             case .user, .rejected:
-                if field.count <= Authenticator.maxCachedFieldBytes { exchange.responderState = CachedVerdict(field, replica.authVersion, verdict) }
+                if field.count <= Authenticator.maxCachedFieldBytes {
+                    exchange.responderState = CachedVerdict(field, replica.authVersion, verdict)
+                }
             case .guest, .busy: break
             }
             completion(verdict)

@@ -62,24 +62,34 @@ package struct JWTProvider: Sendable {
             return
         }
         guard publicKey != nil || privateKey != nil else { throw .missingKey }
-        let (publicPEM, privatePEM) = (publicKey.map { String(decoding: $0, as: UTF8.self) }, privateKey.map { String(decoding: $0, as: UTF8.self) })
+        let (publicPEM, privatePEM) = (
+            publicKey.map { String(decoding: $0, as: UTF8.self) }, privateKey.map { String(decoding: $0, as: UTF8.self) }
+        )
         do {
             switch method {
             case "ES256":
                 let read = (P256.Signing.PrivateKey.init(pemRepresentation:), P256.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) { $0.rawRepresentation }
+                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
+                    $0.rawRepresentation
+                }
                 keys = .p256(pair.secret, pair.open)
             case "ES384":
                 let read = (P384.Signing.PrivateKey.init(pemRepresentation:), P384.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) { $0.rawRepresentation }
+                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
+                    $0.rawRepresentation
+                }
                 keys = .p384(pair.secret, pair.open)
             case "ES512":
                 let read = (P521.Signing.PrivateKey.init(pemRepresentation:), P521.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) { $0.rawRepresentation }
+                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
+                    $0.rawRepresentation
+                }
                 keys = .p521(pair.secret, pair.open)
             default:
                 let read = (_RSA.Signing.PrivateKey.init(pemRepresentation:), _RSA.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) { $0.derRepresentation }
+                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
+                    $0.derRepresentation
+                }
                 keys = .rsa(pair.secret, pair.open, method.hasPrefix("PS") ? .PSS : .insecurePKCS1v1_5)
             }
         } catch let failure as Failure {
@@ -114,10 +124,12 @@ package struct JWTProvider: Sendable {
     /// Returns nil if the token was not signed with this key or is outside its validity period.
     func claims(of token: String, at seconds: Int64) -> Claims? {
         let parts = token.split(separator: ".", omittingEmptySubsequences: false)
-        guard parts.count == 3, let header = Self.data(parts[0]), let body = Self.data(parts[1]), let signature = Self.data(parts[2]),
+        guard parts.count == 3, let header = Self.data(parts[0]), let body = Self.data(parts[1]),
+            let signature = Self.data(parts[2]),
             // A token must not choose its own verification algorithm.
             let alg = try? JSONDecoder().decode(Header.self, from: header).alg, alg == method,
-            isValid(signature, of: Array("\(parts[0]).\(parts[1])".utf8)), let claims = try? JSONDecoder().decode(Claims.self, from: body)
+            isValid(signature, of: Array("\(parts[0]).\(parts[1])".utf8)),
+            let claims = try? JSONDecoder().decode(Claims.self, from: body)
         else { return nil }
         if let end = claims.exp, seconds >= end { return nil }
         if let begin = claims.nbf, seconds < begin { return nil }
@@ -160,9 +172,15 @@ package struct JWTProvider: Sendable {
             case "384": key.isValidSignature(signature, for: SHA384.hash(data: bytes), padding: padding)
             default: key.isValidSignature(signature, for: SHA512.hash(data: bytes), padding: padding)
             }
-        case .p256(_, let key): return (try? P256.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) } ?? false
-        case .p384(_, let key): return (try? P384.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) } ?? false
-        case .p521(_, let key): return (try? P521.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) } ?? false
+        case .p256(_, let key):
+            return (try? P256.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) }
+                ?? false
+        case .p384(_, let key):
+            return (try? P384.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) }
+                ?? false
+        case .p521(_, let key):
+            return (try? P521.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) }
+                ?? false
         }
     }
 

@@ -44,7 +44,8 @@ enum PasswordHash {
         _ password: [UInt8], _ salt: [UInt8], logRounds: Int, _ blockSize: Int, _ parallelism: Int, _ count: Int
     ) throws -> [UInt8] {
         let key = try KDF.Scrypt.deriveKey(
-            from: password, salt: salt, outputByteCount: count, rounds: 1 << logRounds, blockSize: blockSize, parallelism: parallelism)
+            from: password, salt: salt, outputByteCount: count, rounds: 1 << logRounds, blockSize: blockSize,
+            parallelism: parallelism)
         return key.withUnsafeBytes { Array($0) }
     }
 

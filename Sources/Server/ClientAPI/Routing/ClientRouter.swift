@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
+import V2Store
 
 /// The client API of one member: routes each request on the client port (2379) to the endpoint for its path.
 ///
@@ -58,7 +58,9 @@ package final class ClientRouter: HTTPResponder {
         let store = replica as? any V3Replica
         let hasher = PasswordHasher(loop: loop)
         let accessPolicy = configuration.accessPolicy
-        let services = store.map { V3Services(ServiceContext($0, limits: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop)) }
+        let services = store.map {
+            V3Services(ServiceContext($0, limits: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
+        }
         if let services {
             if let listener { services.context.budget = listener.budget }
             grpc.startServing(services)
@@ -94,7 +96,8 @@ package final class ClientRouter: HTTPResponder {
         case .redirect(let location):
             HTTPResponses.redirect(exchange, verb: request.verb, to: location)
         case .clean(let path, let query):
-            guard let route = Route(path, isV2Enabled: configuration.isV2Enabled, isJSONEnabled: configuration.isJSONEnabled) else {
+            guard let route = Route(path, isV2Enabled: configuration.isV2Enabled, isJSONEnabled: configuration.isJSONEnabled)
+            else {
                 return HTTPResponses.notFound(exchange)
             }
             guard route.accepts(request.verb) else {

@@ -1,6 +1,6 @@
 import HTTPTransport
-import V2Store
 import ReplicaRuntime
+import V2Store
 
 /// The endpoint that a clean path maps to, with its allowed methods and access rule.
 enum Route {
@@ -12,7 +12,8 @@ enum Route {
     case authEnable
     case authUsers, authRoles
     /// Carries the user or role name.
-    case authUser([UInt8]), authRole([UInt8])
+    case authUser([UInt8])
+    case authRole([UInt8])
     /// A path with extra segments after a user or role name.
     case authInvalid
     /// The peer URL of the leader, as in etcd 0.4.
@@ -32,11 +33,14 @@ enum Route {
             self = route
             return
         }
-        let prefixBytes = span.starts(with: "/v3/") ? 4 : span.starts(with: "/v3beta/") ? 8 : span.starts(with: "/v3alpha/") ? 9 : 0
+        let prefixBytes =
+            span.starts(with: "/v3/") ? 4 : span.starts(with: "/v3beta/") ? 8 : span.starts(with: "/v3alpha/") ? 9 : 0
         if prefixBytes > 0 {
             guard isJSONEnabled else { return nil }
             self = .v3(path[prefixBytes...])
-        } else if let checks = Self.checks(path, "/livez", ReadinessHandler.Check.liveness) ?? Self.checks(path, "/readyz", ReadinessHandler.Check.allCases) {
+        } else if let checks = Self.checks(path, "/livez", ReadinessHandler.Check.liveness)
+            ?? Self.checks(path, "/readyz", ReadinessHandler.Check.allCases)
+        {
             self = .checks(checks)
         } else if span.equals("/version") {
             self = .version
@@ -82,10 +86,13 @@ enum Route {
         }
     }
 
-    private static func checks(_ path: [UInt8], _ endpoint: StaticString, _ all: [ReadinessHandler.Check]) -> [ReadinessHandler.Check]? {
+    private static func checks(_ path: [UInt8], _ endpoint: StaticString, _ all: [ReadinessHandler.Check]) -> [ReadinessHandler
+        .Check]?
+    {
         guard let rest = rest(of: path, after: endpoint) else { return nil }
         if rest.isEmpty { return all }
-        guard let check = ReadinessHandler.Check(rawValue: String(decoding: rest.dropFirst(), as: UTF8.self)), all.contains(check) else { return nil }
+        guard let check = ReadinessHandler.Check(rawValue: String(decoding: rest.dropFirst(), as: UTF8.self)), all.contains(check)
+        else { return nil }
         return [check]
     }
 
@@ -132,7 +139,9 @@ enum Route {
         case .localLog: "PUT"
         case .metrics: "GET,HEAD"
         case .v3: "POST"
-        case .statsSelf, .statsLeader, .statsStore, .authUsers, .authRoles, .leader, .version, .health, .checks, .debugVariables, .backup: "GET"
+        case .statsSelf, .statsLeader, .statsStore, .authUsers, .authRoles, .leader, .version, .health, .checks, .debugVariables,
+            .backup:
+            "GET"
         }
     }
 

@@ -65,7 +65,9 @@ final class AuthEndpoint {
     }
 
     private func setUser(_ name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
-        guard let parsed = AuthJSON.user(request) else { return reject(.badRequest, "Invalid JSON in request body.", on: exchange) }
+        guard let parsed = AuthJSON.user(request) else {
+            return reject(.badRequest, "Invalid JSON in request body.", on: exchange)
+        }
         guard parsed.name == name else {
             return reject(.badRequest, "User JSON name does not match the name in the URL", on: exchange)
         }
@@ -77,11 +79,13 @@ final class AuthEndpoint {
         func propose(_ password: [UInt8]?) {
             if isUpdate {
                 change(
-                    .updateUser(name: name, password: password, grant: parsed.grant, revoke: parsed.revoke), request, by: user, on: exchange)
+                    .updateUser(name: name, password: password, grant: parsed.grant, revoke: parsed.revoke), request, by: user,
+                    on: exchange)
             } else if parsed.roles.isEmpty {
                 change(.setUser(name: name, password: password), request, by: user, on: exchange)
             } else {
-                change(.createUser(User(name: name, password: password ?? [], roles: parsed.roles)), request, by: user, on: exchange)
+                change(
+                    .createUser(User(name: name, password: password ?? [], roles: parsed.roles)), request, by: user, on: exchange)
             }
         }
         guard !parsed.password.isEmpty else { return propose(nil) }
@@ -118,7 +122,9 @@ final class AuthEndpoint {
     }
 
     private func setRole(_ name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
-        guard let parsed = AuthJSON.role(request) else { return reject(.badRequest, "Invalid JSON in request body.", on: exchange) }
+        guard let parsed = AuthJSON.role(request) else {
+            return reject(.badRequest, "Invalid JSON in request body.", on: exchange)
+        }
         guard parsed.name == name else {
             return reject(.badRequest, "Role JSON name does not match the name in the URL", on: exchange)
         }

@@ -20,7 +20,9 @@ enum FormEncoding {
         offset = text.firstIndex(UInt8(ascii: "&"), from: start) ?? text.count
         // Search only within the pair; otherwise parsing would be quadratic in the number of pairs.
         let pair = text.extracting(start..<offset)
-        if pair.firstIndex(UInt8(ascii: ";"), from: 0) != nil { throw SyntaxError(cause: Array("invalid semicolon separator in query")) }
+        if pair.firstIndex(UInt8(ascii: ";"), from: 0) != nil {
+            throw SyntaxError(cause: Array("invalid semicolon separator in query"))
+        }
         let equals = pair.firstIndex(UInt8(ascii: "="), from: 0).map { start + $0 }
         guard let equals else { return (start..<offset, offset..<offset) }
         return (start..<equals, (equals + 1)..<offset)

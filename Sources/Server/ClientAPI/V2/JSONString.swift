@@ -32,7 +32,9 @@ extension ByteBuffer {
     /// Returns the length of a prefix, in whole 256-byte blocks, that needs no escaping.
     private static func plainPrefixLength(_ text: Span<UInt8>) -> Int {
         var start = 0
-        while text.count - start >= 256, text.extracting(start..<start + 256).withUnsafeBufferPointer(isPlain(stretch:)) { start += 256 }
+        while text.count - start >= 256, text.extracting(start..<start + 256).withUnsafeBufferPointer(isPlain(stretch:)) {
+            start += 256
+        }
         return start
     }
 
@@ -42,7 +44,9 @@ extension ByteBuffer {
     private static func isPlain(stretch: UnsafeBufferPointer<UInt8>) -> Bool {
         var found: UInt8 = 0
         for byte in stretch {
-            let (quote, bracket, backslash) = ((byte | 4) ^ UInt8(ascii: "&"), (byte | 2) ^ UInt8(ascii: ">"), byte ^ UInt8(ascii: "\\"))
+            let (quote, bracket, backslash) = (
+                (byte | 4) ^ UInt8(ascii: "&"), (byte | 2) ^ UInt8(ascii: ">"), byte ^ UInt8(ascii: "\\")
+            )
             found |= byte | (byte &- 0x20)
             found |= (quote &- 1) | (bracket &- 1) | (backslash &- 1)
         }
@@ -93,7 +97,8 @@ extension ByteBuffer {
 
     /// Marks the bytes in a word that may need escaping. `"` and `&` differ in one bit, as do `<` and `>`.
     private static func marks(_ bytes: SWARWord) -> UInt64 {
-        bytes.nonASCIIMask | bytes.mask(below: 0x20) | bytes.mask(of: UInt8(ascii: "\""), ignoring: 4) | bytes.mask(of: UInt8(ascii: "\\"))
+        bytes.nonASCIIMask | bytes.mask(below: 0x20) | bytes.mask(of: UInt8(ascii: "\""), ignoring: 4)
+            | bytes.mask(of: UInt8(ascii: "\\"))
             | bytes.mask(of: UInt8(ascii: "<"), ignoring: 2)
     }
 

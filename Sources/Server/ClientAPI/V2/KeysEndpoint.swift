@@ -1,8 +1,8 @@
 import Auth
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
+import V2Store
 
 /// Serves `/v2/keys`: parses a request into an operation, runs it on the replica, and encodes the response.
 final class KeysEndpoint {
@@ -41,7 +41,8 @@ final class KeysEndpoint {
     ///   - rawKey: The key as the client sent it, including any trailing slash.
     ///   - query: The range of the query in the request target.
     func respond(
-        to request: HTTPRequest, path: TreePath, rawKey: @autoclosure () -> ArraySlice<UInt8>, query: Range<Int>?, on exchange: HTTPExchange
+        to request: HTTPRequest, path: TreePath, rawKey: @autoclosure () -> ArraySlice<UInt8>, query: Range<Int>?,
+        on exchange: HTTPExchange
     ) {
         let operation: KeysOperation
         let parameters: KeysParameters
@@ -77,13 +78,16 @@ final class KeysEndpoint {
         case .busy: return reject(V2Error(.overloaded), on: exchange)
         }
         guard policy.allows(.keys(.v2), in: replica.authStore) else { return reject(.unauthorized, on: exchange) }
-        guard replica.authStore.allows(user, operation.permission, key, recursive: recursive) else { return reject(.unauthorized, on: exchange) }
+        guard replica.authStore.allows(user, operation.permission, key, recursive: recursive) else {
+            return reject(.unauthorized, on: exchange)
+        }
         perform(operation, request, path, as: WatchPermission(user: user, key: key, recursive: recursive), on: exchange)
     }
 
     /// - Parameter permission: The permission that allowed the request; nil if authentication is off.
     private func perform(
-        _ operation: KeysOperation, _ request: HTTPRequest, _ path: TreePath, as permission: WatchPermission?, on exchange: HTTPExchange
+        _ operation: KeysOperation, _ request: HTTPRequest, _ path: TreePath, as permission: WatchPermission?,
+        on exchange: HTTPExchange
     ) {
         switch operation {
         case .read(let recursive, let quorum):
@@ -92,7 +96,9 @@ final class KeysEndpoint {
                 let status = replica.status
                 respondWithOutcome(machines.read(path), at: path, index: status.keysIndex, status, timing, on: exchange)
             } else {
-                read(path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, as: permission, timing, on: exchange)
+                read(
+                    path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, as: permission, timing,
+                    on: exchange)
             }
         case .watch(let recursive, let isStream, let since):
             // A watch opened while authentication is off needs guest permission once it is turned on.
@@ -107,7 +113,8 @@ final class KeysEndpoint {
                 return reject(error, timing, on: exchange)
             }
             guard command.isWithinLimits else { return reject(.pathTooLong, timing, on: exchange) }
-            let client = permission.map { Requester(user: $0.user, address: request.remoteAddress).client } ?? request.remoteAddress
+            let client =
+                permission.map { Requester(user: $0.user, address: request.remoteAddress).client } ?? request.remoteAddress
             let token = replica.propose(command, client: client) { [self] result in
                 switch result {
                 case .applied(let event):
@@ -144,7 +151,9 @@ final class KeysEndpoint {
         return parameters
     }
 
-    private static func add(_ query: Range<Int>, of request: HTTPRequest, to parameters: inout KeysParameters) throws(FormEncoding.SyntaxError) {
+    private static func add(_ query: Range<Int>, of request: HTTPRequest, to parameters: inout KeysParameters) throws(FormEncoding
+        .SyntaxError)
+    {
         let result = request.withTarget { target in
             Result { () throws(FormEncoding.SyntaxError) in try parameters.add(target.extracting(query)) }
         }
@@ -161,15 +170,18 @@ final class KeysEndpoint {
 
 extension KeysEndpoint {
     private func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, as permission: WatchPermission?, _ timing: RequestMetrics.Timing,
+        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, as permission: WatchPermission?,
+        _ timing: RequestMetrics.Timing,
         on exchange: HTTPExchange
     ) {
         if !quorum, let getResult = replica.cached(path, recursive: recursive) {
             let status = replica.status
             let index = status.keysIndex
             switch getResult {
-            case .file(let node): return respondWithOutcome(.found(.file(node)), at: path, index: index, status, timing, on: exchange)
-            case .refused(let storeError): return respondWithOutcome(.refused(storeError), at: path, index: index, status, timing, on: exchange)
+            case .file(let node):
+                return respondWithOutcome(.found(.file(node)), at: path, index: index, status, timing, on: exchange)
+            case .refused(let storeError):
+                return respondWithOutcome(.refused(storeError), at: path, index: index, status, timing, on: exchange)
             case .listing(let body):
                 metrics.end(timing)
                 return succeed(.ok, index: index, status.origin, body: body, on: exchange)
@@ -181,7 +193,9 @@ extension KeysEndpoint {
             // A lagging member may have applied a permission change, and later writes, while the read waited.
             if replica.authVersion != accessVersion {
                 let permission = permission ?? WatchPermission(user: nil, key: path.bytes, recursive: recursive)
-                guard permission.isGranted(in: replica.authStore, policy: policy) else { return reject(.unauthorized, timing, on: exchange) }
+                guard permission.isGranted(in: replica.authStore, policy: policy) else {
+                    return reject(.unauthorized, timing, on: exchange)
+                }
             }
             let status = replica.status
             if case .found(.directory(let node, let listed)) = result.outcome {
@@ -208,7 +222,8 @@ extension KeysEndpoint {
             fields.writeKeysFields(index: index, status.origin, clusterID)
         }
         if isHead { return exchange.endStream() }
-        FileTransfer(file.descriptor, size: file.size, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }.start()
+        FileTransfer(file.descriptor, size: file.size, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }
+            .start()
     }
 
     /// Withdraws the request when its client disconnects. A client that has only half-closed may still read, and usually gets its
@@ -246,7 +261,8 @@ extension KeysEndpoint {
         }
     }
 
-    private func succeed(_ code: HTTPStatus, index: UInt64, _ origin: ResponseOrigin, body: ByteBuffer, on exchange: HTTPExchange) {
+    private func succeed(_ code: HTTPStatus, index: UInt64, _ origin: ResponseOrigin, body: ByteBuffer, on exchange: HTTPExchange)
+    {
         exchange.respond(code, .json, body: body) { fields in
             fields.writeKeysFields(index: index, origin, clusterID)
         }
@@ -271,10 +287,14 @@ private struct LargeValueCache {
     private var cached: (path: TreePath, created: UInt64, modified: UInt64, body: ByteBuffer)?
 
     /// A node with a TTL cannot be cached, because the remaining TTL in the response changes over time.
-    static func isCacheable(_ node: TreeNode) -> Bool { !node.isDirectory && node.expiration == nil && node.value.count > 64 << 10 }
+    static func isCacheable(_ node: TreeNode) -> Bool {
+        !node.isDirectory && node.expiration == nil && node.value.count > 64 << 10
+    }
 
     mutating func body(of node: TreeNode, at path: TreePath) -> ByteBuffer {
-        if let cached, cached.modified == node.modified, cached.created == node.created, cached.path == path { return cached.body }
+        if let cached, cached.modified == node.modified, cached.created == node.created, cached.path == path {
+            return cached.body
+        }
         var body = ByteBufferAllocator().buffer(capacity: node.value.count + path.bytes.count + 256)
         body.writeGetResult(.file(node), at: path, now: 0)
         cached = body.readableBytes <= 4 << 20 ? (path, node.created, node.modified, body) : nil

@@ -22,7 +22,9 @@ struct KeysParameters {
         var (offset, count) = (0, 0)
         while let pair = try FormEncoding.nextPair(text, from: &offset) {
             count += 1
-            if count > Self.maxPairs { throw FormEncoding.SyntaxError(cause: Array("number of URL query parameters exceeded limit")) }
+            if count > Self.maxPairs {
+                throw FormEncoding.SyntaxError(cause: Array("number of URL query parameters exceeded limit"))
+            }
             let value = text.extracting(pair.value)
             if let name = try Self.name(text.extracting(pair.name)), self[name] == nil {
                 self[name] = try FormEncoding.decode(value)

@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
+import V2Store
 
 /// Serves the member URLs in the formats that etcd 2.x and 0.4 clients expect.
 final class MachinesEndpoint {

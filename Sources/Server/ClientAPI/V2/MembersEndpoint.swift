@@ -55,7 +55,9 @@ final class MembersEndpoint {
             let body = try Self.body(of: request)
             let urls = try Self.peerURLs(in: body)
             // `starting` is an etclite extension, set by a member that adds itself when it joins with `-peers`.
-            replica.change(.add(peerURLs: urls, isStarting: body["starting"] == .bool(true))) { Self.sendResponse(with: $0, clusterLine, on: exchange) }
+            replica.change(.add(peerURLs: urls, isStarting: body["starting"] == .bool(true))) {
+                Self.sendResponse(with: $0, clusterLine, on: exchange)
+            }
         } catch {
             HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterLine)
         }
@@ -70,7 +72,9 @@ final class MembersEndpoint {
             // 0 is never a member ID.
             guard id != 0 else { throw .noSuchMember(name) }
             if request.verb == .put {
-                replica.change(.update(id, peerURLs: urls)) { Self.sendResponse(with: $0, for: name, isUpdate: true, clusterLine, on: exchange) }
+                replica.change(.update(id, peerURLs: urls)) {
+                    Self.sendResponse(with: $0, for: name, isUpdate: true, clusterLine, on: exchange)
+                }
             } else {
                 replica.change(.remove(id)) { Self.sendResponse(with: $0, for: name, clusterLine, on: exchange) }
             }

@@ -35,7 +35,9 @@ final class StatsEndpoint {
 
     func respondWithLeaderStats(on exchange: HTTPExchange) {
         let status = replica.status
-        guard status.isLeader, let followers = replica.followers else { return HTTPResponses.message(exchange, .forbidden, "not current leader") }
+        guard status.isLeader, let followers = replica.followers else {
+            return HTTPResponses.message(exchange, .forbidden, "not current leader")
+        }
         var body = ByteBuffer()
         body.writeStaticString("{\"leader\":\"")
         body.writeHexadecimal(status.memberID)

@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
+import V2Store
 
 /// An error of the v2 keys API. All its error codes are defined in this file.
 struct V2Error: Error, Equatable {
@@ -58,8 +58,10 @@ struct V2Error: Error, Equatable {
             case .noLeader: "etcdserver: no leader"
             case .stopped: "etcdserver: server stopped"
             case .diskFull: "etcdserver: no space left on the disk of this member; writes are rejected until space is freed"
-            case .filesLocked: "etcdserver: another program has locked the files of this member; writes are rejected until the lock is released"
-            case .filesRemoved: "etcdserver: the files of this member were removed; writes are rejected because they would be lost"
+            case .filesLocked:
+                "etcdserver: another program has locked the files of this member; writes are rejected until the lock is released"
+            case .filesRemoved:
+                "etcdserver: the files of this member were removed; writes are rejected because they would be lost"
             case .servedByOthers: "etcdserver: this member cannot write to its disk; use another member"
             case .corrupt: "etcdserver: corrupt cluster: the state of this member differs from the others'; use another member"
             case .overloaded: "etcdserver: too many requests"

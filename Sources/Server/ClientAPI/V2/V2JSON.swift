@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
+import V2Store
 
 /// Encodes v2 keys responses directly into a buffer, byte for byte as etcd does.
 extension ByteBuffer {

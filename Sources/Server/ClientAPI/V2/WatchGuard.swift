@@ -1,6 +1,6 @@
 import Auth
-import V2Store
 import ReplicaRuntime
+import V2Store
 
 /// The read permission on which a v2 watch depends. It is rechecked whenever users or roles change, and the watch ends if it was
 /// revoked.

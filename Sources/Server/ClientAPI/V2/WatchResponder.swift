@@ -1,7 +1,7 @@
 import HTTPTransport
-import V2Store
 import NIOCore
 import ReplicaRuntime
+import V2Store
 
 /// Streams one v2 watch to its connection: the headers immediately, then each event as a line in its own HTTP chunk.
 ///

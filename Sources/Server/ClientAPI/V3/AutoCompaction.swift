@@ -32,7 +32,9 @@ final class AutoCompaction {
         case .seconds(let seconds):
             // A tenth of the retention period, or of an hour if that is shorter.
             let interval = max(1, min(seconds, 3600) / 10)
-            (self.interval, checksPerRetention, checksPerCompaction) = (.seconds(interval), Int(clamping: max(1, seconds / interval)), 10)
+            (self.interval, checksPerRetention, checksPerCompaction) = (
+                .seconds(interval), Int(clamping: max(1, seconds / interval)), 10
+            )
         }
     }
 

@@ -56,6 +56,8 @@ extension ByteBuffer {
         if timed.isEmpty { return }
         writeType("grpc_server_handling_seconds", .histogram)
         let bounds = CallMetrics.bounds.map { "\(Double($0) / 1000)" }
-        for method in timed { writeHistogram("grpc_server_handling_seconds", method.labels, bounds, method.durations, method.nanoseconds) }
+        for method in timed {
+            writeHistogram("grpc_server_handling_seconds", method.labels, bounds, method.durations, method.nanoseconds)
+        }
     }
 }

@@ -57,7 +57,9 @@ package final class GRPCRouter: GRPCResponder {
                 call.onMessage = { _ in }
                 call.chargeRequest(bytes: message.readableBytes)
                 guard let classify else { return serve(message, caller, Self.makeCompletion(to: call, of: caller)) }
-                call.whenAdmitted(for: message, classify(message)) { serve($0, caller, Self.makeCompletion(to: call, of: caller)) }
+                call.whenAdmitted(for: message, classify(message)) {
+                    serve($0, caller, Self.makeCompletion(to: call, of: caller))
+                }
             }
         case .stream(let open):
             let responseStream = GRPCResponseStream(call, caller)

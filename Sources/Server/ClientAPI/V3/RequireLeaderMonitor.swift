@@ -17,7 +17,9 @@ final class RequireLeaderMonitor {
     private var isCheckScheduled = false
 
     /// Three election timeouts, rounded up to seconds.
-    private var maxSecondsWithoutLeader: Int { max(1, Int(clamping: (3 * replica.status.electionTimeoutMilliseconds + 999) / 1000)) }
+    private var maxSecondsWithoutLeader: Int {
+        max(1, Int(clamping: (3 * replica.status.electionTimeoutMilliseconds + 999) / 1000))
+    }
 
     init(replica: any V2Backend, loop: any EventLoop) {
         self.replica = replica

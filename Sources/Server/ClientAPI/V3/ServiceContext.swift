@@ -1,7 +1,7 @@
 import HTTPTransport
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// The permission that a call needs, for `authorize`.
 enum RequiredPermission {
@@ -31,7 +31,8 @@ final class ServiceContext {
 
     /// - Parameter hasher: Shared by both APIs, so that only one password is hashed at a time.
     init(
-        _ backend: any V3Replica, limits: V3Limits, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher, loop: any EventLoop
+        _ backend: any V3Replica, limits: V3Limits, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher,
+        loop: any EventLoop
     ) {
         replica = backend
         kv = backend
@@ -59,7 +60,10 @@ final class ServiceContext {
     }
 
     /// Executes a read, and denies it if the caller has lost permission by the time it completes.
-    func read(_ operation: Operation, isSerializable: Bool, _ caller: V3Caller, _ completion: @escaping (MVCCResult<OperationResult>) -> Void) {
+    func read(
+        _ operation: Operation, isSerializable: Bool, _ caller: V3Caller,
+        _ completion: @escaping (MVCCResult<OperationResult>) -> Void
+    ) {
         let token = kv.read(operation, isSerializable: isSerializable) { [authorizer] result in
             if case .done = result, !authorizer.mayStillRead(caller, operation) { return completion(.denied) }
             completion(result)

@@ -1,6 +1,6 @@
 import HTTPTransport
-import ReplicaRuntime
 import MVCC
+import ReplicaRuntime
 
 /// The gRPC status codes. `unimplemented` is returned for methods that etcd does not have either.
 enum GRPCCode: UInt8, Sendable {
@@ -119,11 +119,13 @@ extension V3Error {
 extension V3Error {
     static let memberExists = V3Error(.failedPrecondition, "etcdserver: member ID already exist")
     static let peerURLExists = V3Error(.failedPrecondition, "etcdserver: Peer URLs already exists")
-    static let tooFewStarted = V3Error(.failedPrecondition, "etcdserver: re-configuration failed due to not enough started members")
+    static let tooFewStarted = V3Error(
+        .failedPrecondition, "etcdserver: re-configuration failed due to not enough started members")
     static let memberURLsInvalid = V3Error(.invalidArgument, "etcdserver: given member URLs are invalid")
     static let memberNotFound = V3Error(.notFound, "etcdserver: member not found")
     static let notALearner = V3Error(.failedPrecondition, "etcdserver: can only promote a learner member")
-    static let learnerNotReady = V3Error(.failedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader")
+    static let learnerNotReady = V3Error(
+        .failedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader")
     static let tooManyLearners = V3Error(.failedPrecondition, "etcdserver: too many learner members in cluster")
     static let notLeader = V3Error(.failedPrecondition, "etcdserver: not leader")
     static let badTransferee = V3Error(.failedPrecondition, "etcdserver: bad leader transferee")

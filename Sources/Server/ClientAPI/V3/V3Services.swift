@@ -30,7 +30,10 @@ final class V3Services {
     }
 
     /// Opens a streaming call.
-    func open(_ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ caller: V3Caller, _ responseStream: any ResponseStream) -> any RequestStream {
+    func open(
+        _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ caller: V3Caller,
+        _ responseStream: any ResponseStream
+    ) -> any RequestStream {
         if caller.requiresLeader {
             leaderMonitor.add(caller) { [weak caller, weak responseStream] in
                 caller?.recordEnd(.unavailable)
@@ -184,7 +187,8 @@ final class V3Services {
     ) {
         let path = "/\(package).\(name)"
         let metrics: CallMetrics
-        var handler = MethodGuard(context: context, rule: rule, usesMaintenanceErrors: Self.untranslated.contains(name)).guarding(handler)
+        var handler = MethodGuard(context: context, rule: rule, usesMaintenanceErrors: Self.untranslated.contains(name)).guarding(
+            handler)
         switch handler {
         case .unary(let serve):
             metrics = CallMetrics(method: path, isStream: false, recordsLatency: context.limits.recordsLatency)
@@ -195,9 +199,12 @@ final class V3Services {
                     completion(result)
                 }
                 if context.replica.isQuarantined, !Quarantine.allows(path) { return counted(.failure(.corrupt)) }
-                if context.cluster.isLearner, !Self.isAllowedOnLearner(path, message) { return counted(.failure(.notForLearners)) }
+                if context.cluster.isLearner, !Self.isAllowedOnLearner(path, message) {
+                    return counted(.failure(.notForLearners))
+                }
                 guard authorizer.needsCatchUp(for: caller) else {
-                    return context.mayRejectOnStaleState ? Self.serveWithRetry(message, caller, authorizer, serve, counted) : serve(message, caller, counted)
+                    return context.mayRejectOnStaleState
+                        ? Self.serveWithRetry(message, caller, authorizer, serve, counted) : serve(message, caller, counted)
                 }
                 authorizer.catchUp(for: caller) { serve(message, caller, counted) }
             }
@@ -211,7 +218,8 @@ final class V3Services {
                     return DiscardingStream()
                 }
                 // A learner may serve a snapshot, since a backup there does not load the voters.
-                guard context.cluster.isLearner, path != "/etcdserverpb.Maintenance/Snapshot", !path.hasPrefix("/grpc.health") else { return open(caller, responseStream) }
+                guard context.cluster.isLearner, path != "/etcdserverpb.Maintenance/Snapshot", !path.hasPrefix("/grpc.health")
+                else { return open(caller, responseStream) }
                 // Finish in a later tick: the transport cannot end a call while opening it.
                 let boundStream = NIOLoopBound(responseStream, eventLoop: context.loop)
                 context.loop.execute { boundStream.value.finish(.notForLearners) }
@@ -243,7 +251,8 @@ final class V3Services {
     /// Serves a unary call, and retries it once after catching up if it is rejected immediately. Another member may have
     /// acknowledged a new permission or a cleared alarm that this member has not applied yet.
     private static func serveWithRetry(
-        _ message: ByteBuffer, _ caller: V3Caller, _ authorizer: V3Authorizer, _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void,
+        _ message: ByteBuffer, _ caller: V3Caller, _ authorizer: V3Authorizer,
+        _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void,
         _ completion: @escaping UnaryCompletion
     ) {
         var (isImmediate, isRejected) = (true, false)

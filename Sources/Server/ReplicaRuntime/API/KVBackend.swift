@@ -1,5 +1,5 @@
-import NIOCore
 import MVCC
+import NIOCore
 
 /// The replica's interface for the v3 KV, Lease and Watch services.
 ///
@@ -18,7 +18,8 @@ package protocol KVBackend: AnyObject {
 
     /// Runs a read-only `operation`. Unless `isSerializable` is set, it waits for ReadIndex first.
     @discardableResult
-    func read(_ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void) -> RequestToken
+    func read(_ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void)
+        -> RequestToken
 
     /// Completes when everything that was committed before the call is applied on this member, or with the reason why that cannot
     /// be confirmed.

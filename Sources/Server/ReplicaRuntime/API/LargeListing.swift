@@ -1,6 +1,6 @@
 import Glibc
-import V2Store
 import NIOCore
+import V2Store
 
 /// Encodes a directory listing into a response body, node by node. Large listings are encoded on a worker thread, which does not
 /// know the response format.
@@ -23,7 +23,8 @@ package final class ListingFile: Sendable {
     private let onRelease: @Sendable () -> Void
 
     package init(
-        descriptor: Int32, size: UInt64, hasWaiter: @escaping @Sendable () -> Bool = { false }, onRelease: @escaping @Sendable () -> Void
+        descriptor: Int32, size: UInt64, hasWaiter: @escaping @Sendable () -> Bool = { false },
+        onRelease: @escaping @Sendable () -> Void
     ) {
         self.descriptor = descriptor
         self.size = size

@@ -1,9 +1,9 @@
+import Codec
 import PeerTransport
 import Raft
 import ReplicaCore
 import Storage
 import TLS
-import Codec
 
 /// The server settings that the replica needs.
 package struct ReplicaConfiguration: Sendable {

@@ -1,5 +1,5 @@
-import PeerTransport
 import MVCC
+import PeerTransport
 
 /// The leader's statistics for one follower, as in `/v2/stats/leader`.
 package struct FollowerRecord: Equatable, Sendable {

@@ -44,7 +44,9 @@ package struct ResponseOrigin: Sendable {
 }
 
 extension ReplicaStatus {
-    package var origin: ResponseOrigin { ResponseOrigin(clusterID: clusterID, memberID: memberID, term: term, commitIndex: commitIndex) }
+    package var origin: ResponseOrigin {
+        ResponseOrigin(clusterID: clusterID, memberID: memberID, term: term, commitIndex: commitIndex)
+    }
 }
 
 /// A cluster member as the client APIs show it.

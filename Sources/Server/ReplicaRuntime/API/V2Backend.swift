@@ -1,6 +1,6 @@
 import Auth
-import V2Store
 import NIOCore
+import V2Store
 
 /// The replica's interface for the v2 client API and the peer port.
 ///
@@ -31,7 +31,8 @@ package protocol V2Backend: AnyObject {
     ///   and gets a "not a file" error for such a directory.
     @discardableResult
     func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?, completion: @escaping (ReadResult) -> Void
+        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
+        completion: @escaping (ReadResult) -> Void
     ) -> RequestToken
 
     /// Withdraws a request whose client has disconnected. Its completion handler is not called.
@@ -98,7 +99,8 @@ extension V2Backend {
     package var quarantinedMembers: [UInt64] { [] }
 
     @discardableResult
-    package func read(_ path: TreePath, recursive: Bool, quorum: Bool, completion: @escaping (ReadResult) -> Void) -> RequestToken {
+    package func read(_ path: TreePath, recursive: Bool, quorum: Bool, completion: @escaping (ReadResult) -> Void) -> RequestToken
+    {
         read(path, recursive: recursive, quorum: quorum, encoder: nil, completion: completion)
     }
 }

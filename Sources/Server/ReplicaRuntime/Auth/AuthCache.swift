@@ -1,7 +1,7 @@
 import Auth
+import Codec
 import PeerTransport
 import Raft
-import Codec
 
 /// The event loop's copy of the applied users and roles, and the features that each peer supports.
 struct AuthCache {
@@ -16,7 +16,11 @@ struct AuthCache {
 
     init(_ state: V2AuthStore) { self.state = state }
 
-    enum Change { case none, enabled(guestHasFullAccess: Bool), disabled, other }
+    enum Change {
+        case none
+        case enabled(guestHasFullAccess: Bool)
+        case disabled, other
+    }
 
     mutating func update(_ new: V2AuthStore) -> Change {
         guard new != state else { return .none }
@@ -37,7 +41,9 @@ struct AuthCache {
     func supports(_ feature: Handshake.Features, _ member: MemberID) -> Bool { features[member]?.contains(feature) ?? false }
 
     /// Whether `member` is known to lack `feature`. False if it has never connected.
-    func isOlder(than feature: Handshake.Features, _ member: MemberID) -> Bool { features[member].map { !$0.contains(feature) } ?? false }
+    func isOlder(than feature: Handshake.Features, _ member: MemberID) -> Bool {
+        features[member].map { !$0.contains(feature) } ?? false
+    }
 
     /// Returns an error message if `payload` is the first auth entry of its API and some member might not be able to apply it.
     ///
@@ -53,7 +59,9 @@ struct AuthCache {
             guard connected(member.id), let features = features[member.id] else {
                 return "auth: member \(name) must be connected when users are set up for the first time"
             }
-            guard features.contains(isV3 ? .mvcc : .auth) else { return "auth: member \(name) runs a version that does not support authentication; upgrade it first" }
+            guard features.contains(isV3 ? .mvcc : .auth) else {
+                return "auth: member \(name) runs a version that does not support authentication; upgrade it first"
+            }
         }
         return nil
     }

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// The strict reconfiguration check, as in etcd: rejects membership changes that would put the quorum at risk.
 extension ClusterMembership {
@@ -35,7 +35,9 @@ extension ClusterMembership {
     private func rejectionOfRemoving(_ id: MemberID, from voters: [Member], _ isConnected: (MemberID, Int64) -> Bool) -> String? {
         guard voters.contains(where: { $0.id == id }) else { return nil }
         let remaining = voters.count - 1
-        if remaining == 0 { return "etcdserver: re-configuration failed due to not enough started members; the last one cannot be removed" }
+        if remaining == 0 {
+            return "etcdserver: re-configuration failed due to not enough started members; the last one cannot be removed"
+        }
         if voters.count(where: { $0.id != id && !$0.name.isEmpty }) < remaining / 2 + 1 {
             return "etcdserver: re-configuration failed due to not enough started members; start the unstarted members first"
         }
@@ -56,7 +58,8 @@ extension MemberChangeResult {
         case .unknownID: self = .unknown
         case .tooManyLearners: self = .refused("membership: too many learner members in cluster")
         case .lastVoter:
-            self = .refused("etcdserver: re-configuration failed due to not enough started members; the last one cannot be removed")
+            self = .refused(
+                "etcdserver: re-configuration failed due to not enough started members; the last one cannot be removed")
         case .notNow: self = .refused("etcdserver: another membership change is in progress; try again")
         }
     }

@@ -1,6 +1,6 @@
+import Codec
 import PeerTransport
 import Raft
-import Codec
 
 /// The cluster version. As in etcd, the leader sets it to the version of the oldest member, so that during a rolling upgrade no
 /// member is sent data that it cannot read.
@@ -25,7 +25,9 @@ extension ClusterMembership {
         guard let version = ClusterVersion.decide(members: versions, current: clusterVersion) else { return nil }
         if let proposedVersion, proposedVersion.version == version,
             now - proposedVersion.at < configuration.requestTimeoutNanoseconds
-        { return nil }
+        {
+            return nil
+        }
         proposedVersion = (version, now)
         return version
     }
@@ -43,8 +45,9 @@ extension ClusterMembership {
             guard let server = ClusterVersion(server), let minimum = ClusterVersion(minimum) else { return true }
             return server < minimum
         }
-        guard isTooOld(handshake.serverVersion, configuration.minimumClusterVersion)
-            || isTooOld(configuration.serverVersion, handshake.minimumVersion)
+        guard
+            isTooOld(handshake.serverVersion, configuration.minimumClusterVersion)
+                || isTooOld(configuration.serverVersion, handshake.minimumVersion)
         else { return nil }
         return HandshakeRejection(
             .incompatibleVersion, "incompatible version: server \(handshake.serverVersion), here \(configuration.serverVersion)")
@@ -54,7 +57,9 @@ extension ClusterMembership {
 extension ReplicaConfiguration {
     /// Returns an error message if this server is older than the cluster version. An empty `version` means undecided.
     func rejectionReason(ofClusterVersion version: String) -> String? {
-        guard let cluster = ClusterVersion(version), let server = ClusterVersion(serverVersion), server < cluster else { return nil }
+        guard let cluster = ClusterVersion(version), let server = ClusterVersion(serverVersion), server < cluster else {
+            return nil
+        }
         return "cluster cannot be downgraded (current version: \(serverVersion) is lower than determined cluster version: "
             + "\(cluster.major).\(cluster.minor))."
     }

@@ -1,7 +1,7 @@
+import Codec
 import PeerTransport
 import Raft
 import Storage
-import Codec
 
 /// The cluster's members with their URLs and versions.
 ///
@@ -36,7 +36,10 @@ struct ClusterMembership {
     /// The version proposal in flight, with its monotonic time.
     var proposedVersion: (version: ClusterVersion, at: Int64)?
 
-    init(localID: MemberID, _ configuration: ReplicaConfiguration, _ all: [Member], clusterVersion: String, unapplied: UnappliedMembership) {
+    init(
+        localID: MemberID, _ configuration: ReplicaConfiguration, _ all: [Member], clusterVersion: String,
+        unapplied: UnappliedMembership
+    ) {
         self.localID = localID
         self.configuration = configuration
         self.all = all
@@ -49,7 +52,9 @@ struct ClusterMembership {
         for member in configuration.joinPeers { pendingAdditions[member.id] = member.peerURLs }
     }
 
-    private static func isLearner(_ localID: MemberID, _ members: [Member]) -> Bool { members.contains { $0.id == localID && $0.isLearner } }
+    private static func isLearner(_ localID: MemberID, _ members: [Member]) -> Bool {
+        members.contains { $0.id == localID && $0.isLearner }
+    }
 
     private static func alarms(of members: [Member]) -> [MemberAlarm] {
         members.filter { !$0.isRemoved }.flatMap { member in
@@ -91,7 +96,9 @@ struct ClusterMembership {
     /// Returns the members that Raft counts but whose addition is not applied yet. Additions that a new leader has truncated are
     /// excluded.
     func pendingMembers(raftConfiguration: Configuration) -> [Member] {
-        pendingAdditions.filter { id, _ in raftConfiguration.contains(id) && !all.contains { $0.id == id } }.map { Member(id: $0, peerURLs: $1) }
+        pendingAdditions.filter { id, _ in raftConfiguration.contains(id) && !all.contains { $0.id == id } }.map {
+            Member(id: $0, peerURLs: $1)
+        }
     }
 
     /// The peers to connect to with their URLs, and the removed members, whose messages are rejected.
@@ -100,7 +107,10 @@ struct ClusterMembership {
         for member in all { urls[member.id] = member.isRemoved ? nil : member.peerURLs + (pendingPeerURLs[member.id] ?? []) }
         // A member restarted with new peer URLs announces them, because its peers know only the old ones. The default URL is
         // ignored: it only means that the flag was omitted, which is allowed after the first start.
-        if let known = urls[localID] { urls[localID] = known + configuration.peerURLs.filter { !known.contains($0) && $0 != ReplicaConfiguration.defaultPeerURL } }
+        if let known = urls[localID] {
+            urls[localID] =
+                known + configuration.peerURLs.filter { !known.contains($0) && $0 != ReplicaConfiguration.defaultPeerURL }
+        }
         return (urls.sorted { $0.key < $1.key }.map { ($0.key, urls: $0.value) }, Set(all.filter(\.isRemoved).map(\.id)))
     }
 
@@ -123,14 +133,18 @@ struct ClusterMembership {
         var isChanged = false
         var completedRequests: [UInt64] = []
         for entry in entries where entry.payload.kind == EntryKind.membership.rawValue {
-            guard case .add(let member) = MembershipCodec.decode(entry.payload), !MembershipCodec.isVoid(entry.payload) else { continue }
+            guard case .add(let member) = MembershipCodec.decode(entry.payload), !MembershipCodec.isVoid(entry.payload) else {
+                continue
+            }
             pendingAdditions[member.id] = member.peerURLs
             isChanged = true
             // The second voter of a cluster is part of the quorum for its own addition, but it cannot start before the addition
             // is reported. The request therefore completes once the entry is in the first member's log, which no other leader can
             // overwrite. This does not apply to a learner, which is not part of the quorum.
             let isFirstOfTwo = all.count { !$0.isRemoved && !$0.isLearner } == 1
-            if isFirstOfTwo, isLeading, member.id != localID, !member.isLearner { completedRequests.append(entry.payload.request) }
+            if isFirstOfTwo, isLeading, member.id != localID, !member.isLearner {
+                completedRequests.append(entry.payload.request)
+            }
         }
         return (isChanged, completedRequests)
     }
@@ -147,7 +161,9 @@ struct ClusterMembership {
     /// - Parameter now: Monotonic nanoseconds.
     mutating func selfRegistrationChanges(isSingleVoter: Bool, at now: Int64) -> [MembershipChange] {
         var changes: [MembershipChange] = []
-        if isSingleVoter, !all.contains(where: { $0.id == localID }) { changes.append(.add(Member(id: localID, peerURLs: configuration.peerURLs))) }
+        if isSingleVoter, !all.contains(where: { $0.id == localID }) {
+            changes.append(.add(Member(id: localID, peerURLs: configuration.peerURLs)))
+        }
         if !isPublished, publishProposedAt == nil {
             publishProposedAt = now
             changes.append(.publish(localID, name: configuration.name, clientURLs: configuration.clientURLs))
@@ -157,7 +173,9 @@ struct ClusterMembership {
 
     /// Whether this member's publish proposal has timed out and must be repeated.
     mutating func shouldRepublish(at now: Int64) -> Bool {
-        guard let publishProposedAt, !isPublished, now - publishProposedAt > configuration.requestTimeoutNanoseconds else { return false }
+        guard let publishProposedAt, !isPublished, now - publishProposedAt > configuration.requestTimeoutNanoseconds else {
+            return false
+        }
         self.publishProposedAt = nil
         return true
     }
@@ -168,7 +186,9 @@ struct ClusterMembership {
     mutating func checkHandshake(of handshake: Handshake) -> HandshakeRejection? {
         // Unknown members are accepted: one may have joined while this member was down, and may be the leader now (Raft thesis,
         // §4.1).
-        if all.contains(where: { $0.id == handshake.from && $0.isRemoved }) { return HandshakeRejection(.senderRemoved, "removed member") }
+        if all.contains(where: { $0.id == handshake.from && $0.isRemoved }) {
+            return HandshakeRejection(.senderRemoved, "removed member")
+        }
         if let rejection = versionRejection(handshake) { return rejection }
         // An unknown peer may become a member soon, but unknown peers must not exhaust memory.
         if serverVersions.count >= Self.maxTrackedVersions { serverVersions = serverVersions.filter { id, _ in isKnown(id) } }

@@ -17,14 +17,18 @@ package struct ClusterVersion: Hashable, Comparable, Sendable {
         let numbers = text.split(separator: ".", omittingEmptySubsequences: false).map { part -> Int? in
             part.isEmpty || part.utf8.contains { !(0x30...0x39).contains($0) } ? nil : Int(part)
         }
-        guard (2...3).contains(numbers.count), let major = numbers[0], let minor = numbers[1], !numbers.contains(nil) else { return nil }
+        guard (2...3).contains(numbers.count), let major = numbers[0], let minor = numbers[1], !numbers.contains(nil) else {
+            return nil
+        }
         self.init(major: major, minor: minor)
     }
 
     /// The format in which a cluster stores its version: `3.4.0`.
     package var text: String { "\(major).\(minor).0" }
 
-    package static func < (left: ClusterVersion, right: ClusterVersion) -> Bool { (left.major, left.minor) < (right.major, right.minor) }
+    package static func < (left: ClusterVersion, right: ClusterVersion) -> Bool {
+        (left.major, left.minor) < (right.major, right.minor)
+    }
 
     /// Chooses the cluster version on the leader: the version of the oldest member, but never lower than the current one.
     ///

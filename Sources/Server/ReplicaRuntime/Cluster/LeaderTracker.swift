@@ -22,7 +22,8 @@ struct LeaderTracker {
     ///   - election: The election timeout in nanoseconds.
     ///   - connections: The nanoseconds for which each peer has been continuously connected.
     func timeoutReason(
-        since start: Int64, at now: Int64, localID: MemberID, election: Int64, configuration: Configuration, connections: [MemberID: Int64]
+        since start: Int64, at now: Int64, localID: MemberID, election: Int64, configuration: Configuration,
+        connections: [MemberID: Int64]
     ) -> Unavailable {
         guard current != .none else { return .timedOut }
         if start > sinceMonotonic - 2 * election, start < sinceMonotonic { return .timedOutLeaderLost }

@@ -2,7 +2,10 @@ import Raft
 import Storage
 
 /// A change of the disk state that should be logged.
-enum DiskStateChange: Equatable { case stalled(WriteStall), recovered }
+enum DiskStateChange: Equatable {
+    case stalled(WriteStall)
+    case recovered
+}
 
 /// Tracks write stalls, quarantine and shutdown, which determine whether this member accepts requests.
 struct DiskState {
@@ -88,7 +91,9 @@ struct DiskState {
     /// Returns the reason to reject a new write, if any.
     ///
     /// - Parameter isServedByOthers: Whether another member is the leader, accepts forwarded writes and reports their results.
-    func writeRejection(isServedByOthers: Bool = false) -> Unavailable? { readRejection ?? (isServedByOthers ? nil : stallReason) }
+    func writeRejection(isServedByOthers: Bool = false) -> Unavailable? {
+        readRejection ?? (isServedByOthers ? nil : stallReason)
+    }
 
     var readRejection: Unavailable? { isStopping ? .stopped : isQuarantined ? .corrupt : nil }
 

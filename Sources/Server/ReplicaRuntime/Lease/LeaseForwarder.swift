@@ -1,5 +1,5 @@
-import ReplicaCore
 import Codec
+import ReplicaCore
 
 /// Tracks keep-alive and time-to-live requests that wait for the leader's response.
 struct LeaseForwarder {
@@ -26,11 +26,13 @@ struct LeaseForwarder {
 
     /// Returns the request's number, or nil if too many requests are pending.
     mutating func add(
-        _ lease: Int64, renews: Bool, withKeys: Bool, deadline: Int64, _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+        _ lease: Int64, renews: Bool, withKeys: Bool, deadline: Int64,
+        _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) -> UInt64? {
         guard !waitList.isFull else { return nil }
         lastNumber += 1
-        waitList.add(lastNumber, deadline: deadline, Request(lease: lease, renews: renews, withKeys: withKeys, completion: completion))
+        waitList.add(
+            lastNumber, deadline: deadline, Request(lease: lease, renews: renews, withKeys: withKeys, completion: completion))
         return lastNumber
     }
 
@@ -86,9 +88,15 @@ struct LeaseForwarder {
         return (lookup.now + lookup.next).compactMap { waitList.remove($0).map { Self.failure(of: $0, reason) } }
     }
 
-    mutating func failTimedOut(at now: Int64) -> [DeferredCallback] { waitList.removeExpired(at: now).map { Self.failure(of: $0, .timedOut) } }
+    mutating func failTimedOut(at now: Int64) -> [DeferredCallback] {
+        waitList.removeExpired(at: now).map { Self.failure(of: $0, .timedOut) }
+    }
 
-    mutating func failAll(_ reason: Unavailable) -> [DeferredCallback] { waitList.removeAll().map { Self.failure(of: $0, reason) } }
+    mutating func failAll(_ reason: Unavailable) -> [DeferredCallback] {
+        waitList.removeAll().map { Self.failure(of: $0, reason) }
+    }
 
-    private static func failure(of request: Request, _ reason: Unavailable) -> DeferredCallback { .other { request.completion(.failure(reason)) } }
+    private static func failure(of request: Request, _ reason: Unavailable) -> DeferredCallback {
+        .other { request.completion(.failure(reason)) }
+    }
 }

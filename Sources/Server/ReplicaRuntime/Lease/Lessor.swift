@@ -1,6 +1,6 @@
 import HeapModule
-import Raft
 import MVCC
+import Raft
 
 /// The applied leases and, on the leader, their timers.
 ///

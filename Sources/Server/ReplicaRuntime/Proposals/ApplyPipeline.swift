@@ -1,7 +1,7 @@
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
-import Codec
 
 /// Tracks the last index dispatched to the apply thread and the persist requests in flight.
 ///
@@ -87,7 +87,9 @@ struct ApplyPipeline {
     ///
     /// - Parameter isBacklogged: Whether the apply thread already has enough work queued.
     func dispatchTarget(committed: Index, isBacklogged: Bool) -> Index? {
-        guard committed > dispatched, chunkEnd == nil, !isBacklogged, bytesWhileStalled ?? 0 < Self.maxBytesWhileStalled else { return nil }
+        guard committed > dispatched, chunkEnd == nil, !isBacklogged, bytesWhileStalled ?? 0 < Self.maxBytesWhileStalled else {
+            return nil
+        }
         return min(committed, Index(dispatched.value + Self.maxEntries))
     }
 

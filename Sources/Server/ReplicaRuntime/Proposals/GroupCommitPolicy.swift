@@ -38,14 +38,18 @@ struct GroupCommitPolicy {
     mutating func delayDeadline(count: Int, bytes: Int, waiting: Int, isSingleVoter: Bool, at now: Int64) -> Int64? {
         expected = max(expected, waiting)
         guard batchesToSkip == 0, expected >= Self.minExpected, count > 0 else { return nil }
-        guard count < min(expected, isSingleVoter ? Self.fullBatch.countAlone : Self.fullBatch.count), bytes < Self.fullBatch.bytes else {
+        guard count < min(expected, isSingleVoter ? Self.fullBatch.countAlone : Self.fullBatch.count),
+            bytes < Self.fullBatch.bytes
+        else {
             if isDelaying { backoffExponent = max(0, backoffExponent - 1) }
             return nil
         }
         let since = delayedSince ?? now
         let deadline = completedAt.map { $0 + min($0 - proposedAt, Self.maxDelayNanoseconds) } ?? since + Self.maxDelayNanoseconds
         guard now < deadline else {
-            if isDelaying { (batchesToSkip, backoffExponent) = (1 << backoffExponent, min(backoffExponent + 2, Self.maxBackoffExponent)) }
+            if isDelaying {
+                (batchesToSkip, backoffExponent) = (1 << backoffExponent, min(backoffExponent + 2, Self.maxBackoffExponent))
+            }
             return nil
         }
         delayedSince = since

@@ -1,10 +1,10 @@
-import V2Store
+import Codec
+import MVCC
 import NIOCore
 import Raft
 import ReplicaCore
-import MVCC
 import Storage
-import Codec
+import V2Store
 
 /// Tracks the pending proposals of this member and batches them for group commit.
 ///
@@ -89,7 +89,9 @@ struct ProposalTracker {
         let size = payload.size + Self.overhead
         bytes += size
         if case .admin = completion { adminCount += 1 }
-        waitList.add(payload.request, deadline: start + timeout, Pending(request: payload.request, start: start, bytes: size, completion: completion))
+        waitList.add(
+            payload.request, deadline: start + timeout,
+            Pending(request: payload.request, start: start, bytes: size, completion: completion))
     }
 
     // MARK: Batching
@@ -112,7 +114,8 @@ struct ProposalTracker {
 
     /// Returns the time until which the batch waits for more proposals (see `GroupCommitPolicy`), or nil if it is due.
     mutating func delayDeadline(isSingleVoter: Bool, at now: Int64) -> Int64? {
-        policy.delayDeadline(count: batch.count, bytes: batchBytes, waiting: waitList.count, isSingleVoter: isSingleVoter, at: now)
+        policy.delayDeadline(
+            count: batch.count, bytes: batchBytes, waiting: waitList.count, isSingleVoter: isSingleVoter, at: now)
     }
 
     /// While true, call `delayDeadline` again when proposals complete and when the deadline passes.
@@ -135,12 +138,16 @@ struct ProposalTracker {
     // MARK: Completion
 
     /// Completes an applied request of any member. Returns nil if no client of this member is waiting for it.
-    mutating func complete(_ request: UInt64, _ outcome: AppliedOutcome) -> DeferredCallback? { remove(request).map { Self.callback(of: outcome, to: $0.completion) } }
+    mutating func complete(_ request: UInt64, _ outcome: AppliedOutcome) -> DeferredCallback? {
+        remove(request).map { Self.callback(of: outcome, to: $0.completion) }
+    }
 
     /// Completes a batch of applied requests.
     mutating func complete(_ results: [AppliedRequest], into callbacks: inout [DeferredCallback]) {
         for index in results.indices {
-            if let pending = remove(results[index].request) { callbacks.append(Self.callback(of: results[index].outcome, to: pending.completion)) }
+            if let pending = remove(results[index].request) {
+                callbacks.append(Self.callback(of: results[index].outcome, to: pending.completion))
+            }
         }
     }
 
@@ -158,8 +165,10 @@ struct ProposalTracker {
             }
         case .v3(let completion):
             switch outcome {
-            case .revisions(.success(let outcome), _, let revision): return .v3Write(Reply(completion, .done(outcome, revision: revision)))
-            case .revisions(.failure(let error), _, let revision): return .v3Write(Reply(completion, .refused(error, revision: revision)))
+            case .revisions(.success(let outcome), _, let revision):
+                return .v3Write(Reply(completion, .done(outcome, revision: revision)))
+            case .revisions(.failure(let error), _, let revision):
+                return .v3Write(Reply(completion, .refused(error, revision: revision)))
             case .denied: return .v3Write(Reply(completion, .denied))
             default: return .v3Write(Reply(completion, .unavailable(.stopped)))
             }
@@ -167,7 +176,9 @@ struct ProposalTracker {
     }
 
     /// Fails a request that, as far as this member knows, will not be applied.
-    mutating func fail(_ request: UInt64, _ reason: Unavailable) -> DeferredCallback? { remove(request).map { Self.failure(of: $0, reason) } }
+    mutating func fail(_ request: UInt64, _ reason: Unavailable) -> DeferredCallback? {
+        remove(request).map { Self.failure(of: $0, reason) }
+    }
 
     /// Removes all pending proposals, including those still in the batch. The caller fails each with `failure(of:_:)`.
     mutating func takeAll() -> [Pending] {

@@ -17,8 +17,12 @@ struct ResultRelay {
     ///   - now: Monotonic nanoseconds.
     ///   - timeout: The nanoseconds for which a client waits at most.
     mutating func subscribe(_ requests: [UInt64], by member: MemberID, at now: Int64, timeout: Int64) {
-        if subscriptions.count + requests.count > maxSubscriptions { subscriptions = subscriptions.filter { $0.value.until > now } }
-        for request in requests where request != 0 && subscriptions.count < maxSubscriptions { subscriptions[request] = (member, now + timeout) }
+        if subscriptions.count + requests.count > maxSubscriptions {
+            subscriptions = subscriptions.filter { $0.value.until > now }
+        }
+        for request in requests where request != 0 && subscriptions.count < maxSubscriptions {
+            subscriptions[request] = (member, now + timeout)
+        }
     }
 
     /// Removes and returns the member that waits for the result of `request`.

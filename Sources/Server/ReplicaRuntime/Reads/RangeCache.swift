@@ -1,5 +1,5 @@
-import NIOCore
 import MVCC
+import NIOCore
 
 /// Cache of encoded responses to large Range requests. Repeating a request for unchanged keys then costs only a copy.
 struct RangeCache {
@@ -15,7 +15,9 @@ struct RangeCache {
     static let maxBytes = 8 << 20
     static let maxEntries = 32
 
-    func find(_ request: RangeRequest) -> ByteBuffer? { entries.isEmpty ? nil : entries.first { $0.request == request }?.response }
+    func find(_ request: RangeRequest) -> ByteBuffer? {
+        entries.isEmpty ? nil : entries.first { $0.request == request }?.response
+    }
 
     /// - Parameter response: Must reflect the latest revision that was passed to `invalidate`.
     mutating func insert(_ response: ByteBuffer, to request: RangeRequest) {

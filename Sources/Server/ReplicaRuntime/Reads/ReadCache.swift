@@ -1,6 +1,6 @@
-import V2Store
 import NIOCore
 import Storage
+import V2Store
 
 /// The event loop's cache of the v2 tree: recently read or written files, and encoded directory listings. Bounded by bytes.
 ///

@@ -1,7 +1,7 @@
-import V2Store
 import NIOCore
 import ReplicaCore
 import Storage
+import V2Store
 
 /// Tracks pending v2 reads and owns the read cache.
 ///
@@ -93,7 +93,9 @@ struct V2Reads {
         return .file(node)
     }
 
-    mutating func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) { cache.insert(body, path: path, recursive: recursive) }
+    mutating func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
+        cache.insert(body, path: path, recursive: recursive)
+    }
 
     /// Returns the request to send to the apply thread, or nil if too many reads are pending.
     mutating func dispatch(
@@ -129,7 +131,8 @@ struct V2Reads {
         let number = newNumber()
         unconfirmed.add(
             number, deadline: start + timeout,
-            Unconfirmed(number: number, start: start, path: path, isRecursive: recursive, encoder: encoder, completion: completion))
+            Unconfirmed(
+                number: number, start: start, path: path, isRecursive: recursive, encoder: encoder, completion: completion))
         return number
     }
 
@@ -143,7 +146,8 @@ struct V2Reads {
         }
         // The read was already admitted, so the limit for dispatched reads does not apply.
         return .dispatch(
-            request(Request(number: number, path: read.path, isRecursive: read.isRecursive, encoder: read.encoder), read.completion))
+            request(
+                Request(number: number, path: read.path, isRecursive: read.isRecursive, encoder: read.encoder), read.completion))
     }
 
     mutating func fail(_ number: UInt64, _ reason: Unavailable) -> DeferredCallback? {

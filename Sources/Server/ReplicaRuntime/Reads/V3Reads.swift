@@ -1,5 +1,5 @@
-import ReplicaCore
 import MVCC
+import ReplicaCore
 
 /// Tracks pending reads of the MVCC store and other requests that wait for ReadIndex.
 ///
@@ -72,7 +72,9 @@ struct V3Reads {
         }
     }
 
-    mutating func fail(_ number: UInt64, _ reason: Unavailable) -> DeferredCallback? { unconfirmed.remove(number).flatMap { Self.failure(of: $0, reason) } }
+    mutating func fail(_ number: UInt64, _ reason: Unavailable) -> DeferredCallback? {
+        unconfirmed.remove(number).flatMap { Self.failure(of: $0, reason) }
+    }
 
     /// Removes the requests that have timed out. The caller fails each with `failure(of:_:)`.
     mutating func takeTimedOut(at now: Int64) -> [Unconfirmed] { unconfirmed.removeExpired(at: now) }
@@ -95,6 +97,7 @@ struct V3Reads {
     mutating func failAll(_ reason: Unavailable) -> [DeferredCallback] {
         let pending = dispatched.sorted { $0.key < $1.key }.map(\.value)
         dispatched = [:]
-        return unconfirmed.removeAll().compactMap { Self.failure(of: $0, reason) } + pending.map { .v3Read(Reply($0, .unavailable(reason))) }
+        return unconfirmed.removeAll().compactMap { Self.failure(of: $0, reason) }
+            + pending.map { .v3Read(Reply($0, .unavailable(reason))) }
     }
 }

@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import Storage
-import Codec
 
 /// The event loop's view of the applied position and of the next v2 expiration.
 struct AppliedState {

@@ -45,7 +45,9 @@ extension ReplicaService {
     }
 
     /// For calls that a connection may make synchronously in response to something that this service does.
-    func performOrDeferUpdate(_ body: @escaping () -> Void) { if deferred.isUpdating { deferred.updates.append(body) } else { performUpdate(body) } }
+    func performOrDeferUpdate(_ body: @escaping () -> Void) {
+        if deferred.isUpdating { deferred.updates.append(body) } else { performUpdate(body) }
+    }
 
     func deferCallback(_ callback: consuming DeferredCallback?) { if let callback { deferred.callbacks.append(callback) } }
 

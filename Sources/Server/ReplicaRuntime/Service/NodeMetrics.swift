@@ -1,6 +1,6 @@
-import V2Store
 import Raft
 import Storage
+import V2Store
 
 /// The counters and histograms that the event loop maintains for this member.
 struct NodeMetrics {

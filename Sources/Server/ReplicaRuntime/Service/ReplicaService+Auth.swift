@@ -1,7 +1,7 @@
 import Auth
-import V2Store
-import Storage
 import Codec
+import Storage
+import V2Store
 
 /// Changes of users and roles, for both APIs.
 extension ReplicaService: AuthBackend {
@@ -37,11 +37,14 @@ extension ReplicaService: AuthBackend {
     }
 
     private func proposeAuthChange<Outcome: Sendable, Rejection: Error>(
-        _ completion: @escaping (ChangeResult<Outcome, Rejection>) -> Void, _ payload: (_ time: Int64, _ request: UInt64) -> EntryPayload,
+        _ completion: @escaping (ChangeResult<Outcome, Rejection>) -> Void,
+        _ payload: (_ time: Int64, _ request: UInt64) -> EntryPayload,
         outcome: @escaping (AppliedOutcome) -> ChangeResult<Outcome, Rejection>?
     ) {
         loop.assertInEventLoop()
-        if let reason = diskState.writeRejection() ?? (proposals.hasAdminCapacity ? nil : .overloaded) { return completion(.unavailable(reason)) }
+        if let reason = diskState.writeRejection() ?? (proposals.hasAdminCapacity ? nil : .overloaded) {
+            return completion(.unavailable(reason))
+        }
         let payload = payload(clock.now, proposals.newRequest())
         let others = membership.active.filter { $0.id != identity.member }
         if let reason = auth.rejectionReason(of: payload, others: others, connected: { links?.isConnected($0) == true }) {
@@ -54,7 +57,8 @@ extension ReplicaService: AuthBackend {
             case .applied(let applied): completion(outcome(applied) ?? .unavailable(.stopped))
             }
         }
-        proposals.add(payload, start: WallClock.monotonic, timeout: configuration.requestTimeoutNanoseconds, .admin(handleOutcome))
+        proposals.add(
+            payload, start: WallClock.monotonic, timeout: configuration.requestTimeoutNanoseconds, .admin(handleOutcome))
         performUpdate { addToBatch(payload) }
     }
 

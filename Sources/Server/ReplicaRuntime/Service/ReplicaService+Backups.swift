@@ -1,8 +1,8 @@
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// Copies of the state database: backups for clients and snapshots for members. They run one at a time, each on its own thread.
 extension ReplicaService {
@@ -31,12 +31,16 @@ extension ReplicaService {
         let cancellation = job.cancellation
         // Throttle the copy, most of whose work is verification. A lower priority alone still delays clients by whole time
         // slices.
-        if let applyWorker = threads?.applyWorker, !backupScheduler.isMemberWaiting { cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } } }
+        if let applyWorker = threads?.applyWorker, !backupScheduler.isMemberWaiting {
+            cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } }
+        }
         let start = WallClock.monotonic
         WorkerThread(name: "backup") {
             WorkerThread.lowerPriority()
             let copyResult = Result { () throws(StorageError) in
-                try BackupFile.make(stateDatabase: statePath, identity: identity, to: path, lock: fileLock, isDurable: false, cancellation: cancellation)
+                try BackupFile.make(
+                    stateDatabase: statePath, identity: identity, to: path, lock: fileLock, isDurable: false,
+                    cancellation: cancellation)
             }
             let size = UInt64(FileOperations.size(path) ?? 0)
             loop.execute {
@@ -47,12 +51,16 @@ extension ReplicaService {
         }.detach()
     }
 
-    private func finishBackup(_ job: BackupScheduler.Job, _ copyResult: Result<BackupManifest, StorageError>, _ path: String, _ size: UInt64) {
+    private func finishBackup(
+        _ job: BackupScheduler.Job, _ copyResult: Result<BackupManifest, StorageError>, _ path: String, _ size: UInt64
+    ) {
         var result: Result<BackupCopy, Unavailable>
         switch copyResult {
         case .success(let manifest):
             result = .success(
-                BackupCopy(path: path, size: size, stateHash: manifest.stateHash, hasWaiter: { [self] in backupScheduler.hasWaiter }) { [self] in
+                BackupCopy(
+                    path: path, size: size, stateHash: manifest.stateHash, hasWaiter: { [self] in backupScheduler.hasWaiter }
+                ) { [self] in
                     removeTransfer(path)
                     backupScheduler.backupSent()
                     performUpdate { startNextCopy() }
@@ -60,7 +68,10 @@ extension ReplicaService {
         case .failure(let error):
             if !job.cancellation.isCancelled { logEvent(.backupFailed(error.description)) }
             let isFull = if case .diskFull = error { true } else { false }
-            result = .failure(.failed("backup failed: \(error.description)" + (isFull ? "; run etcliteutl backup to copy the data directory to another disk" : "")))
+            result = .failure(
+                .failed(
+                    "backup failed: \(error.description)"
+                        + (isFull ? "; run etcliteutl backup to copy the data directory to another disk" : "")))
         }
         if let callback = backupScheduler.copyCompleted(job, result) {
             deferCallback(callback)
@@ -78,7 +89,8 @@ extension ReplicaService {
         let start = WallClock.monotonic
         WorkerThread(name: "snapshot") {
             let copyResult = Result { () throws(StorageError) in
-                try SnapshotFile.make(stateDatabase: statePath, log: log, cluster: cluster, to: path, lock: fileLock, cancellation: cancellation)
+                try SnapshotFile.make(
+                    stateDatabase: statePath, log: log, cluster: cluster, to: path, lock: fileLock, cancellation: cancellation)
             }
             loop.execute {
                 let (service, job) = bound.value
@@ -87,7 +99,8 @@ extension ReplicaService {
                     _ = service.backupScheduler.copyCompleted(job, .failure(.stopped))
                     switch copyResult {
                     case .success(let manifest): service.send(manifest, path, to: member)
-                    case .failure(let error): if !service.diskState.isStopping { service.handleSnapshotCopyError(error, for: member) }
+                    case .failure(let error):
+                        if !service.diskState.isStopping { service.handleSnapshotCopyError(error, for: member) }
                     }
                     service.startNextCopy()
                 }

@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// Connects `StateComparison` to the apply thread, the data directory and the clients.
 extension ReplicaService {
@@ -19,7 +19,8 @@ extension ReplicaService {
     private static let initialWaitNanoseconds: Int64 = 5_000_000_000
 
     func requestDigests() {
-        guard !diskState.isStopping, !isSingleVoter || !machine.core.configuration.learners.isEmpty || diskState.isQuarantined else { return }
+        guard !diskState.isStopping, !isSingleVoter || !machine.core.configuration.learners.isEmpty || diskState.isQuarantined
+        else { return }
         threads?.applyWorker.submit(.digests)
     }
 

@@ -1,8 +1,8 @@
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// Executes the effects that `ReplicaMachine` returns.
 extension ReplicaService {
@@ -16,7 +16,9 @@ extension ReplicaService {
         send(effects.send)
         for message in effects.fetch { fetcher?.fetch(message) }
         for read in effects.readsReleased { releaseRead(read.number) }
-        for number in effects.readsFailed { deferCallback(v2Reads.fail(number, .overloaded) ?? v3Reads.fail(number, .overloaded)) }
+        for number in effects.readsFailed {
+            deferCallback(v2Reads.fail(number, .overloaded) ?? v3Reads.fail(number, .overloaded))
+        }
         if effects.makeStateDurable { threads?.flushWorker.submit(.makeDurable(upTo: machine.core.committed)) }
         if let target = effects.compactLog {
             logEvent(.logCompacted(upTo: target))
@@ -35,7 +37,8 @@ extension ReplicaService {
         let appended = membership.recordAppended(request.entries, isLeading: isLeading)
         if appended.isChanged { updatePeers() }
         if isLeading { recordLeaseChanges(in: request.entries) }
-        let dispatched = pipeline.beginPersist(request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: appended.answers))
+        let dispatched = pipeline.beginPersist(
+            request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: appended.answers))
         threads?.log.submit(.persist(request, dispatched: dispatched))
     }
 
@@ -43,7 +46,9 @@ extension ReplicaService {
     private func dispatchCommitted() {
         guard let threads else { return }
         let committed = machine.core.committed
-        guard let end = pipeline.dispatchTarget(committed: committed, isBacklogged: threads.applyWorker.isBacklogged) else { return }
+        guard let end = pipeline.dispatchTarget(committed: committed, isBacklogged: threads.applyWorker.isBacklogged) else {
+            return
+        }
         if let entries = machine.entries(after: pipeline.dispatched, upTo: end) {
             pipeline.dispatch(entries)
             threads.log.recordCommitIndex(committed: committed)

@@ -1,9 +1,9 @@
+import Codec
+import MVCC
 import NIOCore
 import PeerTransport
 import Raft
 import ReplicaCore
-import MVCC
-import Codec
 
 /// Lease renewal, time-to-live requests and expiry, all of which the leader decides.
 extension ReplicaService {
@@ -17,7 +17,9 @@ extension ReplicaService {
         startLeaseRequest(lease, renews: false, withKeys: withKeys, completion)
     }
 
-    private func startLeaseRequest(_ lease: Int64, renews: Bool, withKeys: Bool, _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+    private func startLeaseRequest(
+        _ lease: Int64, renews: Bool, withKeys: Bool, _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+    ) {
         loop.assertInEventLoop()
         if diskState.isQuarantined { return completion(.failure(.corrupt)) }
         let deadline = WallClock.monotonic + configuration.requestTimeoutNanoseconds
@@ -32,11 +34,14 @@ extension ReplicaService {
         guard !diskState.isStopping, let request = leaseForwarder.pendingRequest(number) else { return }
         if isLeading {
             serveLeaseRequest(request.lease, renews: request.renews) { [self] in handleLeaseResponse(number, $0) }
-        } else if machine.core.leader != .none, auth.supports(.mvcc, machine.core.leader), links?.isConnected(machine.core.leader) == true {
+        } else if machine.core.leader != .none, auth.supports(.mvcc, machine.core.leader),
+            links?.isConnected(machine.core.leader) == true
+        {
             let leader = machine.core.leader
             send([
                 .leaseRequest(
-                    from: identity.member, to: leader, term: machine.core.term, number: number, lease: request.lease, renews: request.renews)
+                    from: identity.member, to: leader, term: machine.core.term, number: number, lease: request.lease,
+                    renews: request.renews)
             ])
             // The response may be lost with its connection.
             scheduleLeaseRetry(number, in: .seconds(1))
@@ -120,7 +125,11 @@ extension ReplicaService {
     /// Looks up the lease's keys locally, once all acknowledged writes are applied.
     private func lookUpKeys(of lease: Int64) {
         _ = waitForReadIndex { [self] failure in
-            if let failure { performUpdate { deferCallbacks(leaseForwarder.failKeys(of: lease, failure)) } } else { threads?.applyWorker.submit(.leaseKeys(lease)) }
+            if let failure {
+                performUpdate { deferCallbacks(leaseForwarder.failKeys(of: lease, failure)) }
+            } else {
+                threads?.applyWorker.submit(.leaseKeys(lease))
+            }
         }
     }
 
@@ -144,12 +153,16 @@ extension ReplicaService {
     /// voter.
     func expireLeases() {
         // A quarantined leader rejects renewals, so it must not expire leases either.
-        guard isEstablishedLeader, lessor.isLeading, !diskState.isFull, !diskState.isStopping, !diskState.isQuarantined else { return }
+        guard isEstablishedLeader, lessor.isLeading, !diskState.isFull, !diskState.isStopping, !diskState.isQuarantined else {
+            return
+        }
         let due = lessor.takeExpired(at: WallClock.monotonic, maxCount: Self.maxExpiriesPerTick)
         metrics.counters.mvcc.leasesExpired += UInt64(due.count)
         // One entry per lease: its keys are deleted at one revision, and a lease with very many keys does not delay other
         // expiries.
-        let expiries = due.map { MVCCCodec.encode(.revoke(leases: [$0], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest()) }
+        let expiries = due.map {
+            MVCCCodec.encode(.revoke(leases: [$0], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest())
+        }
         // Never forward these: the confirmation may predate a pause during which the leases were renewed with another leader.
         step(.leaderProposed(expiries))
     }
@@ -163,7 +176,9 @@ extension ReplicaService {
 
     /// An older member would stop at a checkpoint entry, so the first one waits until every member has announced support for it.
     private var writesLeaseCheckpoints: Bool {
-        guard configuration.checkpointsLeases, !diskState.isFull, !diskState.isStopping, !diskState.isQuarantined else { return false }
+        guard configuration.checkpointsLeases, !diskState.isFull, !diskState.isStopping, !diskState.isQuarantined else {
+            return false
+        }
         return lessor.checkpoint.clock > 0
             || membership.peers.list.allSatisfy { $0.0 == identity.member || auth.supports(.leaseCheckpoints, $0.0) }
     }

@@ -1,9 +1,9 @@
+import Codec
+import MVCC
 import NIOCore
 import Raft
 import ReplicaCore
-import MVCC
 import Storage
-import Codec
 
 /// The `MaintenanceBackend` conformance: quota, alarms, learners, leadership transfer, space reclamation and hashes.
 extension ReplicaService: MaintenanceBackend {
@@ -54,7 +54,11 @@ extension ReplicaService: MaintenanceBackend {
 
     package func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
         loop.assertInEventLoop()
-        performUpdate { confirmAuthorization(version: auth.version, completion) { [self] in propose(adding: peerURLs, isLearner: true, completion) } }
+        performUpdate {
+            confirmAuthorization(version: auth.version, completion) { [self] in
+                propose(adding: peerURLs, isLearner: true, completion)
+            }
+        }
     }
 
     package func promote(member id: UInt64, completion: @escaping (PromotionResult) -> Void) {
@@ -96,7 +100,9 @@ extension ReplicaService: MaintenanceBackend {
 
     private func awaitLeader(_ target: MemberID, until deadline: Int64, _ completion: @escaping (LeadershipResult) -> Void) {
         if machine.core.leader == target { return completion(.done) }
-        if diskState.isStopping || WallClock.monotonic >= deadline { return completion(.unavailable(diskState.isStopping ? .stopped : .timedOut)) }
+        if diskState.isStopping || WallClock.monotonic >= deadline {
+            return completion(.unavailable(diskState.isStopping ? .stopped : .timedOut))
+        }
         let bound = NIOLoopBound((self, completion), eventLoop: loop)
         loop.scheduleTask(in: .milliseconds(10)) { bound.value.0.awaitLeader(target, until: deadline, bound.value.1) }
     }

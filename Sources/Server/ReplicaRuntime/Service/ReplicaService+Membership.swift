@@ -1,8 +1,8 @@
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// Membership changes, and publishing this member to the cluster.
 extension ReplicaService {
@@ -11,13 +11,19 @@ extension ReplicaService {
         let version = auth.version
         let proceed = { [self] in confirmAuthorization(version: version, completion) { [self] in propose(change, completion) } }
         performUpdate {
-            if configuration.isStrict { runStrictCheck(change, attemptsLeft: Self.maxCheckAttempts, completion, then: proceed) } else { proceed() }
+            if configuration.isStrict {
+                runStrictCheck(change, attemptsLeft: Self.maxCheckAttempts, completion, then: proceed)
+            } else {
+                proceed()
+            }
         }
     }
 
     /// Proceeds once a ReadIndex round has shown that the users and roles that authorised a change are current. A membership
     /// entry names no user, so apply cannot check it. This runs after the strict check, which rejects quickly without a quorum.
-    func confirmAuthorization(version: UInt64, _ completion: @escaping (MemberChangeResult) -> Void, then proceed: @escaping () -> Void) {
+    func confirmAuthorization(
+        version: UInt64, _ completion: @escaping (MemberChangeResult) -> Void, then proceed: @escaping () -> Void
+    ) {
         if let reason = diskState.writeRejection() { return deferCallback(.other { completion(.unavailable(reason)) }) }
         waitForReadIndex { [self] failure in
             performUpdate {
@@ -35,7 +41,8 @@ extension ReplicaService {
         _ change: MemberChange, attemptsLeft: Int, _ completion: @escaping (MemberChangeResult) -> Void,
         then proceed: @escaping () -> Void
     ) {
-        let reason = membership.rejectionReason(of: change, raftConfiguration: machine.core.configuration, connections: connections)
+        let reason = membership.rejectionReason(
+            of: change, raftConfiguration: machine.core.configuration, connections: connections)
         guard !diskState.isStopping, let reason else { return proceed() }
         guard attemptsLeft > 0 else { return reject(reason, completion) }
         let bound = NIOLoopBound((self, completion, proceed), eventLoop: loop)
@@ -81,7 +88,8 @@ extension ReplicaService {
             case .applied: completion(.done(added))
             }
         }
-        proposals.add(payload, start: WallClock.monotonic, timeout: configuration.requestTimeoutNanoseconds, .admin(handleOutcome))
+        proposals.add(
+            payload, start: WallClock.monotonic, timeout: configuration.requestTimeoutNanoseconds, .admin(handleOutcome))
         addToBatch(payload)
     }
 
@@ -93,14 +101,17 @@ extension ReplicaService {
     // MARK: Publishing this member
 
     func publishSelf() {
-        for change in membership.selfRegistrationChanges(isSingleVoter: isSingleVoter, at: WallClock.monotonic) { propose(change) }
+        for change in membership.selfRegistrationChanges(isSingleVoter: isSingleVoter, at: WallClock.monotonic) {
+            propose(change)
+        }
         decideClusterVersion()
     }
 
     /// On the leader, proposes a new cluster version if one is due.
     func decideClusterVersion() {
         guard isLeading, v2Reads.hasCaughtUp, !diskState.isStopping else { return }
-        let version = membership.versionToPropose(leadingSince: leader.sinceMonotonic, at: WallClock.monotonic, connected: connections.keys)
+        let version = membership.versionToPropose(
+            leadingSince: leader.sinceMonotonic, at: WallClock.monotonic, connected: connections.keys)
         if let version { propose(.clusterVersion(version.text)) }
     }
 
@@ -121,14 +132,18 @@ extension ReplicaService {
     /// starts on a full disk cannot catch up. It serves the state that it had before the restart, provided that it has applied
     /// all entries that it knows to be committed.
     func publishIfReady() {
-        guard v2Reads.hasCaughtUp || isStalledFollower && appliedState.applied.index >= machine.core.committed, let onPublished, membership.isPublished, !membership.clusterVersion.isEmpty || hasVersionWaitExpired else { return }
+        guard v2Reads.hasCaughtUp || isStalledFollower && appliedState.applied.index >= machine.core.committed, let onPublished,
+            membership.isPublished, !membership.clusterVersion.isEmpty || hasVersionWaitExpired
+        else { return }
         guard !awaitsInitialComparison else { return }
         self.onPublished = nil
         logEvent(.published(name: configuration.name, clientURLs: configuration.clientURLs, cluster: identity.cluster))
         deferCallback(.other(onPublished))
     }
 
-    private var hasVersionWaitExpired: Bool { leader.current != .none && WallClock.monotonic - leader.sinceMonotonic > Self.versionWaitNanoseconds }
+    private var hasVersionWaitExpired: Bool {
+        leader.current != .none && WallClock.monotonic - leader.sinceMonotonic > Self.versionWaitNanoseconds
+    }
 
     private static let versionWaitNanoseconds: Int64 = 250_000_000
 }

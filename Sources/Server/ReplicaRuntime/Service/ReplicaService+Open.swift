@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// The stores of a data directory, opened and checked before any worker thread starts.
 struct OpenedStores {
@@ -30,16 +30,19 @@ struct OpenedStores {
         let core = RaftCore(
             id: log.identity.member,
             settings: CoreSettings(
-                heartbeatMilliseconds: configuration.heartbeatMilliseconds, electionMilliseconds: configuration.electionMilliseconds),
+                heartbeatMilliseconds: configuration.heartbeatMilliseconds,
+                electionMilliseconds: configuration.electionMilliseconds),
             hardState: log.hardState, log: termRuns, configuration: MembershipRules.configuration(of: stateMachine.members),
             changes: changes, applied: stateMachine.applied.index, now: WallClock.monotonicMilliseconds, seed: seed)
         let policy = LogCompactionPolicy(
-            entriesPerCompaction: configuration.snapshotCount, compactedIndex: log.compactionPoint.position.index, durable: stateWriter.durable.index,
+            entriesPerCompaction: configuration.snapshotCount, compactedIndex: log.compactionPoint.position.index,
+            durable: stateWriter.durable.index,
             last: log.tail.position.index, bytes: logBytes)
         var settings = ReplicaSettings()
         settings.supportsClusterVersion = { configuration.rejectionReason(ofClusterVersion: $0) == nil }
         return ReplicaMachine(
-            core: core, policy: policy, members: stateMachine.members, applied: stateMachine.applied, incarnation: incarnation, unapplied: unapplied,
+            core: core, policy: policy, members: stateMachine.members, applied: stateMachine.applied, incarnation: incarnation,
+            unapplied: unapplied,
             isDiverged: isDiverged, settings: settings)
     }
 }
@@ -83,7 +86,8 @@ extension ReplicaService {
         guard let last = unapplied.lastRemoval, last <= log.hardState.commit else { return unapplied }
         let before = stateMachine.members
         try log.applyCommitted(to: stateMachine, in: stateWriter)
-        for member in stateMachine.members where member.isRemoved && !before.contains(where: { $0.id == member.id && $0.isRemoved }) {
+        for member in stateMachine.members
+        where member.isRemoved && !before.contains(where: { $0.id == member.id && $0.isRemoved }) {
             logEvent(.memberRemoved(member.id, cluster: log.identity.cluster))
         }
         return try unappliedMembership(in: log, after: stateMachine.applied.index)
@@ -117,7 +121,8 @@ extension ReplicaService {
             } else {
                 let singleMember = [Member(id: configuration.member, peerURLs: configuration.peerURLs)]
                 try LogStore.bootstrap(
-                    directory.log, identity: identity, members: configuration.initialMembers.isEmpty ? singleMember : configuration.initialMembers)
+                    directory.log, identity: identity,
+                    members: configuration.initialMembers.isEmpty ? singleMember : configuration.initialMembers)
             }
             try FileOperations.synchronize(directory.member)
             logEvent(
@@ -133,7 +138,9 @@ extension ReplicaService {
         guard hadStateDatabase || log.compactionPoint == .origin else {
             throw .corrupted(
                 file: directory.stateDatabase, location: "the file",
-                reason: "it is missing and cannot be rebuilt, because the log no longer reaches back to its first entry; restore a backup")
+                reason:
+                    "it is missing and cannot be rebuilt, because the log no longer reaches back to its first entry; restore a backup"
+            )
         }
         // An invalid frame followed by valid ones may be a flipped bit, or the normal result of a power loss, because this WAL is
         // not synced at each commit. Only verifying the contents can tell them apart.
@@ -150,14 +157,17 @@ extension ReplicaService {
         let stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
         let stateMachine = try StateMachine(
             reader: stateReader, historyEvents: configuration.historyEvents,
-            historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes), maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
+            historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
+            maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
         if let reason = configuration.rejectionReason(ofClusterVersion: stateMachine.clusterVersion) { throw .rejected(reason) }
         if configuration.checksStateAtStart { try Verification.requireStateHash(of: stateReader, at: directory.stateDatabase) }
         if configuration.forcesNewCluster, !isNew {
             let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)
             let isForced = try log.removeOtherMembers(
                 members: stateMachine.members, applied: stateMachine.applied.index, peerURLs: configuration.peerURLs)
-            logEvent(.forcedNewCluster(log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit, hadOtherMembers: isForced))
+            logEvent(
+                .forcedNewCluster(
+                    log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit, hadOtherMembers: isForced))
             if isForced, let uncommitted { logEvent(.assumedCommitted(uncommitted)) }
             // The operator has chosen this member's state as the cluster's.
             try DivergenceMarker.remove(in: directory)
@@ -170,14 +180,17 @@ extension ReplicaService {
             log.tail == log.compactionPoint
             ? 0 : try log.entries(after: log.tail.position.index.previous, limit: 1).last?.payload.time ?? 0
         let opened = OpenedStores(
-            log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, newestTime: max(newest, stateWriter.state.time),
+            log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine,
+            newestTime: max(newest, stateWriter.state.time),
             termRuns: try log.termRuns(), changes: try log.configurationChanges(applied: stateMachine.applied.index),
-            unappliedMembership: unapplied, logBytes: try log.bytesUsed(), unapplied: try log.membershipEntries(after: stateMachine.applied.index),
+            unappliedMembership: unapplied, logBytes: try log.bytesUsed(),
+            unapplied: try log.membershipEntries(after: stateMachine.applied.index),
             isDiverged: isDiverged)
         if !isNew, stateMachine.applied.index > 0 || log.tail.position.index > 0 {
             logEvent(
                 .restarting(
-                    log.identity.member, cluster: log.identity.cluster, commit: log.tail.position.index, version: stateMachine.clusterVersion))
+                    log.identity.member, cluster: log.identity.cluster, commit: log.tail.position.index,
+                    version: stateMachine.clusterVersion))
         }
         BallastFile.create(in: directory)
         let service = ReplicaService(

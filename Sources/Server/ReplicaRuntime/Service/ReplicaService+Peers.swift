@@ -1,9 +1,9 @@
+import Codec
 import NIOCore
 import PeerTransport
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// Communication with the other members.
 extension ReplicaService {
@@ -17,10 +17,13 @@ extension ReplicaService {
                 service.performOrDeferUpdate { service.handlePeerEvent(event) }
             },
             log: { event in
-                if case .snapshotReceiveFailed(let member, _) = event { service.value?.metrics.recordSnapshotReceived(from: member, at: WallClock.monotonic, succeeded: false) }
+                if case .snapshotReceiveFailed(let member, _) = event {
+                    service.value?.metrics.recordSnapshotReceived(from: member, at: WallClock.monotonic, succeeded: false)
+                }
                 service.value?.logEvent(.peer(event))
             },
-            clock: { service.value?.leaderTime }, clockReceived: { time, member in service.value?.handleLeaderTime(time, from: member) },
+            clock: { service.value?.leaderTime },
+            clockReceived: { time, member in service.value?.handleLeaderTime(time, from: member) },
             snapshotOffered: { header, member in service.value?.admit(header, from: member) },
             snapshotReceived: { header, from, path, reply in
                 if let service = service.value { service.verifySnapshot(header, from, path, reply) } else { reply("stopped") }
@@ -73,7 +76,11 @@ extension ReplicaService {
 
     private func receive(_ messages: [PeerMessage]) {
         guard !diskState.isStopping else { return }
-        performUpdate { for message in messages where !handleServiceMessage(message) { step(.received(correctingTimestamps(withoutClosedWrites(message)))) } }
+        performUpdate {
+            for message in messages where !handleServiceMessage(message) {
+                step(.received(correctingTimestamps(withoutClosedWrites(message))))
+            }
+        }
     }
 
     private func checkHandshake(of handshake: Handshake) -> HandshakeRejection? {

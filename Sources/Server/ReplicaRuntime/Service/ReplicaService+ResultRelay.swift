@@ -1,7 +1,7 @@
+import Codec
 import PeerTransport
 import Raft
 import Storage
-import Codec
 
 /// Writes through a follower with a full disk. It cannot apply them itself, so it forwards them and the leader relays the
 /// results.
@@ -9,12 +9,14 @@ extension ReplicaService {
     /// Whether another member is the leader, accepts this member's writes and relays their results.
     var isServedByOthers: Bool {
         let leader = machine.core.leader
-        return leader != .none && leader != identity.member && auth.supports(.outcomes, leader) && links?.isConnected(leader) == true
+        return leader != .none && leader != identity.member && auth.supports(.outcomes, leader)
+            && links?.isConnected(leader) == true
     }
 
     /// If this member's disk is full, subscribes to the results of a forwarded batch. Must be called before the batch is sent.
     func subscribeToResults(of message: PeerMessage) {
-        guard diskState.isFull, case .forward(let from, let to, let term, _, let payloads) = message, auth.supports(.outcomes, to) else { return }
+        guard diskState.isFull, case .forward(let from, let to, let term, _, let payloads) = message, auth.supports(.outcomes, to)
+        else { return }
         let requests = payloads.map(\.request).filter { $0 != 0 }
         if !requests.isEmpty { links?.send(.outcomeRequest(from: from, to: to, term: term, requests: requests)) }
     }
@@ -29,7 +31,8 @@ extension ReplicaService {
                 // The leader's disk is full too, so fail the requests now instead of letting them time out.
                 for request in requests { sendResult(member, request, .diskFull, term: term) }
             } else {
-                resultRelay.subscribe(requests, by: member, at: WallClock.monotonic, timeout: configuration.requestTimeoutNanoseconds)
+                resultRelay.subscribe(
+                    requests, by: member, at: WallClock.monotonic, timeout: configuration.requestTimeoutNanoseconds)
             }
         case .outcome(_, _, _, let request, let outcome):
             switch outcome {
@@ -40,7 +43,8 @@ extension ReplicaService {
             }
             // This member may still apply the entry later, but no client is waiting for that.
             step(.abandoned([request]))
-        case .leaseRequest(let member, _, _, let number, let lease, let renews): serveLeaseRequest(number, lease, renews: renews, to: member)
+        case .leaseRequest(let member, _, _, let number, let lease, let renews):
+            serveLeaseRequest(number, lease, renews: renews, to: member)
         case .leaseResponse(_, _, _, let number, let response): handleLeaseResponse(number, response)
         case .raft, .forward, .forwarded, .stateReport: return false
         }
@@ -56,9 +60,12 @@ extension ReplicaService {
             case .rejected(let error, let index): outcome = .rejected(error, index: index)
             case .denied: outcome = .denied
             // A v2 write never has one of these outcomes.
-            case .nothing, .expired, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions: continue
+            case .nothing, .expired, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions:
+                continue
             }
-            if let member = resultRelay.takeSubscriber(result.request) { sendResult(member, result.request, outcome, term: batch.upTo.term) }
+            if let member = resultRelay.takeSubscriber(result.request) {
+                sendResult(member, result.request, outcome, term: batch.upTo.term)
+            }
         }
     }
 

@@ -1,9 +1,9 @@
+import Codec
 import NIOCore
 import PeerTransport
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// Sends snapshots to members that need entries which the log no longer holds, and receives them. `+Backups` makes the copies.
 extension ReplicaService {
@@ -16,14 +16,18 @@ extension ReplicaService {
 
     func send(_ manifest: SnapshotManifest, _ path: String, to member: MemberID) {
         guard !diskState.isStopping, let links else { return removeTransfer(path) }
-        guard !diskState.isQuarantined else { return finishSendingSnapshot(manifest.position, path, to: member, .rejected("CORRUPT alarm")) }
+        guard !diskState.isQuarantined else {
+            return finishSendingSnapshot(manifest.position, path, to: member, .rejected("CORRUPT alarm"))
+        }
         let header = SnapshotHeader(
-            position: manifest.position, term: machine.core.term, configuration: manifest.configuration, stateHash: manifest.stateHash)
+            position: manifest.position, term: machine.core.term, configuration: manifest.configuration,
+            stateHash: manifest.stateHash)
         let start = WallClock.monotonic
         metrics.snapshots[member, default: .init()].sending += 1
         links.sendSnapshot(to: member, header, path: path) { [self] outcome in
             performOrDeferUpdate { [self] in
-                metrics.recordSnapshotSent(to: member, nanoseconds: UInt64(max(0, WallClock.monotonic - start)), succeeded: outcome.succeeded)
+                metrics.recordSnapshotSent(
+                    to: member, nanoseconds: UInt64(max(0, WallClock.monotonic - start)), succeeded: outcome.succeeded)
                 finishSendingSnapshot(manifest.position, path, to: member, outcome)
             }
         }
@@ -31,7 +35,9 @@ extension ReplicaService {
 
     private func finishSendingSnapshot(_ position: LogPosition, _ path: String, to member: MemberID, _ outcome: SnapshotOutcome) {
         removeTransfer(path)
-        guard !diskState.isStopping, snapshots.recordSendOutcome(member, position, outcome, at: WallClock.monotonic) else { return }
+        guard !diskState.isStopping, snapshots.recordSendOutcome(member, position, outcome, at: WallClock.monotonic) else {
+            return
+        }
         step(.snapshotSent(member, position, succeeded: outcome.succeeded))
     }
 
@@ -56,7 +62,9 @@ extension ReplicaService {
     private func rejectionReason(of header: SnapshotHeader) -> String? {
         if diskState.isStopping { return "stopped" }
         if diskState.isFull { return "no space left on the device, or its files cannot be written" }
-        if header.position.index <= machine.core.committed { return "entry \(header.position.index) is already committed on the receiver" }
+        if header.position.index <= machine.core.committed {
+            return "entry \(header.position.index) is already committed on the receiver"
+        }
         guard let free = FileOperations.freeBytes(directory.member) else { return nil }
         let fits = header.bytes <= UInt64(max(0, free - SpaceBudget.headroomBytes))
         return fits ? nil : "no space left on the device for \(header.bytes >> 20) MiB"

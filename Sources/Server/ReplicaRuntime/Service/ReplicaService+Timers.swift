@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
-import Codec
+import V2Store
 
 /// Timers, request timeouts, v2 expiry and the cluster's clock.
 extension ReplicaService {
@@ -36,7 +36,9 @@ extension ReplicaService {
         performUpdate {
             let now = WallClock.monotonic
             failTimedOutRequests(at: now)
-            for (member, position) in snapshots.takeDueReports(at: now) { step(.snapshotSent(member, position, succeeded: false)) }
+            for (member, position) in snapshots.takeDueReports(at: now) {
+                step(.snapshotSent(member, position, succeeded: false))
+            }
             if v2Reads.hasCaughtUp, membership.shouldRepublish(at: now) { publishSelf() } else { decideClusterVersion() }
             requestDigests()
             publishIfReady()
@@ -64,15 +66,20 @@ extension ReplicaService {
         let connections = connections
         func timeoutReason(_ start: Int64) -> Unavailable {
             leader.timeoutReason(
-                since: start, at: now, localID: identity.member, election: Int64(clamping: configuration.electionMilliseconds) * 1_000_000,
+                since: start, at: now, localID: identity.member,
+                election: Int64(clamping: configuration.electionMilliseconds) * 1_000_000,
                 configuration: machine.core.configuration, connections: connections)
         }
         metrics.counters.proposalsFailed += UInt64(lateProposals.count)
         metrics.counters.readsFailed += UInt64(lateReads.count + lateV3Reads.count)
         for late in lateProposals { deferCallback(ProposalTracker.failure(of: late, timeoutReason(late.start))) }
-        for late in lateReads { deferCallback(V2Reads.failure(of: late, isStalledFollower ? .servedByOthers : timeoutReason(late.start))) }
+        for late in lateReads {
+            deferCallback(V2Reads.failure(of: late, isStalledFollower ? .servedByOthers : timeoutReason(late.start)))
+        }
         if !lateProposals.isEmpty { step(.abandoned(lateProposals.map(\.request))) }
-        for late in lateV3Reads { deferCallback(V3Reads.failure(of: late, isStalledFollower ? .servedByOthers : timeoutReason(late.start))) }
+        for late in lateV3Reads {
+            deferCallback(V3Reads.failure(of: late, isStalledFollower ? .servedByOthers : timeoutReason(late.start)))
+        }
         let readNumbers = lateReads.map(\.number) + lateV3Reads.map(\.number)
         if !readNumbers.isEmpty { step(.readsAbandoned(readNumbers)) }
     }
@@ -100,7 +107,9 @@ extension ReplicaService {
     /// leader.
     var leaderTime: Int64? { isLeading && !diskState.isStopping ? clock.now : nil }
 
-    func handleLeaderTime(_ time: Int64, from member: MemberID) { if !diskState.isStopping, !isLeading { clock.synchronize(time, from: member.value) } }
+    func handleLeaderTime(_ time: Int64, from member: MemberID) {
+        if !diskState.isStopping, !isLeading { clock.synchronize(time, from: member.value) }
+    }
 
     /// Corrects implausible timestamps in a forwarded batch.
     ///

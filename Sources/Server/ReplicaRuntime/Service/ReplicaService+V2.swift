@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// The `V2Backend` conformance: v2 writes, reads and watches, backups and statistics.
 extension ReplicaService {
@@ -13,7 +13,9 @@ extension ReplicaService {
     package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
         loop.assertInEventLoop()
         let size = command.value.count + command.path.bytes.count
-        if let reason = diskState.writeRejection(isServedByOthers: isServedByOthers) ?? (hasCapacity(for: size) ? nil : .overloaded) {
+        if let reason = diskState.writeRejection(isServedByOthers: isServedByOthers)
+            ?? (hasCapacity(for: size) ? nil : .overloaded)
+        {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed
@@ -89,7 +91,8 @@ extension ReplicaService {
 
     @discardableResult
     package func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?, completion: @escaping (ReadResult) -> Void
+        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
+        completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
         loop.assertInEventLoop()
         if let reason = diskState.readRejection { return reject(completion, reason) }
@@ -111,7 +114,9 @@ extension ReplicaService {
                 return .completed
             }
         }
-        guard let request = v2Reads.dispatch(path, recursive: recursive, encoder: encoder, completion) else { return reject(completion, .overloaded) }
+        guard let request = v2Reads.dispatch(path, recursive: recursive, encoder: encoder, completion) else {
+            return reject(completion, .overloaded)
+        }
         submit(request)
         return .read(request.number)
     }
@@ -121,7 +126,8 @@ extension ReplicaService {
         _ path: TreePath, recursive: Bool, encoder: (any ListingEncoding)?, completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
         let number = v2Reads.awaitReadIndex(
-            path, recursive: recursive, encoder: encoder, start: WallClock.monotonic, timeout: configuration.requestTimeoutNanoseconds, completion)
+            path, recursive: recursive, encoder: encoder, start: WallClock.monotonic,
+            timeout: configuration.requestTimeoutNanoseconds, completion)
         guard let number else { return reject(completion, .overloaded) }
         performUpdate { step(.readRequested(number)) }
         return .read(number)
@@ -140,7 +146,9 @@ extension ReplicaService {
                     cancellation: request.cancellation, deadline: WallClock.monotonic + configuration.requestTimeoutNanoseconds)))
     }
 
-    package func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) { v2Reads.cacheListing(body, path: path, recursive: recursive) }
+    package func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
+        v2Reads.cacheListing(body, path: path, recursive: recursive)
+    }
 
     // MARK: Watches
 
@@ -229,7 +237,9 @@ extension ReplicaService {
         result.stateBytes = storeBytes.total
         result.pinnedWALBytes = (threads?.log.readerGuard.pinnedBytes ?? 0, threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
         let watches = v3Watches.counts
-        (result.mvcc.watchStreams, result.mvcc.watches, result.mvcc.unsyncedWatches) = (watches.streams, watches.watches, watches.behind)
+        (result.mvcc.watchStreams, result.mvcc.watches, result.mvcc.unsyncedWatches) = (
+            watches.streams, watches.watches, watches.behind
+        )
         return result
     }
 

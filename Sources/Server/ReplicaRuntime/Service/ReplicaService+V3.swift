@@ -1,8 +1,8 @@
+import Codec
+import MVCC
 import NIOCore
 import Raft
-import MVCC
 import Storage
-import Codec
 
 /// The `KVBackend` conformance: v3 writes, reads and watches.
 extension ReplicaService: KVBackend {
@@ -15,7 +15,9 @@ extension ReplicaService: KVBackend {
         loop.assertInEventLoop()
         let request = proposals.newRequest()
         let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
-        if let reason = (isStalledFollower ? .servedByOthers : diskState.writeRejection()) ?? (hasCapacity(for: payload.size) ? nil : .overloaded) ?? oldMemberRejection {
+        if let reason = (isStalledFollower ? .servedByOthers : diskState.writeRejection())
+            ?? (hasCapacity(for: payload.size) ? nil : .overloaded) ?? oldMemberRejection
+        {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed
@@ -26,7 +28,9 @@ extension ReplicaService: KVBackend {
     }
 
     /// Whether this member cannot write, so that its state grows stale, while another member is the leader.
-    var isStalledFollower: Bool { diskState.isFull && !diskState.isStopping && machine.core.leader != .none && machine.core.leader != identity.member }
+    var isStalledFollower: Bool {
+        diskState.isFull && !diskState.isStopping && machine.core.leader != .none && machine.core.leader != identity.member
+    }
 
     /// Rejects the first v3 write while a member is known not to support v3, because that member would stop. A member that has
     /// never connected is assumed to support it; otherwise a new cluster would have to wait for its last member.
@@ -139,7 +143,9 @@ extension ReplicaService: KVBackend {
 
     package func resume(_ stream: WatchStreamToken) { performOrDeferUpdate { [self] in requestHistory(stream.number) } }
 
-    package func close(_ stream: WatchStreamToken) { performOrDeferUpdate { [self] in withWatchRemoval { v3Watches.close(stream) } } }
+    package func close(_ stream: WatchStreamToken) {
+        performOrDeferUpdate { [self] in withWatchRemoval { v3Watches.close(stream) } }
+    }
 
     /// Ends all v3 watch streams. Their clients resume on another member from the last revision they received.
     func endWatches(_ reason: Unavailable = .servedByOthers) {

@@ -1,9 +1,9 @@
-import V2Store
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// Handles the messages of the worker threads.
 extension ReplicaService {
@@ -38,7 +38,8 @@ extension ReplicaService {
         case .watch(let token, let path, let lookup, let index):
             if !v2Watches.handleLookup(token, lookup, at: index, into: &deferred.callbacks) { unwatch(path) }
         case .expirySlice(let time): expire(upTo: time)
-        case .watchRefused(let token, let path): if !v2Watches.handleRejectedLookup(token, into: &deferred.callbacks) { unwatch(path) }
+        case .watchRefused(let token, let path):
+            if !v2Watches.handleRejectedLookup(token, into: &deferred.callbacks) { unwatch(path) }
         case .stateDurable(let index, let isAtRest): step(.stateDurable(index, isIdle: isAtRest))
         case .logCompacted(let position): step(.logCompacted(position))
         case .spaceBudget(let budget): step(.logBytesAllowed(budget.logBytes))
@@ -117,7 +118,9 @@ extension ReplicaService {
         appliedState.update(installed)
         pipeline.recordProgress(applied: installed.position.index)
         clock.advance(to: installed.newestTime)
-        if installed.clusterVersion != membership.clusterVersion { updateClusterVersion(clusterVersion: installed.clusterVersion) }
+        if installed.clusterVersion != membership.clusterVersion {
+            updateClusterVersion(clusterVersion: installed.clusterVersion)
+        }
         v2Reads.clearCache()
         metrics.counters.isInstalling = false
         logEvent(.snapshotInstalled(installed.position.index))
@@ -130,7 +133,9 @@ extension ReplicaService {
         }
         rangeCache.clear()
         lessor.replace(installed.leases, checkpoint: installed.leaseCheckpoint)
-        for stream in v3Watches.resync(current: installed.revisions.current, compacted: installed.revisions.compacted) { requestHistory(stream) }
+        for stream in v3Watches.resync(current: installed.revisions.current, compacted: installed.revisions.compacted) {
+            requestHistory(stream)
+        }
         publishIfReady()
     }
 

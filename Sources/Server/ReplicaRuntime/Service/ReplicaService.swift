@@ -1,10 +1,10 @@
-import V2Store
+import Codec
 import NIOCore
 import PeerTransport
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// Coordinates one member on its event loop: routes events between the client APIs, `ReplicaMachine`, the trackers, the worker
 /// threads and the peers. The state and the decisions belong to the machine and the trackers.
@@ -90,7 +90,8 @@ package final class ReplicaService: V2Backend, @unchecked Sendable {
         let lastRequest = ProposalTracker.requestIDPrefix(of: identity.member) << 48 | (milliseconds & 0xff_ffff_ffff) << 8
         machine = opened.makeMachine(configuration, incarnation: milliseconds, seed: lastRequest)
         proposals = ProposalTracker(
-            maxPending: configuration.maxPendingProposals, maxBytes: configuration.maxPendingProposalBytes, lastRequest: lastRequest)
+            maxPending: configuration.maxPendingProposals, maxBytes: configuration.maxPendingProposalBytes,
+            lastRequest: lastRequest)
         v2Reads = V2Reads(maxPending: configuration.maxPendingReads, maxCacheBytes: Self.maxCacheBytes)
         v2Watches = V2WatchHub(maxPending: configuration.maxPendingReads)
         v3Reads = V3Reads(maxPending: configuration.maxPendingReads)
@@ -100,7 +101,8 @@ package final class ReplicaService: V2Backend, @unchecked Sendable {
         pipeline = ApplyPipeline(applied: opened.stateMachine.applied.index)
         appliedState = AppliedState(opened.stateMachine)
         membership = ClusterMembership(
-            localID: identity.member, configuration, opened.stateMachine.members, clusterVersion: opened.stateMachine.clusterVersion,
+            localID: identity.member, configuration, opened.stateMachine.members,
+            clusterVersion: opened.stateMachine.clusterVersion,
             unapplied: opened.unappliedMembership)
         auth = AuthCache(opened.stateMachine.access)
         quota = Quota(maxBytes: configuration.quotaBytes, isStrict: configuration.hasStrictAlarms)
@@ -111,7 +113,8 @@ package final class ReplicaService: V2Backend, @unchecked Sendable {
     func start(_ opened: OpenedStores, published: @escaping () -> Void) {
         let mailbox = LoopMailbox(loop: loop) { [weak self] messages in self?.receive(messages) }
         let threads = ReplicaThreads(
-            opened, in: directory, historyEvents: configuration.historyEvents, fileLock: fileLock, mailbox: mailbox, logEvent: logEvent,
+            opened, in: directory, historyEvents: configuration.historyEvents, fileLock: fileLock, mailbox: mailbox,
+            logEvent: logEvent,
             fail: fail)
         self.threads = threads
         startPeers()

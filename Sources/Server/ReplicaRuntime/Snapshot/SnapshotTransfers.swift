@@ -20,7 +20,9 @@ struct SnapshotTransfers {
     // MARK: Outgoing
 
     /// Records the outcome of a transfer. Returns true if it should be reported to the machine now.
-    mutating func recordSendOutcome(_ member: MemberID, _ position: LogPosition, _ outcome: SnapshotOutcome, at now: Int64) -> Bool {
+    mutating func recordSendOutcome(_ member: MemberID, _ position: LogPosition, _ outcome: SnapshotOutcome, at now: Int64)
+        -> Bool
+    {
         switch outcome {
         case .delivered: backoff.reset(member)
         case .failed: break

@@ -1,5 +1,5 @@
-import V2Store
 import Storage
+import V2Store
 
 /// Dispatches v2 watch events.
 ///
@@ -56,7 +56,9 @@ struct V2WatchHub {
     /// Handles the result of the apply thread's history lookup.
     ///
     /// - Returns: False if the watcher is gone and its path must be unwatched.
-    mutating func handleLookup(_ token: WatchToken, _ lookup: StateMachine.HistoryLookup, at now: UInt64, into callbacks: inout [DeferredCallback]) -> Bool {
+    mutating func handleLookup(
+        _ token: WatchToken, _ lookup: StateMachine.HistoryLookup, at now: UInt64, into callbacks: inout [DeferredCallback]
+    ) -> Bool {
         guard let watcher = pending.removeValue(forKey: token.number) else { return false }
         watchers[token.number] = watcher
         switch lookup {
@@ -126,7 +128,8 @@ struct V2WatchHub {
         touched = []
         index = WatchIndex()
         var resubmitted: [V2Watcher] = []
-        for watcher in watchers.values.sorted(by: { $0.token.number < $1.token.number }) where !watcher.hasFired || watcher.isStream {
+        for watcher in watchers.values.sorted(by: { $0.token.number < $1.token.number })
+        where !watcher.hasFired || watcher.isStream {
             if watcher.isStream {
                 callbacks.append(.ended(watcher))
             } else {

@@ -78,7 +78,8 @@ struct V3WatchHub {
 
     mutating func add(_ watch: MVCCWatch, to token: WatchStreamToken, at now: Int64, into callbacks: inout [DeferredCallback]) {
         guard let stream = streams[token.number], stream.watches[watch.id] == nil else { return }
-        let watcher = V3Watcher(watch, of: stream, next: watch.since > 0 ? watch.since : revisions.current + 1, lastNotifiedAt: now)
+        let watcher = V3Watcher(
+            watch, of: stream, next: watch.since > 0 ? watch.since : revisions.current + 1, lastNotifiedAt: now)
         stream.watches[watch.id] = watcher
         stream.unsynced[watch.id] = watcher
         if !watcher.acceptsProgress(at: revisions.current) { stream.futureStarts[watch.id] = watch.since }
@@ -100,7 +101,8 @@ struct V3WatchHub {
         stream.watches[watch.id] = nil
         unregister(watch)
         let current = revisions.current
-        callbacks.append(.other { if !stream.isClosed { stream.sink.cancelled(watch: watch.id, compacted: compacted, revision: current) } })
+        callbacks.append(
+            .other { if !stream.isClosed { stream.sink.cancelled(watch: watch.id, compacted: compacted, revision: current) } })
         callbacks.append(.flushV3(stream))
     }
 
@@ -187,7 +189,9 @@ struct V3WatchHub {
     /// Handles the apply thread's response to a history query.
     ///
     /// - Parameter next: The first revision that was not scanned.
-    mutating func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, at now: Int64, into callbacks: inout [DeferredCallback]) {
+    mutating func handleHistory(
+        _ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, at now: Int64, into callbacks: inout [DeferredCallback]
+    ) {
         // Ignore a late response to a query that was issued before a snapshot and has been superseded.
         guard let stream = streams[query.stream], stream.queryNumber == query.number else { return }
         let shared = events.map { SharedMVCCEvent($0) }
@@ -354,7 +358,9 @@ final class V3Watcher {
 
     /// Whether deferred events should still be sent: not if the stream refused earlier events, but still if the watcher became
     /// unsynced at a later revision.
-    func shouldDeliver(_ events: [SharedMVCCEvent]) -> Bool { isSynced || events.first.map { $0.event.state.modified < next } ?? false }
+    func shouldDeliver(_ events: [SharedMVCCEvent]) -> Bool {
+        isSynced || events.first.map { $0.event.state.modified < next } ?? false
+    }
 
     /// Whether `revision` is at least the start revision minus one, which the client has already seen.
     fileprivate func acceptsProgress(at revision: Int64) -> Bool { options.since <= 0 || options.since - 1 <= revision }

@@ -19,5 +19,7 @@ package enum Allocator {
     static func returnFreePages() { _ = trim?(0) }
 
     // int malloc_trim(size_t pad) (man 3 malloc_trim).
-    private static let trim = dlsym(nil, "malloc_trim").map { unsafeBitCast($0, to: (@convention(c) @Sendable (Int) -> CInt).self) }
+    private static let trim = dlsym(nil, "malloc_trim").map {
+        unsafeBitCast($0, to: (@convention(c) @Sendable (Int) -> CInt).self)
+    }
 }

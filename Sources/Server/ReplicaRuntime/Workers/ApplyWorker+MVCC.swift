@@ -9,7 +9,8 @@ extension ApplyWorker {
         let revision = revisions.current
         let result: MVCCResult<OperationResult>
         switch try stateMachine.read(operation, maxKeys: ApplyWorker.maxKeysPerStep, maxBytes: V3ScanWorker.maxOrdinaryBytes) {
-        case .success? where !isAvailable(operation), nil where !isAvailable(operation): result = .refused(.compacted, revision: revision)
+        case .success? where !isAvailable(operation), nil where !isAvailable(operation):
+            result = .refused(.compacted, revision: revision)
         case .success(let found)?:
             result = .done(found, revision: revision)
             pinRevision(for: operation, found)
@@ -35,7 +36,9 @@ extension ApplyWorker {
         return isAvailable(request.revision)
     }
 
-    private func isAvailable(_ revision: Int64) -> Bool { revision >= stateMachine.revisions.compacted || flushWorker.revisionPins.isAvailable(revision) }
+    private func isAvailable(_ revision: Int64) -> Bool {
+        revision >= stateMachine.revisions.compacted || flushWorker.revisionPins.isAvailable(revision)
+    }
 
     /// Pins the revision of a read and returns the operation to requeue.
     private func resumed(_ operation: Operation) -> Operation {
@@ -47,7 +50,8 @@ extension ApplyWorker {
 
     /// Pins the revision of a chunked read that has more chunks to come.
     private func pinRevision(for operation: Operation, _ found: OperationResult) {
-        guard case .range(let request) = operation, request.maxChunkBytes < .max, case .range(let result) = found, result.hasMore else { return }
+        guard case .range(let request) = operation, request.maxChunkBytes < .max, case .range(let result) = found, result.hasMore
+        else { return }
         let revision = request.revision == 0 ? stateMachine.revisions.current : request.revision
         flushWorker.revisionPins.pin(revision, isFirst: !request.isContinuation, at: WallClock.monotonic)
     }
@@ -74,7 +78,8 @@ extension ApplyWorker {
         // Compacted meanwhile. The loop already knows, and cancels those watchers when it builds the next query.
         guard query.from >= revisions.compacted else { return messages.append(.changes(query, [], next: query.from)) }
         let found = try stateMachine.changes(
-            from: query.from, upTo: revisions.current, maxChanges: ApplyWorker.maxHistoryEvents, maxBytes: ApplyWorker.maxHistoryBytes,
+            from: query.from, upTo: revisions.current, maxChanges: ApplyWorker.maxHistoryEvents,
+            maxBytes: ApplyWorker.maxHistoryBytes,
             wantsPrevious: query.wantsPrevious, in: query.ranges)
         messages.append(.changes(query, found.events, next: found.next))
         // Backpressure: thousands of streams may catch up at once, each with its own copy of the same large events.

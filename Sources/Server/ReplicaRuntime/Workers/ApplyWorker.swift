@@ -1,10 +1,10 @@
 import Auth
-import V2Store
-import Raft
+import Codec
 import MVCC
+import Raft
 import Storage
 import Synchronization
-import Codec
+import V2Store
 
 /// The apply thread, which owns the applied state. It applies committed entries, serves the reads that miss the event loop's
 /// cache, searches the history for watches and passes full write buffers to the flush thread.
@@ -99,7 +99,9 @@ final class ApplyWorker: @unchecked Sendable {
     private static let expirySlice = 500
 
     private var flushPolicy: FlushPolicy {
-        FlushPolicy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes, bytesAllowed: flushWorker.bufferBytesAllowed)
+        FlushPolicy(
+            changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes, bytesAllowed: flushWorker.bufferBytesAllowed
+        )
     }
 
     init(
@@ -151,7 +153,8 @@ final class ApplyWorker: @unchecked Sendable {
     ///
     /// - Parameter isLogIdle: Whether the log thread has nothing else to write.
     func applyInline(_ entries: [LogEntry], _ messages: [LoopMessage], isLogIdle: Bool) throws(StorageError) {
-        guard entries.count <= (isLogIdle ? ApplyWorker.maxInlineEntriesWhenIdle : ApplyWorker.maxInlineEntries), inbox.isIdle else { return submit(.entries(entries, messages)) }
+        guard entries.count <= (isLogIdle ? ApplyWorker.maxInlineEntriesWhenIdle : ApplyWorker.maxInlineEntries), inbox.isIdle
+        else { return submit(.entries(entries, messages)) }
         let isDone: Void? = try stateLock.withLockIfAvailable { _ throws(StorageError) in
             let wasBuffering = bufferingSince != nil
             queuedBytes.add(entries.bytes, ordering: .relaxed)
@@ -251,7 +254,8 @@ final class ApplyWorker: @unchecked Sendable {
             messages.append(.read(number: listing.number, ReadResult(.refused(error), index: stateMachine.tree.index)))
         case nil:
             if tooLarge.count >= ApplyWorker.maxTooLargeEntries { tooLarge = [:] }
-            tooLarge[ListingKey(path: listing.path, isRecursive: listing.isRecursive)] = WallClock.monotonic + ApplyWorker.tooLargeNanoseconds
+            tooLarge[ListingKey(path: listing.path, isRecursive: listing.isRecursive)] =
+                WallClock.monotonic + ApplyWorker.tooLargeNanoseconds
             delegateListing(listing, &messages)
         }
     }
@@ -266,7 +270,8 @@ final class ApplyWorker: @unchecked Sendable {
         let found =
             scan.since == 0
             ? .nothing
-            : try stateMachine.searchHistory(of: scan.path, recursive: scan.isRecursive, since: scan.since, maxEvents: ApplyWorker.maxLookupEvents)
+            : try stateMachine.searchHistory(
+                of: scan.path, recursive: scan.isRecursive, since: scan.since, maxEvents: ApplyWorker.maxLookupEvents)
         if let found {
             messages.append(.watch(scan.token, scan.path, found, index: stateMachine.tree.index))
         } else if !v2ScanWorker.submit(scan) {
@@ -288,7 +293,8 @@ final class ApplyWorker: @unchecked Sendable {
         for (index, waiter) in flushWaiters {
             switch waiter {
             case .flush where index <= stateMachine.flushed.index: messages.append(.flushed)
-            case .vacuum(let done) where index <= stateMachine.flushed.index || flushWorker.isDiskFull: flushWorker.submit(.vacuum(done))
+            case .vacuum(let done) where index <= stateMachine.flushed.index || flushWorker.isDiskFull:
+                flushWorker.submit(.vacuum(done))
             case .listing(let listing) where index <= stateMachine.flushed.index:
                 if !v2ScanWorker.submit(listing) { reject(listing, .overloaded, &messages) }
             case .listing(let listing) where flushWorker.isDiskFull:
@@ -313,14 +319,19 @@ final class ApplyWorker: @unchecked Sendable {
         reader = try StateReader(path: statePath, as: .reader)
         let old = stateMachine
         stateMachine = try StateMachine(
-            reader: reader, historyEvents: historyEvents, historyBytes: stateMachine.history.maxBytes, maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
-        (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localRequestPrefix) = (old.watched, old.wantsPrevious, old.localRequestPrefix)
+            reader: reader, historyEvents: historyEvents, historyBytes: stateMachine.history.maxBytes,
+            maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
+        (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localRequestPrefix) = (
+            old.watched, old.wantsPrevious, old.localRequestPrefix
+        )
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
         guard stateMachine.applied == manifest.position else {
             throw .corrupted(
                 file: statePath, location: "table state",
-                reason: "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.position.index)")
+                reason:
+                    "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.position.index)"
+            )
         }
         done()
         messages.append(
@@ -328,7 +339,8 @@ final class ApplyWorker: @unchecked Sendable {
                 InstalledSnapshot(
                     position: stateMachine.applied, newestTime: stateMachine.state.time, keysIndex: stateMachine.tree.index,
                     earliestExpiration: stateMachine.earliestExpiration, members: stateMachine.members,
-                    clusterVersion: stateMachine.clusterVersion, authStore: stateMachine.access, revisions: stateMachine.revisions,
+                    clusterVersion: stateMachine.clusterVersion, authStore: stateMachine.access,
+                    revisions: stateMachine.revisions,
                     leases: stateMachine.leases, leaseCheckpoint: stateMachine.leaseCheckpoint)))
     }
 
@@ -379,8 +391,10 @@ final class ApplyWorker: @unchecked Sendable {
             messages.append(
                 .applied(
                     AppliedBatch(
-                        upTo: stateMachine.applied, newestTime: newestTime, keysIndex: stateMachine.tree.index, nanoseconds: nanoseconds, results: results,
-                        earliestExpiration: stateMachine.earliestExpiration, revisions: stateMachine.revisions, members: members, authStore: authStore)))
+                        upTo: stateMachine.applied, newestTime: newestTime, keysIndex: stateMachine.tree.index,
+                        nanoseconds: nanoseconds, results: results,
+                        earliestExpiration: stateMachine.earliestExpiration, revisions: stateMachine.revisions, members: members,
+                        authStore: authStore)))
             results.removeAll(keepingCapacity: true)
             (members, authStore) = (nil, nil)
         }

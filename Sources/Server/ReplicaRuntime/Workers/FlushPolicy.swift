@@ -23,7 +23,8 @@ struct FlushPolicy {
     ///   - idle: The age of the newest change in milliseconds.
     func isDue(age: Int64, idle: Int64) -> Bool {
         if idle >= Self.ageMilliseconds { return true }
-        return changes >= Self.maxChanges || isFull || age >= (changes < Self.smallBufferChanges ? Self.ageMilliseconds : Self.maxAgeMilliseconds)
+        return changes >= Self.maxChanges || isFull
+            || age >= (changes < Self.smallBufferChanges ? Self.ageMilliseconds : Self.maxAgeMilliseconds)
     }
 
     var isFull: Bool { bytes >= maxBytes }

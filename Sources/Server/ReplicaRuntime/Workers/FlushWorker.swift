@@ -1,8 +1,8 @@
 import Glibc
-import V2Store
 import Raft
 import Storage
 import Synchronization
+import V2Store
 
 /// The flush thread, which owns the writing connection of `tree.db`. It commits one write buffer at a time, and checkpoints,
 /// compacts and vacuums the file.
@@ -192,7 +192,9 @@ final class FlushWorker: @unchecked Sendable {
         // Another program may take the space of a truncated WAL, and the much larger free part of the file could never be returned.
         if store.needsVacuum { return }
         // Under load, flushes must not wait for a reader; `checkpoint` notices when it ends, and `vacuum` does when idle.
-        if store.blockedWALBytes == 0, store.isWALFileTooLong, store.budget.walBytes < Self.ampleWALBudgetBytes { try reclaimSpace() }
+        if store.blockedWALBytes == 0, store.isWALFileTooLong, store.budget.walBytes < Self.ampleWALBudgetBytes {
+            try reclaimSpace()
+        }
     }
 
     /// With a budget of this size, a long WAL is left to `journal_size_limit` and to `vacuum`.

@@ -1,8 +1,8 @@
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// The fetch thread: reads entries that a peer needs and that are no longer in memory, concurrently with the log thread. The
 /// machine requests one message per member at a time.

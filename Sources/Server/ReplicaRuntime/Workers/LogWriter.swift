@@ -1,8 +1,8 @@
+import Codec
 import Raft
 import ReplicaCore
 import Storage
 import Synchronization
-import Codec
 
 /// The log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one fsync (group commit).
 ///
@@ -52,7 +52,8 @@ final class LogWriter: @unchecked Sendable {
     private let isStopping = Atomic<Bool>(false)
 
     init(
-        store: LogStore, directory: String, applyWorker: ApplyWorker, mailbox: LoopMailbox, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
+        store: LogStore, directory: String, applyWorker: ApplyWorker, mailbox: LoopMailbox,
+        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.store = store
@@ -228,10 +229,12 @@ final class LogWriter: @unchecked Sendable {
         // An empty request only waits for the earlier ones.
         if changes.contains(where: { $0.hardState != nil || $0.truncateFrom != nil || !$0.entries.isEmpty }) {
             let start = WallClock.monotonic
-            guard try retryingWhileStalled({ () throws(StorageError) in
-                store.bytesReservedForState = applyWorker.flushWorker.bytesNeeded
-                try store.write(changes)
-            }) else { return false }
+            guard
+                try retryingWhileStalled({ () throws(StorageError) in
+                    store.bytesReservedForState = applyWorker.flushWorker.bytesNeeded
+                    try store.write(changes)
+                })
+            else { return false }
             lastWrite = WallClock.monotonic
             bytesUnmeasured += entries.bytes
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
@@ -284,7 +287,9 @@ final class LogWriter: @unchecked Sendable {
     private static let maxDispatchBytes = 8 << 20
 
     /// This cannot deadlock, because the apply thread never waits for the log thread.
-    private func waitForApplyWorker() { while applyWorker.isBacklogged, !isStopping.load(ordering: .relaxed) { sleepAMillisecond() } }
+    private func waitForApplyWorker() {
+        while applyWorker.isBacklogged, !isStopping.load(ordering: .relaxed) { sleepAMillisecond() }
+    }
 
     /// Retries `body` while the disk is full or the write is stalled for another transient reason.
     ///

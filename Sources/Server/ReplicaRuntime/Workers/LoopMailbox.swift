@@ -1,12 +1,12 @@
 import Auth
-import V2Store
+import Codec
+import MVCC
 import NIOCore
 import Raft
 import ReplicaCore
-import MVCC
 import Storage
 import Synchronization
-import Codec
+import V2Store
 
 /// A message from a worker thread to the event loop.
 enum LoopMessage: Sendable {

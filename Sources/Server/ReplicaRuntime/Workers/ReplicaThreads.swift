@@ -17,10 +17,12 @@ final class ReplicaThreads: Sendable {
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         let flushWorker = FlushWorker(
-            store: opened.stateWriter, directory: directory.path, historyEvents: historyEvents, fileLock: fileLock, mailbox: mailbox, logEvent: logEvent,
+            store: opened.stateWriter, directory: directory.path, historyEvents: historyEvents, fileLock: fileLock,
+            mailbox: mailbox, logEvent: logEvent,
             fail: fail)
         let scanWorker = V2ScanWorker(
-            statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox, logEvent: logEvent, fail: fail)
+            statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
+            logEvent: logEvent, fail: fail)
         opened.stateMachine.localRequestPrefix = ProposalTracker.requestIDPrefix(of: opened.log.identity.member)
         let applyWorker = ApplyWorker(
             stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
@@ -28,7 +30,8 @@ final class ReplicaThreads: Sendable {
         scanWorker.register = { [weak applyWorker] in applyWorker?.submit(.resumeWatch($0)) }
         scanWorker.readWithoutFile = { [weak applyWorker] in applyWorker?.submit(.read($0)) }
         let log = LogWriter(
-            store: opened.log, directory: directory.path, applyWorker: applyWorker, mailbox: mailbox, logEvent: logEvent, fail: fail)
+            store: opened.log, directory: directory.path, applyWorker: applyWorker, mailbox: mailbox, logEvent: logEvent,
+            fail: fail)
         scanThread = WorkerThread(name: "reader") { scanWorker.run() }
         flushThread = WorkerThread(name: "tree") { flushWorker.run() }
         applyThread = WorkerThread(name: "apply") { applyWorker.run() }

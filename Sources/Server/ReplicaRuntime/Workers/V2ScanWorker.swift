@@ -1,8 +1,8 @@
 import Glibc
-import V2Store
 import NIOCore
 import Storage
 import Synchronization
+import V2Store
 
 /// The v2 scan thread. It runs, one at a time, the reads that would block the apply thread: large directory listings and long
 /// history scans.
@@ -69,7 +69,8 @@ final class V2ScanWorker: @unchecked Sendable {
     private static let maxEventsPerTransaction = 50_000
 
     init(
-        statePath: String, transfer: String, fileLock: StateFileLock, mailbox: LoopMailbox, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
+        statePath: String, transfer: String, fileLock: StateFileLock, mailbox: LoopMailbox,
+        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.statePath = statePath
@@ -197,7 +198,8 @@ final class V2ScanWorker: @unchecked Sendable {
         guard output.append(&body) else { return unavailable(.diskFull) }
         files.add(1, ordering: .relaxed)
         let file = ListingFile(
-            descriptor: output.releaseDescriptor(), size: output.size, hasWaiter: { [self] in isWaitingForFileSlot.load(ordering: .relaxed) },
+            descriptor: output.releaseDescriptor(), size: output.size,
+            hasWaiter: { [self] in isWaitingForFileSlot.load(ordering: .relaxed) },
             onRelease: { [self] in files.subtract(1, ordering: .relaxed) })
         return ReadResult(.listed(file), index: state.keysIndex)
     }

@@ -34,7 +34,8 @@ extension ServerConfiguration {
     func verify(_ cluster: InitialCluster, _ hostEnvironment: HostEnvironment) throws(StartupError) {
         do {
             try cluster.verify(
-                name: name, advertised: initialClusterState == .new ? initialAdvertisePeerURLs : nil, resolve: hostEnvironment.resolve)
+                name: name, advertised: initialClusterState == .new ? initialAdvertisePeerURLs : nil,
+                resolve: hostEnvironment.resolve)
         } catch {
             throw .fatal(error.text)
         }
@@ -50,7 +51,9 @@ extension ServerConfiguration {
         _ = try bootstrapCluster(hostEnvironment: hostEnvironment)
     }
 
-    func bootstrapCluster(_ cluster: InitialCluster, hostEnvironment: HostEnvironment = .live) throws(StartupError) -> BootstrapCluster {
+    func bootstrapCluster(_ cluster: InitialCluster, hostEnvironment: HostEnvironment = .live) throws(StartupError)
+        -> BootstrapCluster
+    {
         try verify(cluster, hostEnvironment)
         var members = cluster.members.map { member in
             let urls = member.peerURLs.map(\.text)

@@ -46,7 +46,9 @@ struct BootstrapQuorum: Sendable {
             try requireUnpublished(in: cluster, at: url)
             matching += 1
         }
-        if isFirst, matching < requiredResponses { log("waiting for a majority of the \(bootstrap.members.count) members of the new cluster") }
+        if isFirst, matching < requiredResponses {
+            log("waiting for a majority of the \(bootstrap.members.count) members of the new cluster")
+        }
         return matching >= requiredResponses
     }
 

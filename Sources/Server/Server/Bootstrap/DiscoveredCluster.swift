@@ -24,14 +24,17 @@ extension ServerConfiguration {
         let registered = try client.wait { try await token.join(MemberIdentity.text(own.localID), value: value) }
         let cluster = try Self.cluster(of: registered.values)
         let urls = cluster.members.flatMap(\.peerURLs)
-        guard Set(urls).count == urls.count else { throw StartupError.fatal("discovery cluster \(cluster.text) has duplicate url") }
+        guard Set(urls).count == urls.count else {
+            throw StartupError.fatal("discovery cluster \(cluster.text) has duplicate url")
+        }
         return DiscoveredCluster(cluster: cluster, wasRegistered: registered.wasRegistered)
     }
 
     func discoveryToken(using client: PeerClient) throws(DiscoveryError) -> DiscoveryToken {
         let log = Logger(label: "discovery")
         return try DiscoveryToken(
-            parsing: discovery.url, proxy: discovery.httpProxy, http: HTTPClient(eventLoop: client.loop)) { log.notice("\($0)") }
+            parsing: discovery.url, proxy: discovery.httpProxy, http: HTTPClient(eventLoop: client.loop)
+        ) { log.notice("\($0)") }
     }
 
     /// - Parameter values: The `name=url` list that each member has registered.
@@ -63,8 +66,12 @@ extension ServerConfiguration {
 
     var alreadyRegisteredEvents: [StartupLogEvent] {
         [
-            StartupLogEvent(.error, "etcdmain", "member \(Quoted.go(name)) has previously registered with discovery service token (\(discovery.url))."),
-            StartupLogEvent(.error, "etcdmain", "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),
+            StartupLogEvent(
+                .error, "etcdmain",
+                "member \(Quoted.go(name)) has previously registered with discovery service token (\(discovery.url))."),
+            StartupLogEvent(
+                .error, "etcdmain",
+                "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),
             StartupLogEvent(.info, "etcdmain", "Please check the given data dir path if the previous bootstrap succeeded"),
             StartupLogEvent(.info, "etcdmain", "or use a new discovery token if the previous bootstrap failed."),
         ]

@@ -1,9 +1,9 @@
+import Codec
 import Discovery
 import Foundation
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime
-import Codec
 
 /// Joins a cluster through `-peers`, as in etcd 0.4.6: the new member asks the listed peers to add it, and then starts.
 ///
@@ -89,7 +89,9 @@ struct PeersJoin: Sendable {
                 guard reason.isEmpty else { continue }
                 // The member that handled the request has applied the change; `peer` may lag briefly.
                 for _ in 0..<100 {
-                    if let known = try membership(in: await client.cluster(at: peer, seconds: 5)) { return .joined(known, via: peer) }
+                    if let known = try membership(in: await client.cluster(at: peer, seconds: 5)) {
+                        return .joined(known, via: peer)
+                    }
                     try await Task.sleep(for: .milliseconds(50))
                 }
                 return .rejected("\(peer) does not list this member, although \(clientURL) has added it")
@@ -105,7 +107,11 @@ struct PeersJoin: Sendable {
     /// This member's view of `cluster` if it has been added; nil if the cluster does not list it.
     func membership(in cluster: RunningCluster) throws(StartupError) -> BootstrapCluster? {
         let ours = Set(peerURLs.map { CanonicalHost.canonical(url: $0) })
-        guard let own = cluster.members.first(where: { !ours.isDisjoint(with: $0.peerURLs.map { CanonicalHost.canonical(url: $0) }) }) else {
+        guard
+            let own = cluster.members.first(where: {
+                !ours.isDisjoint(with: $0.peerURLs.map { CanonicalHost.canonical(url: $0) })
+            })
+        else {
             guard let namesake = cluster.members.first(where: { $0.name == name }) else { return nil }
             let id = MemberIdentity.text(namesake.id)
             throw .fatal(
@@ -117,7 +123,8 @@ struct PeersJoin: Sendable {
         }
         try ServerConfiguration.requireUnpublished(own)
         let members = cluster.members.sorted { $0.id < $1.id }.map { member in
-            BootstrapCluster.Member(id: member.id, name: member.id == own.id ? name : member.name ?? "", peerURLs: member.peerURLs)
+            BootstrapCluster.Member(
+                id: member.id, name: member.id == own.id ? name : member.name ?? "", peerURLs: member.peerURLs)
         }
         return BootstrapCluster(clusterID: cluster.clusterID, localID: own.id, members: members, isJoining: true)
     }

@@ -76,7 +76,8 @@ struct PeerClient: Sendable {
     }
 
     func get(_ target: String, at url: String, _ seconds: Int) async throws -> HTTPClientResponse {
-        try await send(HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url).with(target: target), deadlines: Self.deadlines(seconds)))
+        try await send(
+            HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url).with(target: target), deadlines: Self.deadlines(seconds)))
     }
 
     func send(_ request: HTTPClientRequest) async throws -> HTTPClientResponse {

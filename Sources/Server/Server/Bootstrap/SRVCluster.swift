@@ -28,11 +28,14 @@ struct SRVCluster {
             let url = "\(target.scheme)://\(target.host):\(target.port)"
             let found = addresses(target.host)
             guard !found.isEmpty else {
-                notices.append(StartupLogEvent(.warning, "embed", "skipping \(url) from DNS for \(target.service): lookup \(target.host): no such host"))
+                notices.append(
+                    StartupLogEvent(
+                        .warning, "embed", "skipping \(url) from DNS for \(target.service): lookup \(target.host): no such host"))
                 continue
             }
             let match = localEndpoints.first { endpoint in
-                endpoint.url.port == target.port && (endpoint.url.host == target.host || !endpoint.addresses.isDisjoint(with: found))
+                endpoint.url.port == target.port
+                    && (endpoint.url.host == target.host || !endpoint.addresses.isDisjoint(with: found))
             }
             if let match, match.url.scheme.rawValue != target.scheme {
                 throw Self.failure(
@@ -40,9 +43,12 @@ struct SRVCluster {
             }
             items.append("\(match == nil ? String(placeholders) : name)=\(url)")
             if match == nil { placeholders += 1 }
-            notices.append(StartupLogEvent(.notice, "embed", "got bootstrap from DNS for \(target.service) at \(items.last ?? "")"))
+            notices.append(
+                StartupLogEvent(.notice, "embed", "got bootstrap from DNS for \(target.service) at \(items.last ?? "")"))
         }
-        guard !items.isEmpty else { throw Self.failure("no target of the SRV records of \(targets.map(\.service).first ?? "") resolves to an address") }
+        guard !items.isEmpty else {
+            throw Self.failure("no target of the SRV records of \(targets.map(\.service).first ?? "") resolves to an address")
+        }
         text = items.joined(separator: ",")
         self.notices = notices
     }

@@ -50,7 +50,8 @@ extension ServerConfiguration {
             let urls = member.peerURLs.compactMap { try? EndpointURL(parsing: $0[...]) }.sorted { $0.text < $1.text }
             var last = ""
             let index = unmatched.firstIndex { candidate in
-                guard let difference = InitialCluster.difference(urls, candidate.peerURLs, resolve: hostEnvironment.resolve) else {
+                guard let difference = InitialCluster.difference(urls, candidate.peerURLs, resolve: hostEnvironment.resolve)
+                else {
                     return true
                 }
                 last = difference

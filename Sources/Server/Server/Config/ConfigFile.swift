@@ -10,12 +10,15 @@ enum ConfigFile {
     private static let blocks: [String: [String: String]] = [
         "client-transport-security": securityKeys(prefix: "", allowed: "client-cert-allowed-"),
         "peer-transport-security": securityKeys(prefix: "peer-", allowed: "peer-cert-allowed-").merging(
-            ["skip-client-san-verification": "experimental-peer-skip-client-san-verification"], uniquingKeysWith: { first, _ in first }),
+            ["skip-client-san-verification": "experimental-peer-skip-client-san-verification"],
+            uniquingKeysWith: { first, _ in first }),
     ]
 
     private static func securityKeys(prefix: String, allowed: String) -> [String: String] {
         var keys = ["allowed-cn": allowed + "cn", "allowed-hostname": allowed + "hostname"]
-        for key in ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "ca-file", "auto-tls"] { keys[key] = prefix + key }
+        for key in ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "ca-file", "auto-tls"] {
+            keys[key] = prefix + key
+        }
         return keys
     }
 
@@ -78,9 +81,12 @@ enum ConfigFile {
             let key = keyNode.scalar?.string.lowercased() ?? ""
             guard let name = keys[key] else {
                 // Generated files list etcd's keys for a separate client certificate without a value.
-                if ["client-cert-file", "client-key-file"].contains(key), value.null != nil || value.scalar?.string == "" { continue }
+                if ["client-cert-file", "client-key-file"].contains(key), value.null != nil || value.scalar?.string == "" {
+                    continue
+                }
                 throw .verification(
-                    "unknown key \(Quoted.go("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))")
+                    "unknown key \(Quoted.go("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))"
+                )
             }
             try mergeValue(
                 value, key: "\(block).\(key)", optionName: name, structName: "securityConfig", into: &settings,
@@ -96,7 +102,8 @@ enum ConfigFile {
             option.group != .legacy, !["config-file", "version", "help"].contains(option.name)
         else {
             guard !looksLikeSecuritySetting(key) else {
-                throw .verification("unknown key \(Quoted.go(key)) in the config file. Check its spelling and indentation, or remove it")
+                throw .verification(
+                    "unknown key \(Quoted.go(key)) in the config file. Check its spelling and indentation, or remove it")
             }
             notices.append(StartupLogEvent(.warning, "etcdmain", "unknown key \(Quoted.go(key)) in the config file"))
             return

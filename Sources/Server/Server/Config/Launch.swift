@@ -26,7 +26,8 @@ package func launch(
 }
 
 /// Parses the same command line again, to pick up changes in the config file. Returns nil if it only prints a text.
-package func currentConfiguration(arguments: [String], environment: [String: String]) throws(StartupError) -> ServerConfiguration? {
+package func currentConfiguration(arguments: [String], environment: [String: String]) throws(StartupError) -> ServerConfiguration?
+{
     var attempt = LaunchAttempt(hostEnvironment: .live)
     guard case .run(let configuration, _) = try attempt.configure(arguments, environment) else { return nil }
     return configuration
@@ -80,7 +81,9 @@ private struct LaunchAttempt {
                     "the server is already initialized as \(kind) before, starting as etcd \(kind)..."))
         }
         notices += configuration.summaryLines
-        if !survey.holdsMember, !configuration.isProxy { try configuration.verifyBootstrapFlags(hostEnvironment: hostEnvironment) }
+        if !survey.holdsMember, !configuration.isProxy {
+            try configuration.verifyBootstrapFlags(hostEnvironment: hostEnvironment)
+        }
         return .run(configuration, notices: notices)
     }
 
@@ -105,15 +108,19 @@ private struct LaunchAttempt {
         }
         for option in OptionTable.all where option.name != "config-file" {
             let flag = flags.source(of: option.name).map { _ in flags.text(option.name) }
-            let sources = [("flag --\(option.name)", flag), ("environment variable \(option.variable)", variables.value(of: option.name))]
+            let sources = [
+                ("flag --\(option.name)", flag), ("environment variable \(option.variable)", variables.value(of: option.name)),
+            ]
             for case (let source, let value?) in sources {
                 if TLSOptions.securityOptions.contains(option.name), option.differsFromDefault(value: value),
                     !option.differsFromDefault(value: settings.text(option.name))
                 {
                     throw .verification(
-                        "\(source) would be ignored, because only the config file is used. Set \(option.name) in \(path), or remove it")
+                        "\(source) would be ignored, because only the config file is used. Set \(option.name) in \(path), or remove it"
+                    )
                 }
-                notices.append(StartupLogEvent(.warning, "etcdmain", "\(source) is ignored, because only the config file is used"))
+                notices.append(
+                    StartupLogEvent(.warning, "etcdmain", "\(source) is ignored, because only the config file is used"))
             }
         }
         return settings
@@ -159,7 +166,8 @@ private struct LaunchAttempt {
         let time = hostEnvironment.now()
         return notices.map { notice in
             let line = format.bytes(
-                level: notice.level, label: notice.label, text: notice.text, seconds: time.seconds, microseconds: time.microseconds)
+                level: notice.level, label: notice.label, text: notice.text, seconds: time.seconds,
+                microseconds: time.microseconds)
             return String(decoding: line, as: UTF8.self)
         }.joined()
     }

@@ -3,9 +3,12 @@ extension OptionTable {
     static let experimental: [Option] = [
         Option(
             "force-new-cluster", .boolean, "false", in: .experimental,
-            "Remove all other members from the cluster and treat this member's whole log as committed. Use for one start only, after quorum is permanently lost."),
+            "Remove all other members from the cluster and treat this member's whole log as committed. Use for one start only, after quorum is permanently lost."
+        ),
         Option("unsafe-no-fsync", .boolean, "false", .unsupported, in: .experimental, "Disable fsync."),
-        Option("experimental-enable-v2v3", .text, "", .unsupported, in: .experimental, "Serve the v2 API from the v3 store under this prefix."),
+        Option(
+            "experimental-enable-v2v3", .text, "", .unsupported, in: .experimental,
+            "Serve the v2 API from the v3 store under this prefix."),
         Option(
             "experimental-initial-corrupt-check", .boolean, "false", in: .experimental,
             "Before serving clients, verify all keys against the state hash and compare it with the other members."),
@@ -53,12 +56,20 @@ extension OptionTable {
     ]
 
     static let legacy: [Option] = [
-        Option("addr", .address, "", in: .legacy, "Client address (host:port) to advertise and, unless --bind-addr is set, to listen on."),
+        Option(
+            "addr", .address, "", in: .legacy,
+            "Client address (host:port) to advertise and, unless --bind-addr is set, to listen on."),
         Option("bind-addr", .bindAddress, "", in: .legacy, "Address (host or host:port) to listen on for clients."),
-        Option("peer-addr", .address, "", in: .legacy, "Peer address (host:port) to advertise and, unless --peer-bind-addr is set, to listen on."),
+        Option(
+            "peer-addr", .address, "", in: .legacy,
+            "Peer address (host:port) to advertise and, unless --peer-bind-addr is set, to listen on."),
         Option("peer-bind-addr", .bindAddress, "", in: .legacy, "Address (host or host:port) to listen on for peers."),
-        Option("peers", .text, "", .bootstrapOnly, in: .legacy, "Comma-separated peer addresses (host:port) of an existing cluster to join."),
-        Option("peers-file", .path, "", .bootstrapOnly, in: .legacy, "File with the peer addresses of an existing cluster to join, separated by commas or newlines."),
+        Option(
+            "peers", .text, "", .bootstrapOnly, in: .legacy,
+            "Comma-separated peer addresses (host:port) of an existing cluster to join."),
+        Option(
+            "peers-file", .path, "", .bootstrapOnly, in: .legacy,
+            "File with the peer addresses of an existing cluster to join, separated by commas or newlines."),
         retired("peer-heartbeat-interval"), retired("peer-election-timeout"),
         retired("cluster-active-size"), retired("cluster-remove-delay"), retired("cluster-sync-interval"),
         retired("config"), retired("max-result-buffer"), retired("max-retry-attempts"), retired("retry-interval"),

@@ -12,11 +12,15 @@ enum OptionTable {
 
     private static let member: [Option] = [
         Option("name", .text, "default", in: .member, "Name of this member, unique in its cluster."),
-        Option("data-dir", .path, "", in: .member, "Path of the data directory; defaults to <name>.etcd in the working directory."),
-        Option("wal-dir", .path, "", .unsupported, in: .member, "Separate directory for the Raft log."),
-        Option("snapshot-count", .unsigned(.uint64), "100000", in: .member, "Number of applied entries between two compactions of the Raft log."),
         Option(
-            "heartbeat-interval", .unsigned(.uint), "100", in: .member, "Interval between the leader's heartbeats, in milliseconds."),
+            "data-dir", .path, "", in: .member, "Path of the data directory; defaults to <name>.etcd in the working directory."),
+        Option("wal-dir", .path, "", .unsupported, in: .member, "Separate directory for the Raft log."),
+        Option(
+            "snapshot-count", .unsigned(.uint64), "100000", in: .member,
+            "Number of applied entries between two compactions of the Raft log."),
+        Option(
+            "heartbeat-interval", .unsigned(.uint), "100", in: .member,
+            "Interval between the leader's heartbeats, in milliseconds."),
         Option(
             "election-timeout", .unsigned(.uint), "1000", in: .member,
             "Time without a leader before an election starts, in milliseconds; at least five times --heartbeat-interval."),
@@ -24,16 +28,25 @@ enum OptionTable {
             "initial-election-tick-advance", .boolean, "true", .inert, in: .member,
             "Shorten the first election timeout after startup."),
         Option(
-            "listen-peer-urls", .urls, "http://localhost:2380", in: .member, "Comma-separated URLs to listen on for other members."),
-        Option("listen-client-urls", .urls, "http://localhost:2379", in: .member, "Comma-separated URLs to listen on for clients."),
-        Option("listen-client-http-urls", .urls, "", in: .member, "Additional URLs to listen on for clients; like --listen-client-urls, they serve both HTTP and gRPC."),
-        Option("listen-metrics-urls", .urls, "", in: .member, "Additional URLs to listen on that serve only /metrics, /health, /livez and /readyz."),
-        Option("history-events", .unsigned(.uint), "1000", in: .member, "Number of past v2 events to retain for watches with waitIndex."),
+            "listen-peer-urls", .urls, "http://localhost:2380", in: .member,
+            "Comma-separated URLs to listen on for other members."),
+        Option(
+            "listen-client-urls", .urls, "http://localhost:2379", in: .member, "Comma-separated URLs to listen on for clients."),
+        Option(
+            "listen-client-http-urls", .urls, "", in: .member,
+            "Additional URLs to listen on for clients; like --listen-client-urls, they serve both HTTP and gRPC."),
+        Option(
+            "listen-metrics-urls", .urls, "", in: .member,
+            "Additional URLs to listen on that serve only /metrics, /health, /livez and /readyz."),
+        Option(
+            "history-events", .unsigned(.uint), "1000", in: .member,
+            "Number of past v2 events to retain for watches with waitIndex."),
         Option("max-snapshots", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of snapshot files to retain."),
         Option("max-wals", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of WAL files to retain."),
         Option(
             "quota-backend-bytes", .signed, "0", in: .member,
-            "Raise the NOSPACE alarm when the v2 and v3 keys exceed this size in bytes; keys can then only be deleted. 0 disables the quota."),
+            "Raise the NOSPACE alarm when the v2 and v3 keys exceed this size in bytes; keys can then only be deleted. 0 disables the quota."
+        ),
         Option(
             "strict-alarms", .boolean, "false", in: .member,
             "Keep the NOSPACE alarm until it is disarmed, as etcd does, instead of clearing it when space is freed."),
@@ -43,16 +56,24 @@ enum OptionTable {
         Option(
             "max-concurrent-streams", .unsigned(.uint32), "4294967295", in: .member,
             "Maximum number of concurrent gRPC calls on one connection; capped at 16384."),
-        Option("grpc-keepalive-min-time", .duration, "5s", .inert, in: .member, "Minimum interval between keepalive pings from a gRPC client."),
-        Option("grpc-keepalive-interval", .duration, "2h", in: .member, "Idle time after which the server sends a gRPC client a keepalive ping; 0 disables pings."),
-        Option("grpc-keepalive-timeout", .duration, "20s", in: .member, "Time to wait for the response to a gRPC keepalive ping before closing the connection."),
+        Option(
+            "grpc-keepalive-min-time", .duration, "5s", .inert, in: .member,
+            "Minimum interval between keepalive pings from a gRPC client."),
+        Option(
+            "grpc-keepalive-interval", .duration, "2h", in: .member,
+            "Idle time after which the server sends a gRPC client a keepalive ping; 0 disables pings."),
+        Option(
+            "grpc-keepalive-timeout", .duration, "20s", in: .member,
+            "Time to wait for the response to a gRPC keepalive ping before closing the connection."),
         Option("socket-reuse-port", .boolean, "false", .inert, in: .member, "Set SO_REUSEPORT on listeners."),
         Option("socket-reuse-address", .boolean, "false", .inert, in: .member, "Set SO_REUSEADDR on listeners."),
         Option(
             "etcd-version", .text, BuildVersion.etcdCompatibility, in: .member,
             "etcd version to report to clients; some clients select features by it."),
         Option("enable-v2", .boolean, "true", in: .member, "Serve the v2 API."),
-        Option("config-file", .path, "", in: .member, "YAML file to read all options from; other flags and environment variables are then ignored."),
+        Option(
+            "config-file", .path, "", in: .member,
+            "YAML file to read all options from; other flags and environment variables are then ignored."),
         Option("version", .boolean, "false", in: .member, "Print the version and exit."),
         Option("help", .boolean, "false", in: .member, "Print the usage and the list of flags, and exit."),
     ]
@@ -73,7 +94,9 @@ enum OptionTable {
         Option(
             "advertise-client-urls", .urls, "http://localhost:2379", in: .clustering,
             "Comma-separated URLs at which clients reach this member."),
-        Option("discovery", .text, "", .bootstrapOnly, in: .clustering, "Discovery URL through which the initial members find each other."),
+        Option(
+            "discovery", .text, "", .bootstrapOnly, in: .clustering,
+            "Discovery URL through which the initial members find each other."),
         Option(
             "discovery-fallback", .choice(["proxy", "exit"]), "proxy", in: .clustering,
             "Action when the cluster at the discovery URL is full: run as a v2 proxy (proxy) or stop (exit)."),
@@ -85,11 +108,16 @@ enum OptionTable {
         Option(
             "strict-reconfig-check", .boolean, "true", in: .clustering,
             "Reject membership changes that would cause a loss of quorum."),
-        Option("pre-vote", .boolean, "false", .inert, in: .clustering, "Run a pre-vote round before each election; etclite always does."),
-        Option("auto-compaction-retention", .text, "0", in: .clustering, "Amount of v3 history to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."),
+        Option(
+            "pre-vote", .boolean, "false", .inert, in: .clustering,
+            "Run a pre-vote round before each election; etclite always does."),
+        Option(
+            "auto-compaction-retention", .text, "0", in: .clustering,
+            "Amount of v3 history to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."),
         Option(
             "auto-compaction-mode", .text, "periodic", in: .clustering,
-            "Unit of --auto-compaction-retention: periodic (hours, or a duration such as 30m) or revision (a number of revisions)."),
+            "Unit of --auto-compaction-retention: periodic (hours, or a duration such as 30m) or revision (a number of revisions)."
+        ),
         Option(
             "v2-deprecation", .choice(["not-yet", "write-only", "write-only-drop-data", "gone"]), "not-yet", .inert,
             in: .clustering, "Stage of the v2 deprecation in etcd 3.5."),
@@ -99,57 +127,105 @@ enum OptionTable {
     private static let limits: [Option] = [
         Option("max-request-bytes", .unsigned(.uint), "1572864", in: .limits, "Maximum size of a v3 request, in bytes."),
         Option("max-connections", .unsigned(.uint), "16384", in: .limits, "Maximum number of concurrent client connections."),
-        Option("max-request-body-bytes", .unsigned(.uint), "10485760", in: .limits, "Maximum size of the body of a v2 request, in bytes."),
-        Option("max-header-bytes", .unsigned(.uint), "1048576", in: .limits, "Maximum size of the request line and headers of an HTTP request, in bytes."),
+        Option(
+            "max-request-body-bytes", .unsigned(.uint), "10485760", in: .limits,
+            "Maximum size of the body of a v2 request, in bytes."),
+        Option(
+            "max-header-bytes", .unsigned(.uint), "1048576", in: .limits,
+            "Maximum size of the request line and headers of an HTTP request, in bytes."),
         Option("max-headers", .unsigned(.uint), "256", in: .limits, "Maximum number of header fields in an HTTP request."),
         Option(
-            "header-timeout", .unsigned(.uint), "10000", in: .limits, "Timeout for receiving the headers of an HTTP request, in milliseconds."),
-        Option("body-timeout", .unsigned(.uint), "60000", in: .limits, "Timeout for receiving the body of an HTTP request, in milliseconds."),
-        Option("idle-timeout", .unsigned(.uint), "300000", in: .limits, "Time after which an idle HTTP connection is closed, in milliseconds."),
-        Option("max-pending-proposals", .unsigned(.uint), "16384", in: .limits, "Maximum number of writes that may be pending at once."),
+            "header-timeout", .unsigned(.uint), "10000", in: .limits,
+            "Timeout for receiving the headers of an HTTP request, in milliseconds."),
+        Option(
+            "body-timeout", .unsigned(.uint), "60000", in: .limits,
+            "Timeout for receiving the body of an HTTP request, in milliseconds."),
+        Option(
+            "idle-timeout", .unsigned(.uint), "300000", in: .limits,
+            "Time after which an idle HTTP connection is closed, in milliseconds."),
+        Option(
+            "max-pending-proposals", .unsigned(.uint), "16384", in: .limits,
+            "Maximum number of writes that may be pending at once."),
     ]
 
     private static let security: [Option] = [
-        Option("cors", .origins, "*", in: .security, "Comma-separated origins allowed to make cross-origin (CORS) requests; * allows all."),
-        Option("host-whitelist", .list, "*", in: .security, "Comma-separated host names accepted in the Host header over plain HTTP; * allows all."),
+        Option(
+            "cors", .origins, "*", in: .security,
+            "Comma-separated origins allowed to make cross-origin (CORS) requests; * allows all."),
+        Option(
+            "host-whitelist", .list, "*", in: .security,
+            "Comma-separated host names accepted in the Host header over plain HTTP; * allows all."),
         Option("cert-file", .path, "", in: .security, "TLS certificate file for the client ports."),
         Option("key-file", .path, "", in: .security, "Private key file for --cert-file."),
-        Option("trusted-ca-file", .path, "", in: .security, "CA file that verifies client certificates; when set, TLS clients must present one."),
+        Option(
+            "trusted-ca-file", .path, "", in: .security,
+            "CA file that verifies client certificates; when set, TLS clients must present one."),
         Option("ca-file", .path, "", in: .security, "Legacy equivalent of --trusted-ca-file with --client-cert-auth."),
-        Option("client-cert-auth", .boolean, "false", in: .security, "Require TLS clients to present a certificate signed by a trusted CA."),
+        Option(
+            "client-cert-auth", .boolean, "false", in: .security,
+            "Require TLS clients to present a certificate signed by a trusted CA."),
         Option("client-crl-file", .path, "", in: .security, "Certificate revocation list (CRL) file for client certificates."),
-        Option("client-cert-allowed-cn", .list, "", in: .security, "Accept only client certificates with one of these comma-separated common names."),
-        Option("client-cert-allowed-hostname", .list, "", in: .security, "Accept only client certificates valid for one of these comma-separated host names."),
+        Option(
+            "client-cert-allowed-cn", .list, "", in: .security,
+            "Accept only client certificates with one of these comma-separated common names."),
+        Option(
+            "client-cert-allowed-hostname", .list, "", in: .security,
+            "Accept only client certificates valid for one of these comma-separated host names."),
         Option("auto-tls", .boolean, "false", in: .security, "Generate a self-signed certificate for the client ports."),
         Option("peer-cert-file", .path, "", in: .security, "TLS certificate file for incoming and outgoing peer connections."),
         Option("peer-key-file", .path, "", in: .security, "Private key file for --peer-cert-file."),
-        Option("peer-trusted-ca-file", .path, "", in: .security, "CA file that verifies peer certificates; when set, TLS peers must present one."),
-        Option("peer-ca-file", .path, "", in: .security, "Legacy equivalent of --peer-trusted-ca-file with --peer-client-cert-auth."),
-        Option("peer-client-cert-auth", .boolean, "false", in: .security, "Require peers to present a certificate signed by a trusted CA."),
+        Option(
+            "peer-trusted-ca-file", .path, "", in: .security,
+            "CA file that verifies peer certificates; when set, TLS peers must present one."),
+        Option(
+            "peer-ca-file", .path, "", in: .security, "Legacy equivalent of --peer-trusted-ca-file with --peer-client-cert-auth."),
+        Option(
+            "peer-client-cert-auth", .boolean, "false", in: .security,
+            "Require peers to present a certificate signed by a trusted CA."),
         Option("peer-crl-file", .path, "", in: .security, "Certificate revocation list (CRL) file for peer certificates."),
-        Option("peer-cert-allowed-cn", .list, "", in: .security, "Accept only peer certificates with one of these comma-separated common names."),
-        Option("peer-cert-allowed-hostname", .list, "", in: .security, "Accept only peer certificates valid for one of these comma-separated host names."),
-        Option("peer-auto-tls", .boolean, "false", in: .security, "Generate a self-signed certificate for peer connections; the certificates of other members are then not verified."),
+        Option(
+            "peer-cert-allowed-cn", .list, "", in: .security,
+            "Accept only peer certificates with one of these comma-separated common names."),
+        Option(
+            "peer-cert-allowed-hostname", .list, "", in: .security,
+            "Accept only peer certificates valid for one of these comma-separated host names."),
+        Option(
+            "peer-auto-tls", .boolean, "false", in: .security,
+            "Generate a self-signed certificate for peer connections; the certificates of other members are then not verified."),
         Option(
             "self-signed-cert-validity", .unsigned(.uint), "1", in: .security,
             "Validity of the certificates generated by --auto-tls and --peer-auto-tls, in years."),
         Option("cipher-suites", .list, "", in: .security, "Comma-separated TLS 1.2 cipher suites to offer, by their Go names."),
-        Option("tls-min-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.2", in: .security, "Minimum TLS version: TLS1.2 or TLS1.3."),
-        Option("tls-max-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.3", in: .security, "Maximum TLS version: TLS1.2 or TLS1.3."),
+        Option(
+            "tls-min-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.2", in: .security, "Minimum TLS version: TLS1.2 or TLS1.3."),
+        Option(
+            "tls-max-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.3", in: .security, "Maximum TLS version: TLS1.2 or TLS1.3."),
         Option(
             "auth-token", .text, "simple", in: .security,
             "Type of v3 authentication tokens: simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m."),
-        Option("auth-token-ttl", .unsigned(.uint), "300", in: .security, "Time after which an unused simple authentication token expires, in seconds."),
-        Option("open-v2-keys", .boolean, "false", in: .security, "Allow unauthenticated access to the v2 keys while only v3 authentication is enabled."),
-        Option("open-v3-keys", .boolean, "false", in: .security, "Allow unauthenticated access to the v3 keys while only v2 authentication is enabled."),
+        Option(
+            "auth-token-ttl", .unsigned(.uint), "300", in: .security,
+            "Time after which an unused simple authentication token expires, in seconds."),
+        Option(
+            "open-v2-keys", .boolean, "false", in: .security,
+            "Allow unauthenticated access to the v2 keys while only v3 authentication is enabled."),
+        Option(
+            "open-v3-keys", .boolean, "false", in: .security,
+            "Allow unauthenticated access to the v3 keys while only v2 authentication is enabled."),
         Option("bcrypt-cost", .unsigned(.uint), "10", .inert, in: .security, "bcrypt cost for hashing v3 passwords."),
     ]
 
     private static let logging: [Option] = [
-        Option("log-level", .text, "info", in: .logging, "Minimum level of log messages: debug, info, warn, error, panic or fatal."),
+        Option(
+            "log-level", .text, "info", in: .logging, "Minimum level of log messages: debug, info, warn, error, panic or fatal."),
         Option("debug", .boolean, "false", in: .logging, "Same as --log-level=debug."),
-        Option("log-outputs", .list, "default", in: .logging, "Log destinations: default (stderr), or a comma-separated list of stderr, stdout and file paths. A path must contain a slash; files are reopened on SIGHUP."),
-        Option("logger", .text, "capnslog", in: .logging, "Log style by the name of etcd's logger: capnslog (text) or zap (same as --log-format=json)."),
+        Option(
+            "log-outputs", .list, "default", in: .logging,
+            "Log destinations: default (stderr), or a comma-separated list of stderr, stdout and file paths. A path must contain a slash; files are reopened on SIGHUP."
+        ),
+        Option(
+            "logger", .text, "capnslog", in: .logging,
+            "Log style by the name of etcd's logger: capnslog (text) or zap (same as --log-format=json)."),
         Option("log-package-levels", .text, "", .inert, in: .logging, "Log levels for individual packages."),
         Option(
             "log-format", .choice(["text", "console", "json"]), "text", in: .logging,
@@ -157,19 +233,30 @@ enum OptionTable {
         Option("enable-log-rotation", .boolean, "false", .inert, in: .logging, "Rotate log files."),
         Option("log-rotation-config-json", .text, "", .inert, in: .logging, "Log rotation settings, as JSON."),
         Option("enable-pprof", .boolean, "false", .inert, in: .logging, "Serve Go profiling data."),
-        Option("metrics", .text, "basic", in: .logging, "Detail of /metrics: basic, or extensive, which adds the latency of each v3 method."),
+        Option(
+            "metrics", .text, "basic", in: .logging,
+            "Detail of /metrics: basic, or extensive, which adds the latency of each v3 method."),
         Option("enable-grpc-gateway", .boolean, "true", in: .logging, "Also serve the v3 API as JSON over HTTP."),
     ]
 
     private static let proxy: [Option] = [
-        Option("proxy", .choice(["off", "readonly", "on"]), "off", in: .proxy, "Run as a v2 proxy to a cluster instead of as a member: on, readonly (GET only) or off."),
+        Option(
+            "proxy", .choice(["off", "readonly", "on"]), "off", in: .proxy,
+            "Run as a v2 proxy to a cluster instead of as a member: on, readonly (GET only) or off."),
         Option(
             "proxy-failure-wait", .unsigned(.uint), "5000", in: .proxy,
             "Time for which the proxy skips an endpoint after a failed connection, in milliseconds."),
         Option(
-            "proxy-refresh-interval", .unsigned(.uint), "30000", in: .proxy, "Interval at which the proxy refreshes its list of endpoints, in milliseconds."),
-        Option("proxy-dial-timeout", .unsigned(.uint), "1000", in: .proxy, "Timeout for the proxy to connect to a member, in milliseconds."),
-        Option("proxy-write-timeout", .unsigned(.uint), "5000", in: .proxy, "Timeout for the proxy to send a request to a member, in milliseconds."),
-        Option("proxy-read-timeout", .unsigned(.uint), "0", in: .proxy, "Timeout for each read of a member's response by the proxy, in milliseconds; 0 disables it, which watches need."),
+            "proxy-refresh-interval", .unsigned(.uint), "30000", in: .proxy,
+            "Interval at which the proxy refreshes its list of endpoints, in milliseconds."),
+        Option(
+            "proxy-dial-timeout", .unsigned(.uint), "1000", in: .proxy,
+            "Timeout for the proxy to connect to a member, in milliseconds."),
+        Option(
+            "proxy-write-timeout", .unsigned(.uint), "5000", in: .proxy,
+            "Timeout for the proxy to send a request to a member, in milliseconds."),
+        Option(
+            "proxy-read-timeout", .unsigned(.uint), "0", in: .proxy,
+            "Timeout for each read of a member's response by the proxy, in milliseconds; 0 disables it, which watches need."),
     ]
 }

@@ -47,7 +47,8 @@ enum OptionValue {
     }
 
     enum Number: Equatable {
-        case value(UInt64), malformed, tooLarge
+        case value(UInt64)
+        case malformed, tooLarge
     }
 
     /// Go's `strconv.ParseUint` with base 0: decimal, `0x`, `0o`, `0b`, a leading zero for octal.
@@ -109,7 +110,9 @@ enum OptionValue {
             rest = rest.dropFirst(number.count)
             let unit = rest.prefix { $0.isLetter }
             rest = rest.dropFirst(unit.count)
-            guard number.contains(where: \.isNumber), number.count(where: { $0 == "." }) <= 1, let factor = units[unit] else { return nil }
+            guard number.contains(where: \.isNumber), number.count(where: { $0 == "." }) <= 1, let factor = units[unit] else {
+                return nil
+            }
             // Go accepts `.5` and `1.` as numbers.
             total += (Double(number.contains(".") ? "0\(number)0" : "\(number)") ?? 0) * factor
         }

@@ -214,7 +214,8 @@ extension ServerConfiguration {
         maxRequestBytes = settings.unsigned("max-request-bytes")
         maxTxnOperations = settings.unsigned("max-txn-ops")
         etcdVersion = text("etcd-version")
-        compactionRetention = Self.compactionRetention(text("auto-compaction-retention"), isRevisionMode: text("auto-compaction-mode") == "revision")
+        compactionRetention = Self.compactionRetention(
+            text("auto-compaction-retention"), isRevisionMode: text("auto-compaction-mode") == "revision")
         logLevel = settings.boolean("debug") ? .debug : LogLevel(rawValue: text("log-level")) ?? .info
         logOutputs = Self.logOutputs(Blanks.items(text("log-outputs")))
         logFormat = Self.logFormat(settings)
@@ -244,7 +245,8 @@ extension ServerConfiguration {
 
     /// `console` is zap's name for text. Without `--log-format`, `--logger=zap` selects JSON.
     static func logFormat(_ settings: Settings) -> LogFormat {
-        let word = settings.isGiven("log-format") ? settings.text("log-format") : settings.text("logger") == "zap" ? "json" : "text"
+        let word =
+            settings.isGiven("log-format") ? settings.text("log-format") : settings.text("logger") == "zap" ? "json" : "text"
         return word == "json" ? .json : .text
     }
 

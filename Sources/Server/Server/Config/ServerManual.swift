@@ -22,7 +22,11 @@ enum ServerManual {
                     "SIGTERM, SIGINT: shut down gracefully. The server transfers leadership, completes pending requests, flushes its data and terminates by the same signal. As PID 1 it exits with status 0.",
                     "SIGHUP: reload the TLS certificates, reopen the log files and reset the log level to the configured one, rereading the config file. If the terminal in which the server was started has been closed, SIGHUP acts like SIGTERM.",
                 ]),
-            ProgramManual.Section("Exit status", ["0 after printing the help or version, or when the cluster has removed this member. 1 after an error, whose reason is at the end of the log. 2 for an unknown flag or an invalid flag value."]),
+            ProgramManual.Section(
+                "Exit status",
+                [
+                    "0 after printing the help or version, or when the cluster has removed this member. 1 after an error, whose reason is at the end of the log. 2 for an unknown flag or an invalid flag value."
+                ]),
         ], seeAlso: ["etclitectl (1)", "etcliteutl (1)"])
 
     private static func describe(_ option: Option) -> ProgramManual.Option {

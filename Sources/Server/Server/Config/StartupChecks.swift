@@ -36,7 +36,8 @@ enum StartupChecks {
             throw .verification("unknown auto-compaction-mode \(Quoted.go(mode))")
         }
         let version = settings.text("etcd-version")
-        guard version.split(separator: ".", omittingEmptySubsequences: false).map({ UInt16($0) }).count(where: { $0 != nil }) == 3 else {
+        guard version.split(separator: ".", omittingEmptySubsequences: false).map({ UInt16($0) }).count(where: { $0 != nil }) == 3
+        else {
             throw .verification("--etcd-version must be like 3.5.24 (set to \(Quoted.go(version)))")
         }
         try verifyLimits(settings)
@@ -131,7 +132,10 @@ enum StartupChecks {
         let head = settings.unsigned("max-header-bytes")
         let maxEntryBytes = UInt64(PeerLimits().maxEntryBytes - maxEntryOverhead)
         let request = settings.unsigned("max-request-bytes")
-        if request > maxEntryBytes { throw .verification("--max-request-bytes (\(request)) exceeds the maximum size that members can replicate (\(maxEntryBytes))") }
+        if request > maxEntryBytes {
+            throw .verification(
+                "--max-request-bytes (\(request)) exceeds the maximum size that members can replicate (\(maxEntryBytes))")
+        }
         guard body + head > maxEntryBytes else { return }
         throw .verification(
             "--max-request-body-bytes (\(body)) and --max-header-bytes (\(head)) allow a write of \(body + head) bytes, "
@@ -181,7 +185,9 @@ enum StartupChecks {
 
     private static func hasOnlySupportedGates(_ settings: Settings) -> Bool {
         Blanks.items(settings.text("feature-gates")).allSatisfy { gate in
-            ["InitialCorruptCheck=", "CompactHashCheck=", "LeaseCheckpoint=", "LeaseCheckpointPersist="].contains { gate.hasPrefix($0) }
+            ["InitialCorruptCheck=", "CompactHashCheck=", "LeaseCheckpoint=", "LeaseCheckpointPersist="].contains {
+                gate.hasPrefix($0)
+            }
         }
     }
 

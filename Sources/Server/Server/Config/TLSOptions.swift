@@ -6,7 +6,9 @@ enum TLSOptions {
     /// Options that restrict who may connect or that turn encryption on. None of them may be dropped with a mere warning.
     static let securityOptions = Set(
         restrictions("") + restrictions("peer-") + ["tls-min-version", "cipher-suites", "host-whitelist", "cors"]
-            + ["", "peer-"].flatMap { prefix in ["client-cert-auth", "trusted-ca-file", "ca-file", "cert-file"].map { prefix + $0 } })
+            + ["", "peer-"].flatMap { prefix in
+                ["client-cert-auth", "trusted-ca-file", "ca-file", "cert-file"].map { prefix + $0 }
+            })
 
     /// Options that reject some of the certificates that the authority has signed.
     private static func restrictions(_ prefix: String) -> [String] {
@@ -77,9 +79,12 @@ enum TLSOptions {
         for kind in ["client", "peer"] {
             let (name, host) = (settings.text(kind + "-cert-allowed-cn"), settings.text(kind + "-cert-allowed-hostname"))
             guard !name.isEmpty, !host.isEmpty else { continue }
-            throw .fatal("AllowedCN and AllowedHostname are mutually exclusive (cn=\(Quoted.go(name)), hostname=\(Quoted.go(host)))")
+            throw .fatal(
+                "AllowedCN and AllowedHostname are mutually exclusive (cn=\(Quoted.go(name)), hostname=\(Quoted.go(host)))")
         }
-        if !hasServerCertificate("peer-", settings), let url = settings.urls("listen-peer-urls").first(where: \.scheme.isEncrypted) {
+        if !hasServerCertificate("peer-", settings),
+            let url = settings.urls("listen-peer-urls").first(where: \.scheme.isEncrypted)
+        {
             throw .fatal("cannot listen on TLS for \(url.hostAndPort): KeyFile and CertFile are not presented")
         }
         let forClients = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"].flatMap { settings.urls($0) }
@@ -87,7 +92,8 @@ enum TLSOptions {
             throw .fatal(
                 "TLS key/cert (--cert-file, --key-file) must be provided for client url \(url.text) with HTTPS scheme")
         }
-        try verifyEnforced("", clients(settings), on: settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls"), settings)
+        try verifyEnforced(
+            "", clients(settings), on: settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls"), settings)
         // A proxy has no peer port: its peer options only affect how it dials members.
         if ["off", ""].contains(settings.text("proxy")) {
             try verifyEnforced("peer-", peers(settings), on: settings.urls("listen-peer-urls"), settings)
@@ -105,10 +111,12 @@ enum TLSOptions {
             throw .fatal("--\(name) is empty. Give it a value, or remove it")
         }
         if let name = givenRestrictions.first, !tls.verifiesClientCertificate {
-            throw .fatal("--\(name) has no effect while no certificate is required. Add --\(prefix)client-cert-auth, or remove it")
+            throw .fatal(
+                "--\(name) has no effect while no certificate is required. Add --\(prefix)client-cert-auth, or remove it")
         }
         guard tls.requiresCertificate || !givenRestrictions.isEmpty, !urls.contains(where: \.scheme.isEncrypted) else { return }
-        let name = givenRestrictions.first ?? prefix + (settings.boolean(prefix + "client-cert-auth") ? "client-cert-auth" : "ca-file")
+        let name =
+            givenRestrictions.first ?? prefix + (settings.boolean(prefix + "client-cert-auth") ? "client-cert-auth" : "ca-file")
         let flag = prefix.isEmpty ? "--listen-client-urls" : "--listen-peer-urls"
         throw .fatal("--\(name) has no effect, because no URL of \(flag) is encrypted. Use https there, or remove it")
     }
@@ -121,7 +129,9 @@ enum TLSOptions {
     /// Warnings about options without effect and about plaintext ports.
     static func notices(_ settings: Settings) -> [StartupLogEvent] {
         var notices: [StartupLogEvent] = []
-        for (prefix, kind, urls) in [("", "client", settings.urls("listen-client-urls")), ("peer-", "peer", settings.urls("listen-peer-urls"))] {
+        for (prefix, kind, urls) in [
+            ("", "client", settings.urls("listen-client-urls")), ("peer-", "peer", settings.urls("listen-peer-urls")),
+        ] {
             if settings.boolean(prefix + "auto-tls"), settings.isGiven(prefix + "cert-file") {
                 notices.append(StartupLogEvent(.warning, "embed", "ignoring \(kind) auto TLS since certs given"))
             }
@@ -130,14 +140,16 @@ enum TLSOptions {
                 notices.append(
                     StartupLogEvent(
                         .warning, "embed",
-                        "--\(prefix)client-cert-auth without --\(prefix)trusted-ca-file accepts certificates from every CA that the system trusts"))
+                        "--\(prefix)client-cert-auth without --\(prefix)trusted-ca-file accepts certificates from every CA that the system trusts"
+                    ))
             }
             for url in urls where !url.scheme.isEncrypted {
                 if settings.isGiven(prefix + "cert-file") {
                     notices.append(
                         StartupLogEvent(
                             .warning, "embed",
-                            "The scheme of \(kind) url \(url.text) is HTTP while peer key/cert files are presented. Ignored \(prefix.isEmpty ? "" : "peer ")key/cert files."))
+                            "The scheme of \(kind) url \(url.text) is HTTP while peer key/cert files are presented. Ignored \(prefix.isEmpty ? "" : "peer ")key/cert files."
+                        ))
                 }
                 if settings.boolean(prefix + "client-cert-auth") {
                     notices.append(

@@ -47,7 +47,8 @@ package struct TokenOptions: Equatable, Sendable {
             case .unknownMethod: throw Self.invalid
             case .missingKey: throw .fatal("auth: missing key data")
             case .keyMismatch: throw .fatal("auth: public and private keys don't match")
-            case .unreadableKey: throw .fatal("auth: the keys of --auth-token are not valid PEM, or not of the type that \(method) needs")
+            case .unreadableKey:
+                throw .fatal("auth: the keys of --auth-token are not valid PEM, or not of the type that \(method) needs")
             }
         }
     }

@@ -104,7 +104,9 @@ enum GatewayLaunch: Equatable {
         return index < arguments.count ? index : nil
     }
 
-    private static let valueFlags = ["endpoints", "listen-addr", "retry-delay", "discovery-srv", "discovery-srv-name", "trusted-ca-file"]
+    private static let valueFlags = [
+        "endpoints", "listen-addr", "retry-delay", "discovery-srv", "discovery-srv-name", "trusted-ca-file",
+    ]
 
     private static func usageError(_ reason: String) -> GatewayLaunch {
         .exit(code: 1, stdout: "", stderr: "Error: \(reason)\n\(startUsage)\n\(reason)\n")
@@ -137,7 +139,9 @@ extension GatewayOptions {
         var remotes: [(host: String, port: Int)] = []
         for endpoint in endpoints {
             var bare = endpoint[...]
-            for scheme in ["http://", "https://"] where bare.lowercased().hasPrefix(scheme) { bare = bare.dropFirst(scheme.count) }
+            for scheme in ["http://", "https://"] where bare.lowercased().hasPrefix(scheme) {
+                bare = bare.dropFirst(scheme.count)
+            }
             if bare.hasSuffix("/") { bare = bare.dropLast() }
             guard let address = HostAndPort(bare), let port = address.port, port != 0, !address.host.isEmpty else {
                 throw .plain("error parsing endpoint \(Quoted.go(endpoint))")
@@ -152,7 +156,9 @@ extension GatewayOptions {
 enum GoDuration {
     static func milliseconds(_ text: String) -> Int64? {
         guard OptionValue.isDuration(text), !text.hasPrefix("-") else { return nil }
-        let units: [(String, Double)] = [("ns", 1e-6), ("us", 1e-3), ("µs", 1e-3), ("μs", 1e-3), ("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000)]
+        let units: [(String, Double)] = [
+            ("ns", 1e-6), ("us", 1e-3), ("µs", 1e-3), ("μs", 1e-3), ("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000),
+        ]
         var total = 0.0
         var rest = text.hasPrefix("+") ? text.dropFirst() : text[...]
         if rest == "0" { return 0 }

@@ -37,7 +37,9 @@ enum GatewayProgram {
         var options = given
         let log = Logger(label: "proxy/tcpproxy")
         let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
-        if !options.discoveryDomain.isEmpty { options.endpoints = try verifyEndpoints(discoverEndpoints(options), options, log, on: loop) }
+        if !options.discoveryDomain.isEmpty {
+            options.endpoints = try verifyEndpoints(discoverEndpoints(options), options, log, on: loop)
+        }
         guard let listen = HostAndPort(options.listenAddress), let port = listen.port else {
             throw StartupError.plain("listen tcp: address \(options.listenAddress): missing port in address")
         }
@@ -81,7 +83,9 @@ enum GatewayProgram {
     }
 
     /// Drops TLS endpoints whose certificate does not verify, because DNS responses are easy to forge.
-    private static func verifyEndpoints(_ urls: [String], _ options: GatewayOptions, _ log: Logger, on loop: any EventLoop) throws -> [String] {
+    private static func verifyEndpoints(_ urls: [String], _ options: GatewayOptions, _ log: Logger, on loop: any EventLoop) throws
+        -> [String]
+    {
         var settings = TLSSettings()
         if !options.trustedCAFile.isEmpty { settings.trustedCAFile = options.trustedCAFile }
         let policy: TLSPolicy
@@ -110,7 +114,8 @@ enum GatewayProgram {
     private static func discoverEndpoints(_ options: GatewayOptions) throws(StartupError) -> [String] {
         let found: [ServiceDiscovery.Target]
         do throws(ServiceDiscovery.ServiceDiscoveryError) {
-            found = try ServiceDiscovery.targets("etcd-client", suffix: options.discoveryServiceName, domain: options.discoveryDomain)
+            found = try ServiceDiscovery.targets(
+                "etcd-client", suffix: options.discoveryServiceName, domain: options.discoveryDomain)
         } catch {
             throw .plain(error.description)
         }

@@ -30,7 +30,8 @@ final class Certificates: Sendable {
                     "client", for: configuration.listenClientURLs + configuration.listenMetricsURLs, configuration)
             }
             if configuration.peerAutoTLS {
-                (peers.certificateFile, peers.keyFile) = try Self.ensureAutoCertificate("peer", for: configuration.listenPeerURLs, configuration)
+                (peers.certificateFile, peers.keyFile) = try Self.ensureAutoCertificate(
+                    "peer", for: configuration.listenPeerURLs, configuration)
             }
             isPeerSet = !peers.isEmpty
             self.clients = clients.isEmpty ? nil : try TLSPolicy(clients)
@@ -89,7 +90,9 @@ final class Certificates: Sendable {
     }
 
     private func logOutcome(_ outcome: TLSPolicy.ReloadOutcome, of name: String) {
-        if let description = outcome.renewed { log.notice("new \(name) certificates are used for new connections: \(description)") }
+        if let description = outcome.renewed {
+            log.notice("new \(name) certificates are used for new connections: \(description)")
+        }
         if let reason = outcome.failure { log.error("new \(name) certificates cannot be used, the old ones are kept: \(reason)") }
     }
 

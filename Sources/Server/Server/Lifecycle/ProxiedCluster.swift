@@ -51,7 +51,8 @@ final class ProxiedCluster: Sendable {
         }
         if peers != old {
             log.info(
-                "proxy: updated peer urls in cluster file from [\(old.joined(separator: " "))] to [\(peers.joined(separator: " "))]")
+                "proxy: updated peer urls in cluster file from [\(old.joined(separator: " "))] to [\(peers.joined(separator: " "))]"
+            )
         }
     }
 }

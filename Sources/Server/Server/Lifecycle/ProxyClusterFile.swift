@@ -10,6 +10,7 @@ struct ProxyClusterFile: Sendable {
     private static let maxBytes = 1 << 20
 
     private struct Content: Codable {
+        // swift-format-ignore: AlwaysUseLowerCamelCase
         let PeerURLs: [String]
     }
 
@@ -28,7 +29,8 @@ struct ProxyClusterFile: Sendable {
             do {
                 return try JSONDecoder().decode(Content.self, from: Data(text.utf8)).PeerURLs
             } catch {
-                throw .fatal("cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags")
+                throw .fatal(
+                    "cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags")
             }
         case .failed(let reason):
             guard FileOperations.exists(path) else { return nil }

@@ -9,7 +9,9 @@ final class ReadyGate: HTTPResponder {
     private var inner: (any HTTPResponder)?
     private let queue: StartupQueue
 
-    init(loop: any EventLoop, timeoutMilliseconds: Int) { queue = StartupQueue(loop: loop, timeoutMilliseconds: timeoutMilliseconds) }
+    init(loop: any EventLoop, timeoutMilliseconds: Int) {
+        queue = StartupQueue(loop: loop, timeoutMilliseconds: timeoutMilliseconds)
+    }
 
     func open(_ responder: any HTTPResponder) {
         inner = responder

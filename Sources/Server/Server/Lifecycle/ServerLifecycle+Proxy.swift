@@ -16,10 +16,13 @@ extension ServerLifecycle {
         log.notice("proxy: this proxy supports v2 API only!")
         let file = ProxyClusterFile(configuration.dataDirectory)
         if let peers = try file.read() {
-            for (flag, source) in [(configuration.discovery.url, "discovery token"), (configuration.discovery.domain, "DNS SRV discovery")]
+            for (flag, source) in [
+                (configuration.discovery.url, "discovery token"), (configuration.discovery.domain, "DNS SRV discovery"),
+            ]
             where !flag.isEmpty {
                 log.warning(
-                    "\(source) ignored since the proxy has already been initialized. Valid cluster file found at \(Quoted.go(file.path))")
+                    "\(source) ignored since the proxy has already been initialized. Valid cluster file found at \(Quoted.go(file.path))"
+                )
             }
             log.info("proxy: using peer urls [\(peers.joined(separator: " "))] from cluster file \(Quoted.go(file.path))")
             return peers
@@ -69,7 +72,8 @@ extension ServerLifecycle {
         if let file = presentedTLS.certificateFile {
             // As in etcd, members only ever see the proxy's certificate, never the client's.
             Logger(label: "etcdmain").notice(
-                "proxy: presenting \(file) to members that require a client certificate; clients that send no password get the permissions of its common name")
+                "proxy: presenting \(file) to members that require a client certificate; clients that send no password get the permissions of its common name"
+            )
         }
         for url in configuration.listenClientURLs {
             Logger(label: "etcdmain").info("v2 proxy started listening on client requests on \(Quoted.go(url.text))")

@@ -1,7 +1,8 @@
 import ClientAPI
+import Codec
 import Discovery
-import Glibc
 import GRPCTransport
+import Glibc
 import HTTPTransport
 import Logging
 import NIOCore
@@ -13,7 +14,6 @@ import ReplicaRuntime
 import Storage
 import Synchronization
 import TLS
-import Codec
 
 /// Starts the server's components in order and stops them in reverse order.
 ///
@@ -76,11 +76,13 @@ final class ServerLifecycle: @unchecked Sendable {
             }
             for stray in try directory.openForServing() {
                 Logger(label: "etcdserver").warning(
-                    "found invalid file/dir \(stray) under data dir \(configuration.dataDirectory) (Ignore this if you are upgrading etcd)")
+                    "found invalid file/dir \(stray) under data dir \(configuration.dataDirectory) (Ignore this if you are upgrading etcd)"
+                )
             }
             try openReplica(handlers)
         } catch let failure as StartupError {
-            ServerLifecycle.die(message(of: failure), further: discovered?.wasRegistered == true ? configuration.alreadyRegisteredEvents : [])
+            ServerLifecycle.die(
+                message(of: failure), further: discovered?.wasRegistered == true ? configuration.alreadyRegisteredEvents : [])
         } catch let failure as DiscoveryError {
             ServerLifecycle.die(configuration.logEvents(of: failure))
         } catch is CancellationError {
@@ -115,11 +117,15 @@ final class ServerLifecycle: @unchecked Sendable {
         let (api, timeout) = (api, configuration.requestTimeoutMilliseconds)
         let handlers = try loop.submit { [loop] in
             let clients = ClientRouter(configuration: api, loop: loop)
-            return NIOLoopBound(PortHandlers(clients: clients, peers: ReadyGate(loop: loop, timeoutMilliseconds: timeout)), eventLoop: loop)
+            return NIOLoopBound(
+                PortHandlers(clients: clients, peers: ReadyGate(loop: loop, timeoutMilliseconds: timeout)), eventLoop: loop)
         }.wait()
         let limit = HostEnvironment.live.fileDescriptorLimit()
         let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
-        try bind(configuration.isProxy ? [] : configuration.listenPeerURLs, certificates.peers, maxConnections: descriptors.peers, "listening for peers on") { listener in
+        try bind(
+            configuration.isProxy ? [] : configuration.listenPeerURLs, certificates.peers, maxConnections: descriptors.peers,
+            "listening for peers on"
+        ) { listener in
             self.peerListener = listener
             listener.secondaryProtocol = PeerLinks.unavailable
         } responder: {
@@ -129,13 +135,18 @@ final class ServerLifecycle: @unchecked Sendable {
         var calls = GRPCLimits()
         if configuration.maxConcurrentStreams > 0 { calls.maxCalls = min(calls.maxCalls, configuration.maxConcurrentStreams) }
         calls.maxMessageBytes = api.v3.maxMessageBytes
-        (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds)
+        (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (
+            configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds
+        )
         let maxClientConnections = min(configuration.limits.maxConnections, descriptors.clients)
         self.maxClientConnections = maxClientConnections
         if maxClientConnections < configuration.limits.maxConnections {
-            embed.notice("client connections are limited to \(maxClientConnections) by the file descriptor limit; the rest is reserved for peers and files")
+            embed.notice(
+                "client connections are limited to \(maxClientConnections) by the file descriptor limit; the rest is reserved for peers and files"
+            )
         }
-        try bind(configuration.listenClientURLs, certificates.clients, maxConnections: maxClientConnections) { [calls, loop] listener in
+        try bind(configuration.listenClientURLs, certificates.clients, maxConnections: maxClientConnections) {
+            [calls, loop] listener in
             handlers.value.clients.listener = listener
             let server = GRPCServer(
                 responder: handlers.value.clients.grpc, limits: calls, loop: loop, isServing: false,
@@ -163,7 +174,8 @@ final class ServerLifecycle: @unchecked Sendable {
     /// - Parameters:
     ///   - configure: Called before the listener accepts connections. Runs on the event loop, as does `responder`.
     private func bind(
-        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, _ logPrefix: String? = nil, configure: @escaping @Sendable (Listener) -> Void,
+        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, _ logPrefix: String? = nil,
+        configure: @escaping @Sendable (Listener) -> Void,
         responder: @escaping @Sendable () -> any HTTPResponder
     ) throws {
         guard !urls.isEmpty else { return }
@@ -198,7 +210,8 @@ final class ServerLifecycle: @unchecked Sendable {
     private func groupByAddress(_ urls: [EndpointURL]) -> [(EndpointURL, [EndpointURL])] {
         var addresses: [(EndpointURL, [EndpointURL])] = []
         for url in urls {
-            if url.port != 0 || url.scheme.isSocketFile, let index = addresses.firstIndex(where: { $0.0.address == url.address }) {
+            if url.port != 0 || url.scheme.isSocketFile, let index = addresses.firstIndex(where: { $0.0.address == url.address })
+            {
                 addresses[index].1.append(url)
             } else {
                 addresses.append((url, [url]))
@@ -213,7 +226,9 @@ final class ServerLifecycle: @unchecked Sendable {
         var settings = ReplicaConfiguration(
             name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: .none)
-        let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore.hasIdentity(directory.log) }
+        let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
+            try LogStore.hasIdentity(directory.log)
+        }
         if !isMember {
             let bootstrap = try resolveBootstrapCluster(handlers)
             settings.member = MemberID(bootstrap.localID)
@@ -267,7 +282,8 @@ final class ServerLifecycle: @unchecked Sendable {
             try loop.submit { handlers.value.peers.open(BootstrapHandler()) }.wait()
             let join = PeersJoin(
                 name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
-                peers: configuration.joinPeers.map(\.text), client: client) { log.info("\($0)") }
+                peers: configuration.joinPeers.map(\.text), client: client
+            ) { log.info("\($0)") }
             return try join.join()
         }
         guard configuration.initialClusterState == .new else {
@@ -276,7 +292,9 @@ final class ServerLifecycle: @unchecked Sendable {
             return try configuration.joinExistingCluster(discovered?.cluster, using: client) { log.warning("\($0)") }
         }
         try discover()
-        let bootstrap = try discovered.map { found throws(StartupError) in try configuration.bootstrapCluster(found.cluster) } ?? configuration.bootstrapCluster()
+        let bootstrap =
+            try discovered.map { found throws(StartupError) in try configuration.bootstrapCluster(found.cluster) }
+            ?? configuration.bootstrapCluster()
         guard bootstrap.members.count > 1 else { return bootstrap }
         try loop.submit { handlers.value.peers.open(PeerHandler(bootstrap, configuration: self.api)) }.wait()
         try BootstrapQuorum(bootstrap: bootstrap, client: client) { log.info("\($0)") }.waitForQuorum()

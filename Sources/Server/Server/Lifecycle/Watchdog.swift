@@ -15,6 +15,8 @@ enum Watchdog {
     static func start(_ environment: [String: String], on loop: any EventLoop) {
         guard let interval = microseconds(environment), let socket = environment["NOTIFY_SOCKET"] else { return }
         let delay = TimeAmount.microseconds(max(interval / 2, 1000))
-        loop.scheduleRepeatedTask(initialDelay: .zero, delay: delay) { _ in SystemNotification.send("WATCHDOG=1", socketPath: socket) }
+        loop.scheduleRepeatedTask(initialDelay: .zero, delay: delay) { _ in
+            SystemNotification.send("WATCHDOG=1", socketPath: socket)
+        }
     }
 }

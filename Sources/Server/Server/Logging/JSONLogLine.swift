@@ -10,7 +10,8 @@ package enum JSONLogLine {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)
         return bytes(
-            level: level, label: label, text: text, metadata: metadata, seconds: Int64(time.tv_sec), microseconds: Int64(time.tv_nsec) / 1000)
+            level: level, label: label, text: text, metadata: metadata, seconds: Int64(time.tv_sec),
+            microseconds: Int64(time.tv_nsec) / 1000)
     }
 
     /// Formats one line, including its newline. Long messages are truncated as in the classic format.
@@ -56,7 +57,8 @@ package enum JSONLogLine {
             let text = String(value)
             return String(repeating: "0", count: max(0, width - text.utf8.count)) + text
         }
-        let day = "\(digits(Int64(fields.tm_year) + 1900, 4))-\(digits(Int64(fields.tm_mon) + 1, 2))-\(digits(Int64(fields.tm_mday), 2))"
+        let day =
+            "\(digits(Int64(fields.tm_year) + 1900, 4))-\(digits(Int64(fields.tm_mon) + 1, 2))-\(digits(Int64(fields.tm_mday), 2))"
         return "\(day)T\(digits(Int64(fields.tm_hour), 2)):\(digits(Int64(fields.tm_min), 2)):\(digits(Int64(fields.tm_sec), 2))"
             + ".\(digits(microseconds, 6))Z"
     }
@@ -65,7 +67,9 @@ package enum JSONLogLine {
     private static func append(_ text: String, to line: inout [UInt8]) {
         line.append(UInt8(ascii: "\""))
         // Decoding repairs a UTF-8 sequence that the truncation splits.
-        let kept = text.utf8.count <= ClassicLogLine.maxTextBytes ? text : String(decoding: text.utf8.prefix(ClassicLogLine.maxTextBytes), as: UTF8.self)
+        let kept =
+            text.utf8.count <= ClassicLogLine.maxTextBytes
+            ? text : String(decoding: text.utf8.prefix(ClassicLogLine.maxTextBytes), as: UTF8.self)
         for byte in kept.utf8 {
             switch byte {
             case UInt8(ascii: "\""), UInt8(ascii: "\\"): line.append(contentsOf: [UInt8(ascii: "\\"), byte])

@@ -59,7 +59,9 @@ package enum ProcessLog {
             defer { close(opened) }
             // The writer thread may be in the middle of a line. It keeps its descriptor number, which refers to the new file from
             // the next write on.
-            guard dup2(opened, file.descriptor) >= 0, fcntl(file.descriptor, F_SETFD, FD_CLOEXEC) >= 0 else { return failure(file.path) }
+            guard dup2(opened, file.descriptor) >= 0, fcntl(file.descriptor, F_SETFD, FD_CLOEXEC) >= 0 else {
+                return failure(file.path)
+            }
             return nil
         }
     }

@@ -44,7 +44,8 @@ final class ReplicaLog: Sendable {
             server.notice("auth: while v3 authentication is off, the v3 keys are closed unless --open-v3-keys is set")
             if guestHasFullAccess {
                 server.warning(
-                    "unauthenticated requests can still read and write all keys, because the guest role has /*; revoke that once all clients authenticate")
+                    "unauthenticated requests can still read and write all keys, because the guest role has /*; revoke that once all clients authenticate"
+                )
             }
         case .v2AuthDisabled: server.notice("auth: disabled auth")
         case .v3AuthEnabled:
@@ -87,9 +88,11 @@ final class ReplicaLog: Sendable {
         case .snapshotInstalling(let index): raft.info("applying snapshot at index \(index)...")
         case .snapshotInstalled(let index): raft.info("raft applied incoming snapshot at index \(index)")
         case .checkpointBlocked(let file, let bytes, let holders):
-            let holder = holders.isEmpty ? "a backup, a snapshot or a process in another container" : holders.joined(separator: ", ")
+            let holder =
+                holders.isEmpty ? "a backup, a snapshot or a process in another container" : holders.joined(separator: ", ")
             let advice = "the WAL grows until that ends, and may fill the disk. End the reader if it is idle"
-            storage.warning("\(file)-wal has grown to \(bytes >> 20) MiB because \(holder) keeps a read transaction open; \(advice)")
+            storage.warning(
+                "\(file)-wal has grown to \(bytes >> 20) MiB because \(holder) keeps a read transaction open; \(advice)")
         case .diskFull: storage.error("no space left on the device: writes are refused until space is freed")
         case .fileLocked(let file, let holders):
             let holder = holders.isEmpty ? "another program" : holders.joined(separator: ", ")

@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 extension BackupFile {
     /// The identity and membership of a restored directory.
@@ -28,7 +28,9 @@ extension BackupFile {
         try FileOperations.requireFile(file, followLinks: true)
         try FileOperations.copy(file, to: directory.stateDatabase)
         // Verify the copy, because the original could be modified concurrently.
-        let manifest = try reportingErrors(file, inPlaceOf: directory.stateDatabase) { () throws(StorageError) in try verify(directory.stateDatabase) }
+        let manifest = try reportingErrors(file, inPlaceOf: directory.stateDatabase) { () throws(StorageError) in
+            try verify(directory.stateDatabase)
+        }
         Failpoint.hit("restore.copied")
         let (keysIndex, isTooHigh) = manifest.keysIndex.addingReportingOverflow(options.indexesSkipped)
         // The index is stored in 63 bits and needs headroom to grow.

@@ -1,8 +1,8 @@
-import V2Store
-import Raft
-import MVCC
-import SQLite
 import Codec
+import MVCC
+import Raft
+import SQLite
+import V2Store
 
 /// The metadata in a backup's `backup` table.
 package struct BackupManifest: Equatable, Sendable {
@@ -57,20 +57,30 @@ package enum BackupFile {
     }
 
     /// Makes a backup from the state database alone, for when the log is unreadable. It may lack the latest changes.
-    package static func make(ofStateIn directory: DataDirectory, to path: String, progress: ProgressReport?) throws(StorageError) -> BackupManifest {
-        guard !FileOperations.exists(directory.stateDatabase + ".incoming"), !FileReplacement.isPending(directory.stateDatabase) else {
-            throw .rejected("\(directory.stateDatabase) was being replaced when the server crashed and is out of date; start the server once to finish the replacement")
+    package static func make(ofStateIn directory: DataDirectory, to path: String, progress: ProgressReport?) throws(StorageError)
+        -> BackupManifest
+    {
+        guard !FileOperations.exists(directory.stateDatabase + ".incoming"), !FileReplacement.isPending(directory.stateDatabase)
+        else {
+            throw .rejected(
+                "\(directory.stateDatabase) was being replaced when the server crashed and is out of date; start the server once to finish the replacement"
+            )
         }
         // The identity never changes, so it can be read without the WAL.
-        let identity = try? LogContents(mapErrors { () throws(SQLiteError) in try Connection(directory.log, as: .immutable) }).identity
-        return try write(to: path, identity: identity ?? Identity(member: .none, cluster: .none, origin: "unknown")) { (partial: String) throws(StorageError) in
+        let identity = try? LogContents(mapErrors { () throws(SQLiteError) in try Connection(directory.log, as: .immutable) })
+            .identity
+        return try write(to: path, identity: identity ?? Identity(member: .none, cluster: .none, origin: "unknown")) {
+            (partial: String) throws(StorageError) in
             try StateCopy.make(of: directory, to: partial)
-            _ = try StateCopy.catchUp(partial, with: nil, upTo: 0, historyEvents: StateReader.defaultHistoryEvents, progress: progress)
+            _ = try StateCopy.catchUp(
+                partial, with: nil, upTo: 0, historyEvents: StateReader.defaultHistoryEvents, progress: progress)
         }
     }
 
     /// Makes a backup from data imported from another store.
-    package static func make(to path: String, identity: Identity, _ fill: (StateImport) throws(StorageError) -> Void) throws(StorageError) -> BackupManifest {
+    package static func make(to path: String, identity: Identity, _ fill: (StateImport) throws(StorageError) -> Void)
+        throws(StorageError) -> BackupManifest
+    {
         try write(to: path, identity: identity) { (partial: String) throws(StorageError) in try fill(StateImport(partial)) }
     }
 
@@ -108,7 +118,11 @@ package enum BackupFile {
         }
         if isDurable { try FileOperations.synchronize(partial) }
         Failpoint.hit("backup.before-rename")
-        if isReplacing { try FileOperations.rename(partial, to: path) } else { try FileOperations.renameWithoutReplacing(partial, to: path) }
+        if isReplacing {
+            try FileOperations.rename(partial, to: path)
+        } else {
+            try FileOperations.renameWithoutReplacing(partial, to: path)
+        }
         return manifest
     }
 
@@ -139,7 +153,9 @@ package enum BackupFile {
     }
 
     /// Reads the manifest and verifies the file against it: SQLite's structure, the schema and the state hash.
-    package static func verify(_ path: String, _ cancellation: CancellationToken = CancellationToken()) throws(StorageError) -> BackupManifest {
+    package static func verify(_ path: String, _ cancellation: CancellationToken = CancellationToken()) throws(StorageError)
+        -> BackupManifest
+    {
         try inspect(at: path, cancellation).manifest
     }
 
@@ -184,7 +200,9 @@ package enum BackupFile {
         defer { row.reset() }
         guard try mapErrors({ () throws(SQLiteError) in try row.step() }), let member = MemberID(hex: row.text(0)),
             let cluster = MemberID(hex: row.text(1)), row.integer(2) >= 0, row.integer(3) >= 0, row.integer(4) >= 0
-        else { throw .corrupted(file: connection.path, location: "table backup", reason: "it is empty, or a value is out of range") }
+        else {
+            throw .corrupted(file: connection.path, location: "table backup", reason: "it is empty, or a value is out of range")
+        }
         return BackupManifest(
             member: member, cluster: cluster,
             applied: LogPosition(index: Index(UInt64(row.integer(2))), term: Term(UInt64(row.integer(3)))),

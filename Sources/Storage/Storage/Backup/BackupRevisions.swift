@@ -12,7 +12,9 @@ package struct BackupRevisions {
     /// - Throws: `rejected` if the backup predates the MVCC store.
     package init(backup path: String) throws(StorageError) {
         let reader = try StateReader(path: path, as: .immutable)
-        guard let rows = reader.mvcc else { throw .rejected("\(path) has no v3 keys: it was made by a version without the v3 API") }
+        guard let rows = reader.mvcc else {
+            throw .rejected("\(path) has no v3 keys: it was made by a version without the v3 API")
+        }
         self.rows = rows
         let revisions = try reader.state().revisions
         (latestRevision, compacted) = (revisions.current, revisions.compacted)
@@ -20,7 +22,8 @@ package struct BackupRevisions {
     }
 
     /// Visits every uncompacted change in order. For a deletion, only `key` and `modified` are meaningful.
-    package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void) throws(StorageError) {
+    package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void) throws(StorageError)
+    {
         var failure: StorageError?
         try mapErrors { () throws(SQLiteError) in
             try rows.changes(from: 0) { row, state in

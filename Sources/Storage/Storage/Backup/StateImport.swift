@@ -1,6 +1,6 @@
-import V2Store
-import Raft
 import MVCC
+import Raft
+import V2Store
 
 /// Builds a new state database from another store's keys, preserving their indexes and revisions.
 package final class StateImport {
@@ -45,7 +45,9 @@ package final class StateImport {
     package func grant(lease id: Int64, seconds: Int64) { keys.table.grant(lease: id, seconds: seconds) }
 
     /// Sets the current revision. Earlier revisions cannot be read in the imported store.
-    package func advance(toRevision revision: Int64) { keys = MVCCStore(table: keys.table, current: max(revision, 1), compacted: keys.compacted) }
+    package func advance(toRevision revision: Int64) {
+        keys = MVCCStore(table: keys.table, current: max(revision, 1), compacted: keys.compacted)
+    }
 
     // MARK: Entries that the source had not applied yet
 
@@ -72,7 +74,9 @@ package final class StateImport {
 
     private func flushIfFull() throws(StorageError) {
         let (nodes, changes) = (tree.table.active, keys.table.active)
-        guard nodes.count + changes.changes.count >= Self.maxBufferedChanges || nodes.bytes + changes.bytes >= Self.maxBufferedBytes else { return }
+        guard
+            nodes.count + changes.changes.count >= Self.maxBufferedChanges || nodes.bytes + changes.bytes >= Self.maxBufferedBytes
+        else { return }
         try flush(at: LogPosition(index: Index(flushCount + 1), term: 1))
     }
 

@@ -5,7 +5,9 @@ import Glibc
 package enum BallastFile {
     private static let bytes: off_t = 1 << 20
 
-    package static func exists(in directory: DataDirectory) -> Bool { FileSystem.simulated != nil || FileOperations.exists(directory.ballastFile) }
+    package static func exists(in directory: DataDirectory) -> Bool {
+        FileSystem.simulated != nil || FileOperations.exists(directory.ballastFile)
+    }
 
     /// Allocates the file if there is space.
     package static func create(in directory: DataDirectory) {
@@ -18,10 +20,14 @@ package enum BallastFile {
     }
 
     /// Deletes the file to free its space. Returns false if there was none.
-    package static func release(in directory: DataDirectory) -> Bool { FileSystem.simulated == nil && unlink(directory.ballastFile) == 0 }
+    package static func release(in directory: DataDirectory) -> Bool {
+        FileSystem.simulated == nil && unlink(directory.ballastFile) == 0
+    }
 
     /// Runs `body`, which opens files. If the disk is full, releases the ballast and runs it once more.
-    package static func retryingIfDiskFull<Value>(in directory: DataDirectory, _ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
+    package static func retryingIfDiskFull<Value>(in directory: DataDirectory, _ body: () throws(StorageError) -> Value)
+        throws(StorageError) -> Value
+    {
         do { return try body() } catch .diskFull where release(in: directory) { return try body() } catch { throw error }
     }
 }

@@ -27,7 +27,9 @@ struct CheckpointBacklog {
 
     /// The size of a blocked WAL, or 0. Requires two attempts, because a single large transaction can make the WAL long before
     /// the first.
-    func blockedBytes(_ frames: Int, frameBytes: Int) -> Int { attempts >= 2 && frames >= lastFrames && frames != completeAt ? frames * frameBytes : 0 }
+    func blockedBytes(_ frames: Int, frameBytes: Int) -> Int {
+        attempts >= 2 && frames >= lastFrames && frames != completeAt ? frames * frameBytes : 0
+    }
 }
 
 extension Connection {

@@ -65,7 +65,9 @@ package enum FileOperations {
 
     /// False if checkpointing the WAL might use up the remaining space, which is needed more urgently to create the `-shm` file
     /// of a database being opened.
-    static func hasSpaceToCheckpoint(at path: String) -> Bool { freeBytes(path).map { $0 > (size(path + "-wal") ?? 0) + 1 << 20 } ?? true }
+    static func hasSpaceToCheckpoint(at path: String) -> Bool {
+        freeBytes(path).map { $0 > (size(path + "-wal") ?? 0) + 1 << 20 } ?? true
+    }
 
     /// Gives a replacement file the owner and mode of the original, so that read access carries over. If that is not permitted,
     /// the new file stays private to the server.
@@ -92,7 +94,10 @@ package enum FileOperations {
     }
 
     package static func remove(_ path: String) throws(StorageError) {
-        if let files = FileSystem.simulated { return _ = files.remove(path) }
+        if let files = FileSystem.simulated {
+            _ = files.remove(path)
+            return
+        }
         guard unlink(path) == 0 || errno == ENOENT else {
             throw .failed("cannot remove \(path): \(errorText(errno))")
         }

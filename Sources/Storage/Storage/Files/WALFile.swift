@@ -97,7 +97,9 @@ package enum WALFile {
     /// This is for the state database, whose commits are not synced. Frames lost in a power failure were never checkpointed, and
     /// neither were those of an uncommitted transaction left by a killed process.
     package static func hasCheckpointedDroppedFrames(_ database: String) -> Bool {
-        guard let file = OpenFile(database, readAheadBytes: 0), let wal = OpenFile(database + "-wal"), case .success(let header?) = Header.parse(wal.read(0, headerBytes)) else {
+        guard let file = OpenFile(database, readAheadBytes: 0), let wal = OpenFile(database + "-wal"),
+            case .success(let header?) = Header.parse(wal.read(0, headerBytes))
+        else {
             return false
         }
         func frame(_ number: Int) -> Frame? {
@@ -114,7 +116,9 @@ package enum WALFile {
             guard let next = frame(number), next.page > 0 else { continue }
             // In the WAL of a file that is not sealed yet, pages have no checksums.
             let length = header.pageBytes - pageChecksumBytes
-            if let copy = file.read((Int(next.page) - 1) * header.pageBytes, length), isNearlyEqual(copy, next.bytes[frameHeaderBytes...].prefix(length)) {
+            if let copy = file.read((Int(next.page) - 1) * header.pageBytes, length),
+                isNearlyEqual(copy, next.bytes[frameHeaderBytes...].prefix(length))
+            {
                 return true
             }
         }
@@ -156,7 +160,9 @@ package enum WALFile {
 
         /// Nil if the range extends past the end of the file.
         func read(_ offset: Int, _ count: Int) -> [UInt8]? {
-            if let files = FileSystem.simulated { return files.read(path, offset, count).flatMap { $0.count == count ? $0 : nil } }
+            if let files = FileSystem.simulated {
+                return files.read(path, offset, count).flatMap { $0.count == count ? $0 : nil }
+            }
             if offset < start || offset + count > start + block.count {
                 (block, start) = (WALFile.read(descriptor, offset, max(count, readAheadBytes)), offset)
             }
@@ -182,10 +188,15 @@ package enum WALFile {
         // 1. Find the frames that SQLite will accept.
         let (end, committed, broken) = scanValidPrefix(header, frame)
         var number = end
-        guard let broken else { return number > committed ? .torn(frames: committed, droppedFrames: number - committed) : .intact(frames: committed) }
+        guard let broken else {
+            return number > committed ? .torn(frames: committed, droppedFrames: number - committed) : .intact(frames: committed)
+        }
 
         // 2. Classify the first invalid frame: a leftover of an earlier generation, a torn write, or a bit flip.
-        if !afterPowerLoss, let reason = corruptionReason(broken.frame, broken.link, isIndexed: index.map { indexedFrames(in: $0, header) > number } ?? false) {
+        if !afterPowerLoss,
+            let reason = corruptionReason(
+                broken.frame, broken.link, isIndexed: index.map { indexedFrames(in: $0, header) > number } ?? false)
+        {
             return .corrupted(location: "frame \(number + 1)", reason: reason)
         }
 
@@ -217,7 +228,9 @@ package enum WALFile {
     /// Follows the checksum chain from the header.
     ///
     /// - Returns: The number of valid frames, how many of them are committed, and the first invalid frame.
-    private static func scanValidPrefix(_ header: Header, _ frame: (Int) -> Frame?) -> (number: Int, committed: Int, broken: (frame: Frame, link: Link)?) {
+    private static func scanValidPrefix(_ header: Header, _ frame: (Int) -> Frame?) -> (
+        number: Int, committed: Int, broken: (frame: Frame, link: Link)?
+    ) {
         var last = Link(header)
         var number = 0
         var committed = 0
@@ -241,7 +254,8 @@ package enum WALFile {
         // split the write there and leave data of an earlier generation.
         let start = headerBytes + frame.number * frame.bytes.count
         let uncertainWords = isIndexed ? 0 : max(0, start + frame.bytes.count - (start / cachePageBytes + 1) * cachePageBytes) / 4
-        guard link.computed.differsByOneWord(from: link.stored, words: 2 + frame.pageBytes / 4, excludingLast: uncertainWords) else { return nil }
+        guard link.computed.differsByOneWord(from: link.stored, words: 2 + frame.pageBytes / 4, excludingLast: uncertainWords)
+        else { return nil }
         return "its checksum is off by a single word, which indicates corruption rather than a torn write"
     }
 
@@ -253,7 +267,9 @@ package enum WALFile {
         defer { close(descriptor) }
         let bytes = read(descriptor, 0, 96)
         // The header has two copies, to detect an unfinished update.
-        guard bytes.count == 96, bytes[..<48] == bytes[48...], header.salts == (word(bytes, 32), word(bytes, 36)) else { return 0 }
+        guard bytes.count == 96, bytes[..<48] == bytes[48...], header.salts == (word(bytes, 32), word(bytes, 36)) else {
+            return 0
+        }
         // In native byte order, unlike the salts.
         return Int(bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 16, as: UInt32.self) })
     }
@@ -278,7 +294,9 @@ package enum WALFile {
             }
             var sum = Checksum()
             sum.add(bytes[0..<24], isBigEndian: isBigEndian)
-            guard sum == Checksum(word(bytes, 24), word(bytes, 28)) else { return .failure(HeaderError(reason: "its checksum is wrong")) }
+            guard sum == Checksum(word(bytes, 24), word(bytes, 28)) else {
+                return .failure(HeaderError(reason: "its checksum is wrong"))
+            }
             return .success(
                 Header(
                     pageBytes: pageBytes, isBigEndian: isBigEndian, salts: (word(bytes, 16), word(bytes, 20)), sum: sum))
@@ -346,7 +364,8 @@ package enum WALFile {
     private static func wasWrittenSinceBoot(_ descriptor: Int32) -> Bool {
         var status = stat()
         var (now, sinceBoot) = (timespec(), timespec())
-        guard fstat(descriptor, &status) == 0, clock_gettime(CLOCK_REALTIME, &now) == 0, clock_gettime(CLOCK_BOOTTIME, &sinceBoot) == 0
+        guard fstat(descriptor, &status) == 0, clock_gettime(CLOCK_REALTIME, &now) == 0,
+            clock_gettime(CLOCK_BOOTTIME, &sinceBoot) == 0
         else { return false }
         return status.st_mtim.tv_sec <= now.tv_sec && status.st_mtim.tv_sec > now.tv_sec - sinceBoot.tv_sec
     }
@@ -414,7 +433,8 @@ package enum WALFile {
         [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             filled = 0
             while filled < count {
-                let bytesRead = pread(descriptor, buffer.baseAddress?.advanced(by: filled), count - filled, off_t(offset + filled))
+                let bytesRead = pread(
+                    descriptor, buffer.baseAddress?.advanced(by: filled), count - filled, off_t(offset + filled))
                 if bytesRead < 0, errno == EINTR { continue }
                 guard bytesRead > 0 else { break }
                 filled += bytesRead

@@ -39,7 +39,8 @@ package enum WALReaders {
         guard let list = FileOperations.readSystemFile("/proc/locks") else { return nil }
         return list.split(separator: "\n").compactMap { line in
             let fields = line.split(separator: " ")
-            guard fields.count >= 8, fields[1] == "POSIX", let pid = Int(fields[4]), let number = fields[5].split(separator: ":").last,
+            guard fields.count >= 8, fields[1] == "POSIX", let pid = Int(fields[4]),
+                let number = fields[5].split(separator: ":").last,
                 let inode = UInt64(number), let first = Int(fields[6])
             else { return nil }
             return Lock(pid: pid, inode: inode, bytes: first...max(first, Int(fields[7]) ?? .max))

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 extension LogContents {
     /// The highest index that this member's files prove to be committed. The cluster may have committed more.
@@ -15,7 +15,9 @@ extension LogContents {
         let applied = stored?.state.applied.index ?? compactionPoint.position.index
         var known = max(hardState.commit, applied)
         // The configuration at the compaction point is recorded only in the state database.
-        guard var configuration = stored?.configuration ?? (compactionPoint == .origin ? Configuration(voters: []) : nil) else { return known }
+        guard var configuration = stored?.configuration ?? (compactionPoint == .origin ? Configuration(voters: []) : nil) else {
+            return known
+        }
         let last = try last()
         for entry in try membershipEntries(after: applied, upTo: last) {
             guard let change = entry.payload.configurationChange else { continue }

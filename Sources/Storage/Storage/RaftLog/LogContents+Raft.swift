@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 /// The queries that initialize the Raft core from a stored log.
 extension LogContents {
@@ -9,7 +9,9 @@ extension LogContents {
     /// Terms never decrease, so an exponential search followed by a binary search finds the end of each run: about forty primary
     /// key lookups per term, regardless of the number of entries.
     package func termRuns(upTo last: Index) throws(StorageError) -> [TermRun] {
-        let selectTerm = try mapErrors { () throws(SQLiteError) in try connection.prepare("SELECT term FROM log WHERE \"index\" = ?") }
+        let selectTerm = try mapErrors { () throws(SQLiteError) in
+            try connection.prepare("SELECT term FROM log WHERE \"index\" = ?")
+        }
         func term(at index: UInt64) throws(StorageError) -> Term {
             let found: Int64? = try mapErrors { () throws(SQLiteError) in
                 try selectTerm.bind(1, Int64(clamping: index))
@@ -23,7 +25,9 @@ extension LogContents {
         var first = compactionPoint.position.index.value + 1
         while first <= last.value {
             let current = try term(at: first)
-            guard current >= runs.last?.term ?? compactionPoint.position.term else { throw corruption(Index(first), "the term decreases") }
+            guard current >= runs.last?.term ?? compactionPoint.position.term else {
+                throw corruption(Index(first), "the term decreases")
+            }
             runs.append(TermRun(first: Index(first), term: current))
             // Invariant: `inside` is in the run; `outside` is after it or past the end of the log.
             var inside = first
@@ -59,7 +63,8 @@ extension LogContents {
     /// The membership entries in order, found through their partial index. The checksum chain is not verified.
     func membershipEntries(after first: Index, upTo last: Index) throws(StorageError) -> [LogEntry] {
         let rows = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE kind = 2 AND \"index\" > ? AND \"index\" <= ? ORDER BY \"index\"")
+            try connection.prepare(
+                "SELECT \(LogContents.columns) FROM log WHERE kind = 2 AND \"index\" > ? AND \"index\" <= ? ORDER BY \"index\"")
         }
         try mapErrors { () throws(SQLiteError) in
             try rows.bind(1, Int64(clamping: first.value))

@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 /// Reads a `log.db` through any connection: the server's writer or a tool's reader.
 package struct LogContents {
@@ -47,7 +47,8 @@ package struct LogContents {
         let last = try last()
         guard last > compactionPoint.position.index else { return compactionPoint }
         let distance = last.value - compactionPoint.position.index.value
-        let start = max(Index(last.value - min(distance, rows)), try start(ofLast: rows, bytes: LogContents.quickCheckBytes).previous)
+        let start = max(
+            Index(last.value - min(distance, rows)), try start(ofLast: rows, bytes: LogContents.quickCheckBytes).previous)
         var tail = try link(at: start)
         try visit(from: tail) { (entry: LogEntry, checksum: UInt32) throws(StorageError) in
             tail = ChainLink(position: entry.position, checksum: checksum)
@@ -60,7 +61,8 @@ package struct LogContents {
     private func start(ofLast count: UInt64, bytes: Int) throws(StorageError) -> Index {
         try mapErrors { () throws(SQLiteError) in
             let rows = try connection.prepare(
-                "SELECT \"index\", length(CAST(path AS BLOB)) + length(CAST(value AS BLOB)) FROM log ORDER BY \"index\" DESC LIMIT \(count)")
+                "SELECT \"index\", length(CAST(path AS BLOB)) + length(CAST(value AS BLOB)) FROM log ORDER BY \"index\" DESC LIMIT \(count)"
+            )
             defer { rows.reset() }
             var start: Int64 = 1
             var remainingBytes = Int64(bytes)
@@ -120,7 +122,9 @@ package struct LogContents {
             }
             let checksum = entry.checksum(after: link.checksum)
             guard checksum == stored else {
-                throw corruption(expected, "stored checksum \(stored) differs from computed \(checksum): the row or its predecessor was modified")
+                throw corruption(
+                    expected,
+                    "stored checksum \(stored) differs from computed \(checksum): the row or its predecessor was modified")
             }
             guard entry.term >= link.position.term else { throw corruption(expected, "the term decreases") }
             link = ChainLink(position: entry.position, checksum: checksum)

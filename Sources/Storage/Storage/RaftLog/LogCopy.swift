@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 /// Creates a separate `log.db` with the identity of an existing one.
 package enum LogCopy {

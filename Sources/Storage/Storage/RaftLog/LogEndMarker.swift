@@ -1,7 +1,7 @@
+import Codec
 import Glibc
 import Raft
 import SQLite
-import Codec
 
 /// A lower bound of the durable log, kept outside SQLite in `log.db.end`.
 ///

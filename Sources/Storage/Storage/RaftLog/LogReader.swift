@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 /// Reads `log.db` for replication, concurrently with the log thread that appends, compacts and truncates. Each call reads one
 /// snapshot, and returns nil for an entry that is already compacted or not yet written. Confined to one thread.
@@ -16,7 +16,8 @@ package final class LogReader {
         self.connection = connection
         (selectCompactionPoint, selectLink, selectEntries) = try mapErrors { () throws(SQLiteError) in
             (
-                try connection.prepare(RowChecksum.compactionPointSQL(isChecked: Migrator.version(of: connection) >= RowChecksum.schema)),
+                try connection.prepare(
+                    RowChecksum.compactionPointSQL(isChecked: Migrator.version(of: connection) >= RowChecksum.schema)),
                 try connection.prepare("SELECT \"index\", term, checksum FROM log WHERE \"index\" = ?"),
                 try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
             )
@@ -94,6 +95,7 @@ extension Statement {
     fileprivate func firstLink() throws(SQLiteError) -> ChainLink? {
         defer { reset() }
         guard try step(), integer(0) >= 0, integer(1) >= 0, let checksum = UInt32(exactly: integer(2)) else { return nil }
-        return ChainLink(position: LogPosition(index: Index(UInt64(integer(0))), term: Term(UInt64(integer(1)))), checksum: checksum)
+        return ChainLink(
+            position: LogPosition(index: Index(UInt64(integer(0))), term: Term(UInt64(integer(1)))), checksum: checksum)
     }
 }

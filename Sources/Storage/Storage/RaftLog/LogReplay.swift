@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Applies log entries offline, with the same state machine as the server.
 package enum LogReplay {

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 extension LogStore {
     /// Creates the log of an initial member. All initial members write the same entries, so their logs agree before they connect.

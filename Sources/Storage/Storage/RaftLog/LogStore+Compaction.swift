@@ -21,7 +21,8 @@ extension LogStore {
                 try deletePrefix.bind(1, Int64(bitPattern: step.value))
                 try deletePrefix.run()
                 try connection.execute(
-                    "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)")
+                    "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)"
+                )
                 Failpoint.hit("log.cut.before-commit")
             }
         } catch {

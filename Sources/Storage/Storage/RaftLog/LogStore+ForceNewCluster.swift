@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 /// `--force-new-cluster`: continues as a single-member cluster after the majority is permanently lost, as in etcd.
 ///
@@ -45,7 +45,8 @@ extension LogStore {
     private func membersAtEnd(from members: [Member], applied: Index) throws(StorageError) -> [Member] {
         var members = members
         let contents = try LogContents(connection)
-        try contents.visit(from: contents.link(at: max(applied, compactionPoint.position.index))) { (entry: LogEntry, _: UInt32) in
+        try contents.visit(from: contents.link(at: max(applied, compactionPoint.position.index))) {
+            (entry: LogEntry, _: UInt32) in
             if entry.payload.kind == EntryKind.membership.rawValue, !MembershipCodec.isVoid(entry.payload),
                 let change = MembershipCodec.decode(entry.payload), MembershipRules.rejection(of: change, in: members) == nil
             {

@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 /// One change in a log transaction, applied in this order: the hard state, the truncation, the entries.
 package struct LogChange: Sendable {
@@ -39,7 +39,8 @@ extension LogStore {
         try selectLink.bind(1, Int64(bitPattern: last.value))
         defer { selectLink.reset() }
         guard try selectLink.step(), selectLink.integer(0) >= 0, let checksum = UInt32(exactly: selectLink.integer(1)) else {
-            throw SQLiteError(extendedCode: 11, message: "the entry is missing", file: connection.path, sql: "table log, index \(last)")
+            throw SQLiteError(
+                extendedCode: 11, message: "the entry is missing", file: connection.path, sql: "table log, index \(last)")
         }
         return ChainLink(position: LogPosition(index: last, term: Term(UInt64(selectLink.integer(0)))), checksum: checksum)
     }

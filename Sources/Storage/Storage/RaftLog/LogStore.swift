@@ -1,7 +1,7 @@
+import Codec
 import Migrations
 import Raft
 import SQLite
-import Codec
 
 /// The member and cluster that a data directory belongs to. It never changes.
 package struct Identity: Equatable, Sendable {
@@ -90,7 +90,8 @@ package final class LogStore {
         func hasIdentityRow(_ profile: ConnectionProfile) throws(SQLiteError) -> Bool {
             let connection = try Connection(path, as: profile)
             defer { connection.close() }
-            guard try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'identity'") ?? 0 > 0 else {
+            guard try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'identity'") ?? 0 > 0
+            else {
                 return false
             }
             return try connection.integer("SELECT count(*) FROM identity") ?? 0 > 0
@@ -107,7 +108,8 @@ package final class LogStore {
         switch try WALFile.inspect(path + "-wal") {
         case .intact(let frames): return (frames, 0)
         case .torn(let frames, let dropped): return (frames, dropped)
-        case .corrupted(let location, let reason): throw .corrupted(file: path + "-wal", location: location, reason: "\(reason); \(StorageError.corruptLogRemedy)")
+        case .corrupted(let location, let reason):
+            throw .corrupted(file: path + "-wal", location: location, reason: "\(reason); \(StorageError.corruptLogRemedy)")
         }
     }
 
@@ -164,7 +166,9 @@ package final class LogStore {
     /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after it. The
     /// commit must change a page, or SQLite writes nothing.
     private static func restartWAL(_ connection: Connection) throws(SQLiteError) {
-        try connection.transaction { () throws(SQLiteError) in try connection.execute("CREATE TABLE growth(filler BLOB); DROP TABLE growth") }
+        try connection.transaction { () throws(SQLiteError) in
+            try connection.execute("CREATE TABLE growth(filler BLOB); DROP TABLE growth")
+        }
     }
 
     /// Opens the log and checks the schema, the identity, the hard state and the end of the checksum chain.
@@ -200,7 +204,8 @@ package final class LogStore {
         uncheckpointedBytes = walFrames.committed * frameBytes
         guard tail.position.index >= compactionPoint.position.index else {
             throw .corrupted(
-                file: path, location: "table log", reason: "the log ends at \(tail.position.index), before its compaction point \(compactionPoint.position.index)")
+                file: path, location: "table log",
+                reason: "the log ends at \(tail.position.index), before its compaction point \(compactionPoint.position.index)")
         }
         // Detect a truncated file: it lacks more pages than the WAL can hold.
         let pages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA page_count") ?? 0 }
@@ -387,7 +392,9 @@ package final class LogStore {
                 isCheckpointed = try checkpoint(.restart, timeoutMilliseconds: 50)
             }
             // SQLite applies `journal_size_limit` at the first commit after a restart of the WAL.
-            if isCheckpointed, isWALFileTooLong { try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) } }
+            if isCheckpointed, isWALFileTooLong {
+                try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
+            }
         } catch {
             guard error.writeStall != nil else { throw error }
         }

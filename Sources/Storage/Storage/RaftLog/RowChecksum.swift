@@ -1,6 +1,6 @@
+import Codec
 import Raft
 import SQLite
-import Codec
 
 /// Checksums for the two rows of `log.db` that the entry chain does not cover: the hard state and the compaction point.
 ///
@@ -34,11 +34,17 @@ enum RowChecksum {
             }
         }
         let count = try connection.integer("SELECT count(*) FROM hard_state") ?? 0
-        if count > 0, let state = try read("table hard_state", { () throws(StorageError) in try readHardState(connection, isChecked: false) }) {
+        if count > 0,
+            let state = try read(
+                "table hard_state", { () throws(StorageError) in try readHardState(connection, isChecked: false) })
+        {
             try connection.execute("UPDATE hard_state SET checksum = \(of(state))")
         }
-        if let link = try read("table snapshots", { () throws(StorageError) in try readCompactionPoint(connection, isChecked: false) }) {
-            try connection.execute("UPDATE snapshots SET row_checksum = \(of(link)) WHERE \"index\" = \(link.position.index.value)")
+        if let link = try read(
+            "table snapshots", { () throws(StorageError) in try readCompactionPoint(connection, isChecked: false) })
+        {
+            try connection.execute(
+                "UPDATE snapshots SET row_checksum = \(of(link)) WHERE \"index\" = \(link.position.index.value)")
         }
     }
 
@@ -54,12 +60,16 @@ enum RowChecksum {
         guard row.integer(0) >= 0 else { throw corruption(", term", "it is negative") }
         guard row.integer(2) >= 0 else { throw corruption(", commit", "it is negative") }
         let text = row.text(1)
-        guard let vote = text.isEmpty ? MemberID.none : MemberID(hex: text), text.isEmpty || (vote != .none && vote.description == text) else {
+        guard let vote = text.isEmpty ? MemberID.none : MemberID(hex: text),
+            text.isEmpty || (vote != .none && vote.description == text)
+        else {
             throw corruption(", vote", "\"\(text)\" is not a member id")
         }
         let state = HardState(term: Term(UInt64(row.integer(0))), vote: vote, commit: Index(UInt64(row.integer(2))))
         if isChecked, row.isNull(3) || row.integer(3) != Int64(of(state)) {
-            throw corruption(", checksum", "it does not match term \(state.term), vote \"\(text)\" and commit \(state.commit): the row was modified")
+            throw corruption(
+                ", checksum",
+                "it does not match term \(state.term), vote \"\(text)\" and commit \(state.commit): the row was modified")
         }
         return state
     }
@@ -86,7 +96,8 @@ enum RowChecksum {
         if isChecked, row.isNull(3) || row.integer(3) != Int64(of(link)) {
             throw .corrupted(
                 file: file, location: "table snapshots, index \(link.position.index)",
-                reason: "its checksum does not match term \(link.position.term) and chain checksum \(checksum): the row was modified")
+                reason:
+                    "its checksum does not match term \(link.position.term) and chain checksum \(checksum): the row was modified")
         }
         return link
     }

@@ -60,9 +60,11 @@ enum ManifestDatabase {
             state: try reader.state(), summary: try StateSummary(reader),
             schema: try mapErrors { () throws(SQLiteError) in try Migrator.version(of: connection) })
         let (state, summary) = (contents.state, contents.summary)
-        for claim in claims(contents) + [("state.state_hash", state.hash.hex, summary.hash.hex)] where claim.stored != claim.found {
+        for claim in claims(contents) + [("state.state_hash", state.hash.hex, summary.hash.hex)] where claim.stored != claim.found
+        {
             throw .corrupted(
-                file: connection.path, location: claim.place, reason: "the stored value is \(claim.stored), but the contents give \(claim.found)")
+                file: connection.path, location: claim.place,
+                reason: "the stored value is \(claim.stored), but the contents give \(claim.found)")
         }
         try summary.require(state, file: connection.path)
         if let problem = try reader.findMVCCProblem(state) {

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 /// The metadata in a snapshot's `snapshot` table, plus the configuration found in the file.
 package struct SnapshotManifest: Equatable, Sendable {
@@ -69,7 +69,9 @@ package enum SnapshotFile {
         let reader = try LogReader(log)
         defer { reader.close() }
         guard let link = try reader.link(at: applied.index) else {
-            throw .rejected("the log was compacted past entry \(applied.index) while the state database was being copied; the snapshot is discarded")
+            throw .rejected(
+                "the log was compacted past entry \(applied.index) while the state database was being copied; the snapshot is discarded"
+            )
         }
         guard link.position == applied else {
             throw .corrupted(
@@ -141,8 +143,11 @@ package enum SnapshotFile {
         // Half the integer range leaves enough headroom for indexes and terms.
         let validRange = Int64(0)...(.max / 2)
         guard try mapErrors({ () throws(SQLiteError) in try row.step() }), let cluster = MemberID(hex: row.text(0)),
-            validRange.contains(row.integer(1)), validRange.contains(row.integer(2)), let checksum = UInt32(exactly: row.integer(3))
-        else { throw .corrupted(file: connection.path, location: "table snapshot", reason: "it is empty, or a value is out of range") }
+            validRange.contains(row.integer(1)), validRange.contains(row.integer(2)),
+            let checksum = UInt32(exactly: row.integer(3))
+        else {
+            throw .corrupted(file: connection.path, location: "table snapshot", reason: "it is empty, or a value is out of range")
+        }
         let position = LogPosition(index: Index(UInt64(row.integer(1))), term: Term(UInt64(row.integer(2))))
         return SnapshotManifest(
             cluster: cluster, link: ChainLink(position: position, checksum: checksum), schema: Int(clamping: row.integer(4)),

@@ -52,7 +52,9 @@ package enum SnapshotInstall {
         guard plan.position == log.compactionPoint.position else {
             throw .corrupted(
                 file: directory.log, location: "table install",
-                reason: "a snapshot at entry \(plan.position.index) is being installed, but the log is compacted up to \(log.compactionPoint.position.index)")
+                reason:
+                    "a snapshot at entry \(plan.position.index) is being installed, but the log is compacted up to \(log.compactionPoint.position.index)"
+            )
         }
         try swap(in: directory)
         try require(plan, in: directory)
@@ -63,18 +65,23 @@ package enum SnapshotInstall {
     /// Throws unless the state database is the snapshot that `plan` describes.
     private static func require(_ plan: LogStore.Installation, in directory: DataDirectory) throws(StorageError) {
         guard FileOperations.kind(directory.stateDatabase) != nil else {
-            throw .corrupted(file: directory.stateDatabase, location: "the file", reason: "it is missing, and so is the snapshot that should replace it")
+            throw .corrupted(
+                file: directory.stateDatabase, location: "the file",
+                reason: "it is missing, and so is the snapshot that should replace it")
         }
         let reader = try StateReader(path: directory.stateDatabase, as: .reader)
         let state = try reader.state()
         reader.close()
         // If the swap was done earlier, the server may have applied more entries since.
         let isOlder = state.applied.index < plan.position.index
-        let isDifferent = state.applied.index == plan.position.index && (state.applied != plan.position || state.hash.hex != plan.stateHash)
+        let isDifferent =
+            state.applied.index == plan.position.index && (state.applied != plan.position || state.hash.hex != plan.stateHash)
         if isOlder || isDifferent {
             throw .corrupted(
                 file: directory.stateDatabase, location: "table state",
-                reason: "it is at entry \(state.applied.index) and does not match the snapshot at entry \(plan.position.index) that was being installed")
+                reason:
+                    "it is at entry \(state.applied.index) and does not match the snapshot at entry \(plan.position.index) that was being installed"
+            )
         }
     }
 }
@@ -103,7 +110,8 @@ extension LogStore {
         guard link.position.index > committed else {
             throw .corrupted(
                 file: connection.path, location: "table snapshots",
-                reason: "cannot install a snapshot at entry \(link.position.index): entries up to \(committed) are already committed")
+                reason:
+                    "cannot install a snapshot at entry \(link.position.index): entries up to \(committed) are already committed")
         }
         var state = hardState
         state.term = max(state.term, link.position.term)
@@ -149,16 +157,21 @@ extension LogStore {
 extension LogContents {
     func pendingInstallation() throws(StorageError) -> LogStore.Installation? {
         // A log opened by an offline tool may predate the table.
-        guard try mapErrors({ () throws(SQLiteError) in
-            try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'install'")
-        }) == 1 else { return nil }
-        let row = try mapErrors { () throws(SQLiteError) in try connection.prepare("SELECT \"index\", term, state_hash FROM install") }
+        guard
+            try mapErrors({ () throws(SQLiteError) in
+                try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'install'")
+            }) == 1
+        else { return nil }
+        let row = try mapErrors { () throws(SQLiteError) in
+            try connection.prepare("SELECT \"index\", term, state_hash FROM install")
+        }
         defer { row.reset() }
         guard try mapErrors({ () throws(SQLiteError) in try row.step() }) else { return nil }
         guard row.integer(0) >= 0, row.integer(1) >= 0 else {
             throw .corrupted(file: connection.path, location: "table install", reason: "a number is out of range")
         }
         return LogStore.Installation(
-            position: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))), stateHash: row.text(2))
+            position: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))),
+            stateHash: row.text(2))
     }
 }

@@ -1,11 +1,13 @@
-import V2Store
 import Raft
 import SQLite
+import V2Store
 
 /// Creates a standalone copy of the state database, even while a server runs on the directory.
 package enum StateCopy {
     /// Copies a consistent view of the state database from within the running server.
-    static func make(ofRunning database: String, to path: String, lock: StateFileLock, isSynced: Bool = true, cancellation: CancellationToken) throws(StorageError) {
+    static func make(
+        ofRunning database: String, to path: String, lock: StateFileLock, isSynced: Bool = true, cancellation: CancellationToken
+    ) throws(StorageError) {
         try lock.withLock { () throws(StorageError) in
             let source = try mapErrors { () throws(SQLiteError) in try Connection(database, as: .copier) }
             defer { source.close() }
@@ -28,7 +30,10 @@ package enum StateCopy {
             // The log and the state database's WAL grow while the copy is made and sent.
             return bytes + min(max(bytes / 4, minHeadroomBytes), 256 << 20)
         }
-        if free < needed { throw .diskFull("a copy of \(source.path) needs \(needed >> 20) MB in \(directory), but only \(free >> 20) MB are free") }
+        if free < needed {
+            throw .diskFull(
+                "a copy of \(source.path) needs \(needed >> 20) MB in \(directory), but only \(free >> 20) MB are free")
+        }
     }
 
     private static let minHeadroomBytes = 8 << 20
@@ -62,7 +67,8 @@ package enum StateCopy {
         let store = try StateWriter(path, historyEvents: historyEvents)
         let reader = try store.reader()
         if let log, store.state.applied.index < target {
-            try LogReplay.run(log, StateMachine(reader: reader, historyEvents: historyEvents), into: store, upTo: target, progress: progress)
+            try LogReplay.run(
+                log, StateMachine(reader: reader, historyEvents: historyEvents), into: store, upTo: target, progress: progress)
         }
         let summary = try StateSummary(reader) { progress?("verifying the state database", UInt64($0), nil) }
         try summary.require(store.state, file: path)
@@ -76,7 +82,8 @@ extension StateSummary {
     /// Throws if a node is orphaned or the hash differs from the one in `state`.
     package func require(_ state: StateMetadata, file: String) throws(StorageError) {
         if let orphan = orphans.first {
-            throw .corrupted(file: file, location: "table nodes, \(orphan.text)", reason: "its parent is missing or not a directory")
+            throw .corrupted(
+                file: file, location: "table nodes, \(orphan.text)", reason: "its parent is missing or not a directory")
         }
         guard hash == state.hash else {
             throw .corrupted(

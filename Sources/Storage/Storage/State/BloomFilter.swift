@@ -33,7 +33,9 @@ package struct BloomFilter {
 
     /// - Precondition: The filter is not full.
     package mutating func insert(_ key: [UInt8]) {
-        if segments.last?.remainingKeys ?? 0 == 0 { segments.append(Segment(keys: Self.firstSegmentKeys << (2 * segments.count))) }
+        if segments.last?.remainingKeys ?? 0 == 0 {
+            segments.append(Segment(keys: Self.firstSegmentKeys << (2 * segments.count)))
+        }
         let hash = StateHash.sum(of: key)
         let last = segments.count - 1
         segments[last].blocks[Self.blockIndex(of: hash, among: segments[last].blocks.count)] |= Self.bits(of: hash)

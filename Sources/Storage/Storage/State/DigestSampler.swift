@@ -1,7 +1,7 @@
 import Auth
-import V2Store
-import Raft
 import Codec
+import Raft
+import V2Store
 
 /// Samples the state digests that members compare, at indexes that are the same on all members.
 ///

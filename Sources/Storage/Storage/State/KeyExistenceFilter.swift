@@ -45,7 +45,9 @@ package struct KeyExistenceFilter {
     /// Restarts a filter that overflowed after it was fully loaded.
     ///
     /// - Precondition: All created keys are flushed, and the reader sees the last commit.
-    package mutating func resetIfFull() { if case .overflowed(wasComplete: true) = phase { self = KeyExistenceFilter(maxSegments: maxSegments) } }
+    package mutating func resetIfFull() {
+        if case .overflowed(wasComplete: true) = phase { self = KeyExistenceFilter(maxSegments: maxSegments) }
+    }
 
     /// Records a database lookup that found nothing, and periodically loads more keys.
     ///

@@ -1,6 +1,6 @@
 import Auth
-import MVCC
 import Codec
+import MVCC
 
 /// The `state.checksum` column. It shows that these come from the same transaction: the `state` and `members` rows, users and
 /// roles, the first and last event index, and the MVCC counters and leases.
@@ -18,7 +18,8 @@ struct StateChecksum {
         var sum = CRC32C()
         for member in members {
             for text in [
-                member.id.description, member.name, member.peerURLs.joined(separator: ","), member.clientURLs.joined(separator: ","),
+                member.id.description, member.name, member.peerURLs.joined(separator: ","),
+                member.clientURLs.joined(separator: ","),
                 member.isLearner ? "1" : "0", member.isRemoved ? "1" : "0",
             ] { StateChecksum.add(text, to: &sum) }
             for alarm in member.alarms { StateChecksum.add(alarm.rawValue, to: &sum) }
@@ -71,11 +72,14 @@ struct StateChecksum {
         var sum = CRC32C(seed: cachedPart)
         // A directory whose MVCC store was never used keeps the checksum that it had before that store existed.
         if !state.revisions.isInitial || leases != 0 {
-            for number in [state.revisions.current, state.revisions.compacted, state.revisions.change] { StateChecksum.add("\(number)", to: &sum) }
+            for number in [state.revisions.current, state.revisions.compacted, state.revisions.change] {
+                StateChecksum.add("\(number)", to: &sum)
+            }
             StateChecksum.add("\(leases)", to: &sum)
         }
         for text in [
-            "\(state.applied.index)", "\(state.applied.term)", "\(state.time)", "\(state.keysIndex)", state.hash.hex, state.clusterVersion,
+            "\(state.applied.index)", "\(state.applied.term)", "\(state.time)", "\(state.keysIndex)", state.hash.hex,
+            state.clusterVersion,
             "\(events.first)", "\(events.last)",
         ] { StateChecksum.add(text, to: &sum) }
         return sum.value

@@ -1,8 +1,8 @@
 import Auth
-import V2Store
-import Raft
-import MVCC
 import Codec
+import MVCC
+import Raft
+import V2Store
 
 /// The result of applying one entry.
 package enum AppliedOutcome: Sendable {
@@ -58,7 +58,8 @@ package final class StateMachine {
     /// - Parameter maxHashedSubtreeNodes: When a larger subtree is removed, its stored nodes stay in `state.hash` until the
     ///   flush, so that the removal is fast on this thread. Nil keeps the hash exact at all times.
     package init(
-        reader: StateReader, historyEvents: Int, historyBytes: Int = HistoryWindow.defaultMaxBytes, maxHashedSubtreeNodes: Int? = nil
+        reader: StateReader, historyEvents: Int, historyBytes: Int = HistoryWindow.defaultMaxBytes,
+        maxHashedSubtreeNodes: Int? = nil
     ) throws(StorageError) {
         let state = try reader.state()
         let table = BufferedNodeTable(reader: reader, hash: state.hash, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
@@ -231,7 +232,9 @@ package final class StateMachine {
     private func isAllowed(_ command: MVCCCommand, _ payload: EntryPayload) throws(StorageError) -> Bool {
         // An entry without a client is internal.
         guard access.v3.isEnabled, !payload.client.isEmpty else { return true }
-        return try access.v3.allows(Requester(payload.client).user, command) { (lease) throws(StorageError) in try keys(ofLease: lease) }
+        return try access.v3.allows(Requester(payload.client).user, command) { (lease) throws(StorageError) in
+            try keys(ofLease: lease)
+        }
     }
 
     /// Rechecks the permission. The handler checked it before proposing, but possibly against older auth state.
@@ -244,7 +247,6 @@ package final class StateMachine {
         return access.allows(user, .write, command.path.bytes, recursive: command.isRecursive)
             || access.allows(user, .write, command.path.bytes + [UInt8(ascii: "/")], recursive: command.isRecursive)
     }
-
 
     // MARK: Write buffers
 
@@ -310,7 +312,9 @@ package final class StateMachine {
         let table = mvccStore.table
         (table.keyBudget, isCountInProgress) = (maxKeys, false)
         // A single range can be retried and resumes its count. The ranges of a transaction must all be evaluated in one call.
-        if case .range = operation, maxKeys < .max { table.bucketBudget = maxKeys / Int(table.countIndex.keysPerBucket) * Self.countSpeedup }
+        if case .range = operation, maxKeys < .max {
+            table.bucketBudget = maxKeys / Int(table.countIndex.keysPerBucket) * Self.countSpeedup
+        }
         defer { (table.keyBudget, table.bucketBudget) = (.max, .max) }
         let result = try reader.withSnapshot { () throws(StorageError) in try mvccStore.read(operation, maxBytes: maxBytes) }
         isCountInProgress = table.bucketBudget < 0
@@ -324,12 +328,16 @@ package final class StateMachine {
     private static let countSpeedup = 8
 
     /// Reads one chunk of a long range.
-    package func states(in range: KeyRange, at revision: Int64, limit: RangeLimit, withValues: Bool) throws(StorageError) -> [KeyValue] {
+    package func states(in range: KeyRange, at revision: Int64, limit: RangeLimit, withValues: Bool) throws(StorageError)
+        -> [KeyValue]
+    {
         try mvccStore.table.states(in: range, at: revision, limit: limit, withValues: withValues)
     }
 
     /// Counts one chunk of a long range. `next` is the key to resume from, or nil at the end.
-    package func count(in range: KeyRange, at revision: Int64, maxKeys: Int) throws(StorageError) -> (count: Int64, next: [UInt8]?) {
+    package func count(in range: KeyRange, at revision: Int64, maxKeys: Int) throws(StorageError) -> (
+        count: Int64, next: [UInt8]?
+    ) {
         try mvccStore.table.countChunk(of: range, at: revision, maxKeys: maxKeys)
     }
 
@@ -360,7 +368,8 @@ package final class StateMachine {
     ) throws(StorageError) -> (events: [MVCCEvent], next: Int64) {
         try mvccStore.table.changes(
             BufferedMVCCTable.HistoryRequest(
-                first: revision, last: upTo, ranges: ranges, wantsPrevious: wantsPrevious, compacted: mvccStore.compacted, maxChanges: maxChanges,
+                first: revision, last: upTo, ranges: ranges, wantsPrevious: wantsPrevious, compacted: mvccStore.compacted,
+                maxChanges: maxChanges,
                 maxBytes: maxBytes))
     }
 
@@ -381,7 +390,9 @@ package final class StateMachine {
     }
 
     /// The same search, limited to `maxEvents` stored events. Nil if it reaches the limit without a result.
-    package func searchHistory(of path: TreePath, recursive: Bool, since: UInt64, maxEvents: Int) throws(StorageError) -> HistoryLookup? {
+    package func searchHistory(of path: TreePath, recursive: Bool, since: UInt64, maxEvents: Int) throws(StorageError)
+        -> HistoryLookup?
+    {
         guard since <= tree.index else { return .nothing }
         guard since >= history.oldest else { return .cleared(oldest: history.oldest) }
         var found: Event?

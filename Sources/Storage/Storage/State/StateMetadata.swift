@@ -1,5 +1,5 @@
-import V2Store
 import Raft
+import V2Store
 
 /// The single row of the `state` table: the applied position, the counters and the state hash.
 package struct StateMetadata: Equatable, Sendable {

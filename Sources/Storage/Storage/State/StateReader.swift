@@ -1,8 +1,8 @@
 import Auth
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 /// Reads the committed contents of the state database. Confined to one thread. A server's reader never writes or checkpoints.
 package final class StateReader {
@@ -35,7 +35,8 @@ package final class StateReader {
             try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
         }
         selectNode = try prepare("SELECT \(nodeColumns) FROM nodes WHERE parent = ? AND name = ?")
-        selectPathsAfter = try prepare("SELECT parent, name FROM nodes WHERE (parent, name) > (?, ?) ORDER BY parent, name LIMIT ?")
+        selectPathsAfter = try prepare(
+            "SELECT parent, name FROM nodes WHERE (parent, name) > (?, ?) ORDER BY parent, name LIMIT ?")
         selectChildren = try prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? ORDER BY name")
         selectChildNames = try prepare("SELECT name FROM nodes WHERE parent = ?")
         selectDue = try prepare(
@@ -114,7 +115,9 @@ package final class StateReader {
             try selectPathsAfter.bind(3, Int64(count))
             defer { selectPathsAfter.reset() }
             var paths: [[UInt8]] = []
-            while try selectPathsAfter.step() { paths.append(selectPathsAfter.bytes(0) + [UInt8(ascii: "/")] + selectPathsAfter.bytes(1)) }
+            while try selectPathsAfter.step() {
+                paths.append(selectPathsAfter.bytes(0) + [UInt8(ascii: "/")] + selectPathsAfter.bytes(1))
+            }
             return paths
         }
     }
@@ -216,10 +219,13 @@ package final class StateReader {
             defer { selectEventsFrom.reset() }
             while try selectEventsFrom.step() {
                 // `event` would decode missing values as empty.
-                if selectEventsFrom.isNull(4) || !selectEventsFrom.isNull(7) && selectEventsFrom.isNull(8) { throw ValueLog.missingValueError(connection.path) }
+                if selectEventsFrom.isNull(4) || !selectEventsFrom.isNull(7) && selectEventsFrom.isNull(8) {
+                    throw ValueLog.missingValueError(connection.path)
+                }
                 guard let event = StateReader.event(selectEventsFrom) else {
                     throw SQLiteError(
-                        extendedCode: 11, message: "unknown action in event \(selectEventsFrom.integer(0))", file: connection.path,
+                        extendedCode: 11, message: "unknown action in event \(selectEventsFrom.integer(0))",
+                        file: connection.path,
                         sql: "table events")
                 }
                 if !body(event) { return }
@@ -297,7 +303,8 @@ package final class StateReader {
         guard stored == Int64(found) else {
             throw .corrupted(
                 file: connection.path, location: "table state, checksum",
-                reason: "the stored checksum is \(stored), but tables state, members and events give \(found), so they are from different transactions; "
+                reason:
+                    "the stored checksum is \(stored), but tables state, members and events give \(found), so they are from different transactions; "
                     + StorageError.corruptionRemedy)
         }
         return state
@@ -319,7 +326,8 @@ package final class StateReader {
         var members: [Member] = []
         while try mapErrors({ () throws(SQLiteError) in try rows.step() }) {
             guard let id = MemberID(hex: rows.text(0)) else {
-                throw .corrupted(file: connection.path, location: "table members", reason: "id \(rows.text(0)) is not hexadecimal")
+                throw .corrupted(
+                    file: connection.path, location: "table members", reason: "id \(rows.text(0)) is not hexadecimal")
             }
             var member = Member(
                 id: id, name: rows.text(1), peerURLs: rows.text(2).split(separator: ",").map(String.init),

@@ -1,5 +1,5 @@
-import V2Store
 import SQLite
+import V2Store
 
 extension StateWriter {
     /// A reader on the writer's connection, for single-threaded tools.
@@ -11,7 +11,8 @@ extension StateWriter {
         try mapErrors { () throws(SQLiteError) in
             try connection.checkpoint(.truncate)
             guard try connection.text("PRAGMA journal_mode=DELETE") == "delete" else {
-                throw SQLiteError(extendedCode: 5, message: "a reader still has the file open", file: path, sql: "PRAGMA journal_mode")
+                throw SQLiteError(
+                    extendedCode: 5, message: "a reader still has the file open", file: path, sql: "PRAGMA journal_mode")
             }
         }
         connection.close()
@@ -49,7 +50,8 @@ extension StateReader {
         if range.first <= 0 || UInt64(range.last) != state.keysIndex {
             return "the events end at index \(range.last), but the v2 index is \(state.keysIndex)"
         }
-        return range.last - range.first + 1 == range.count ? nil : "only \(range.count) events are stored for indexes \(range.first) to \(range.last)"
+        return range.last - range.first + 1 == range.count
+            ? nil : "only \(range.count) events are stored for indexes \(range.first) to \(range.last)"
     }
 
     /// The number of nodes and of directories, counted by SQLite.

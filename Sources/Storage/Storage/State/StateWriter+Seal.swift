@@ -15,7 +15,8 @@ extension StateWriter {
         guard problem != "ok" else { return }
         throw .corrupted(
             file: path, location: "its pages",
-            reason: "\(problem). The file was not upgraded. If sqlite3 has opened it since the previous version crashed, start that "
+            reason:
+                "\(problem). The file was not upgraded. If sqlite3 has opened it since the previous version crashed, start that "
                 + "version once and stop it cleanly; otherwise \(StorageError.corruptionRemedy)")
     }
 

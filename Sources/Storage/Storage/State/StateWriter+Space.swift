@@ -33,11 +33,16 @@ extension StateWriter {
     /// Runs one incremental vacuum step in its own transaction. Returns false if too few pages are free.
     package func vacuumStep(isIdle: Bool) throws(StorageError) -> Bool {
         try mapErrors { () throws(SQLiteError) in
-            guard let total = try connection.integer("PRAGMA page_count"), let free = try connection.integer("PRAGMA freelist_count") else {
+            guard let total = try connection.integer("PRAGMA page_count"),
+                let free = try connection.integer("PRAGMA freelist_count")
+            else {
                 return false
             }
             (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
-            let spare = isIdle ? max(Int(total) / 16, StateWriter.spareBytesWhenIdle / 4096) : max(Int(total) / 2, StateWriter.spareBytesUnderLoad / 4096)
+            let spare =
+                isIdle
+                ? max(Int(total) / 16, StateWriter.spareBytesWhenIdle / 4096)
+                : max(Int(total) / 2, StateWriter.spareBytesUnderLoad / 4096)
             guard Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
             Failpoint.hit("tree.give-back")
             try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages)))")

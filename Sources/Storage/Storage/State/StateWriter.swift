@@ -1,8 +1,8 @@
 import Auth
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 /// The write side of the state database: one transaction per write buffer, and checkpoints.
 ///
@@ -169,13 +169,16 @@ package final class StateWriter {
         guard state.hash == found else {
             throw .corrupted(
                 file: path, location: "table nodes",
-                reason: "the computed state hash is \(found.hex), but \(state.hash.hex) is stored; \(StorageError.corruptionRemedy)")
+                reason:
+                    "the computed state hash is \(found.hex), but \(state.hash.hex) is stored; \(StorageError.corruptionRemedy)")
         }
         if let problem = try ValueLog.findProblem(reader) {
             throw .corrupted(file: path, location: "table change_values", reason: "\(problem); \(StorageError.corruptionRemedy)")
         }
         if let problem = try reader.findMVCCProblem(state) {
-            throw .corrupted(file: path, location: "tables newest, deleted and revisions", reason: "\(problem); \(StorageError.corruptionRemedy)")
+            throw .corrupted(
+                file: path, location: "tables newest, deleted and revisions",
+                reason: "\(problem); \(StorageError.corruptionRemedy)")
         }
         if let problem = try reader.findEventProblem(state) {
             throw .corrupted(file: path, location: "table events", reason: "\(problem); \(StorageError.corruptionRemedy)")
@@ -337,7 +340,11 @@ package final class StateWriter {
         upsert.expect(rows.count - new)
         for positions in newest {
             let path = changes[positions.last].path
-            if let node = changes[positions.last].node { try put(node, at: path, isNew: isNew(positions), references) } else { try remove(path, references) }
+            if let node = changes[positions.last].node {
+                try put(node, at: path, isNew: isNew(positions), references)
+            } else {
+                try remove(path, references)
+            }
         }
         precondition(insert.isDone && upsert.isDone, "state: all nodes must be written")
     }
@@ -408,7 +415,8 @@ package final class StateWriter {
         try saveState.bind(5, text: state.hash.hex)
         try saveState.bind(6, text: state.clusterVersion)
         try saveState.bind(7, Int64(historyEvents))
-        let events = try selectEventRange.step() ? (first: selectEventRange.integer(0), last: selectEventRange.integer(1)) : (0, 0)
+        let events =
+            try selectEventRange.step() ? (first: selectEventRange.integer(0), last: selectEventRange.integer(1)) : (0, 0)
         selectEventRange.reset()
         try saveState.bind(8, Int64(checksum.value(state, events: events, leases: leases)))
         try saveState.bind(9, state.revisions.current)

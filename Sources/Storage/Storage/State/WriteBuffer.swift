@@ -1,6 +1,6 @@
 import Auth
-import V2Store
 import Codec
+import V2Store
 
 /// The write buffer (memtable): changes that are applied but not yet in the state database. One transaction flushes it.
 package struct WriteBuffer: Sendable {

@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 extension FullVerification {
     /// Returns true if the whole log is readable and valid.
@@ -24,7 +24,9 @@ extension FullVerification {
                 return try query.step() ? query.integer(0) : 0
             }
             if staleRows > 0 {
-                report(file, "table log", "\(staleRows) entries remain at or before the compaction point \(log.compactionPoint.position.index)")
+                report(
+                    file, "table log",
+                    "\(staleRows) entries remain at or before the compaction point \(log.compactionPoint.position.index)")
             }
             try log.requireHardState(consistentWith: chain.tail)
         }

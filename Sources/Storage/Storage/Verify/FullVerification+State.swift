@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 extension FullVerification {
     /// Returns true if the state database is readable and consistent with its own metadata.
@@ -32,7 +32,8 @@ extension FullVerification {
         }
         if summary.hash != state.hash {
             report(
-                file, "table state, state_hash", "the stored hash is \(state.hash.hex), but the nodes and keys hash to \(summary.hash.hex)")
+                file, "table state, state_hash",
+                "the stored hash is \(state.hash.hex), but the nodes and keys hash to \(summary.hash.hex)")
         }
         var problems: [Finding] = []
         try reader.visitAllNodes { (path: TreePath, node: TreeNode) throws(StorageError) in
@@ -61,7 +62,8 @@ extension FullVerification {
         try reader.events(from: 0) { event in
             if !event.path.isClean {
                 problem = Finding(
-                    file: directory.stateDatabase, location: "table events, index \(event.index)", problem: "its path is not clean")
+                    file: directory.stateDatabase, location: "table events, index \(event.index)",
+                    problem: "its path is not clean")
             }
             return problem == nil
         }
@@ -98,7 +100,8 @@ extension FullVerification {
         try LogReplay.run(reader.log, applier, into: store, upTo: state.applied.index, progress: progress)
         guard store.state == state else {
             return report(
-                directory.stateDatabase, "table state", "replaying the log gives \(store.state), but the stored state is \(state)")
+                directory.stateDatabase, "table state", "replaying the log gives \(store.state), but the stored state is \(state)"
+            )
         }
         guard try model.members() == reader.stateReader.members() else {
             return report(directory.stateDatabase, "table members", "the members differ from those in the log")
@@ -122,7 +125,9 @@ extension FullVerification {
             if expected[event.index] != event { mismatchIndex = event.index }
             return mismatchIndex == nil
         }
-        if let mismatchIndex { return report(directory.stateDatabase, "table events, index \(mismatchIndex)", "the event differs from the log") }
+        if let mismatchIndex {
+            return report(directory.stateDatabase, "table events, index \(mismatchIndex)", "the event differs from the log")
+        }
         isVerifiedByReplay = true
     }
 }

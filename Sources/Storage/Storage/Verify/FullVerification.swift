@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 /// A problem found in a data directory.
 package struct Finding: Equatable, Sendable, CustomStringConvertible {
@@ -19,7 +19,8 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
     package init(_ error: StorageError, file: String) {
         switch error {
         case .corrupted(let file, let location, let reason): self.init(file: file, location: location, problem: reason)
-        case .rejected(let text), .diskFull(let text), .failed(let text): self.init(file: file, location: "the file", problem: text)
+        case .rejected(let text), .diskFull(let text), .failed(let text):
+            self.init(file: file, location: "the file", problem: text)
         case .locked, .removed: self.init(file: file, location: "the file", problem: error.description)
         }
     }
@@ -63,13 +64,16 @@ package final class FullVerification {
         if DivergenceMarker.exists(in: directory) {
             report(
                 DivergenceMarker.path(in: directory), "the file",
-                "this member's state differs from the majority's; remove it from the cluster and add it again with an empty directory")
+                "this member's state differs from the majority's; remove it from the cluster and add it again with an empty directory"
+            )
         }
         let canOpenLog = inspectWALs()
         let endMarker = directory.logEndMarker
         // Open the state database first, so that its applied position lies within the log's snapshot.
         let state = attempt(directory.stateDatabase) { () throws(StorageError) in try openStateDatabase() } ?? nil
-        let log = canOpenLog ? attempt(directory.log) { () throws(StorageError) in try directory.openReadOnly(directory.log, Schema.log) } : nil
+        let log =
+            canOpenLog
+            ? attempt(directory.log) { () throws(StorageError) in try directory.openReadOnly(directory.log, Schema.log) } : nil
         let isLogValid = log.map { checkLog($0) } ?? false
         if isLogValid, let log {
             attempt(directory.log) { () throws(StorageError) in
@@ -146,7 +150,9 @@ package final class FullVerification {
                     report(wal, location, reason)
                     canOpenLog = false
                 } else {
-                    notes.append("\(wal): \(location): \(reason); SQLite drops the remaining frames, and their changes are still in the log")
+                    notes.append(
+                        "\(wal): \(location): \(reason); SQLite drops the remaining frames, and their changes are still in the log"
+                    )
                 }
             }
         }

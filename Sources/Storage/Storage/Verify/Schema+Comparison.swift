@@ -30,7 +30,9 @@ extension Schema {
             throw .rejected("\(connection.path): schema number \(version) is not valid for this kind of file")
         }
         let expected: [SchemaObject]
-        if let known = latestSchemas[latest.number] { expected = known } else {
+        if let known = latestSchemas[latest.number] {
+            expected = known
+        } else {
             expected = try buildReference(catalogue.filter { $0.number <= latest.number })
         }
         // With two rows of one name, the row that was compared need not be the one that SQLite uses.
@@ -51,7 +53,9 @@ extension Schema {
     /// could not be built is absent; the caller then builds it again and gets the error.
     private static let latestSchemas: [Int: [SchemaObject]] = {
         var latestSchemas: [Int: [SchemaObject]] = [:]
-        for catalogue in [log, state] { if let last = catalogue.last { latestSchemas[last.number] = try? buildReference(catalogue) } }
+        for catalogue in [log, state] {
+            if let last = catalogue.last { latestSchemas[last.number] = try? buildReference(catalogue) }
+        }
         return latestSchemas
     }()
 

@@ -15,7 +15,8 @@ struct SchemaObject: Equatable, Sendable {
     static func all(in connection: Connection) throws(StorageError) -> [SchemaObject] {
         try mapErrors { () throws(SQLiteError) in
             guard try connection.text("PRAGMA encoding") == "UTF-8" else {
-                throw SQLiteError(extendedCode: 11, message: "the text encoding is not UTF-8", file: connection.path, sql: "the schema")
+                throw SQLiteError(
+                    extendedCode: 11, message: "the text encoding is not UTF-8", file: connection.path, sql: "the schema")
             }
             let rows = try connection.prepare("SELECT type, name, tbl_name, sql FROM sqlite_schema")
             var objects: [SchemaObject] = []

@@ -35,9 +35,12 @@ extension StateReader {
         // A read at an old revision follows these links, and ends only if each leads backwards.
         if row[9] > 0 { return "\(row[9]) changes have an invalid link to an earlier change" }
         let counters = [state.revisions.current, state.revisions.compacted, state.revisions.change]
-        if let invalid = counters.first(where: { $0 < 0 || $0 > Self.maxCounter }) { return "the counter \(invalid) is out of range" }
+        if let invalid = counters.first(where: { $0 < 0 || $0 > Self.maxCounter }) {
+            return "the counter \(invalid) is out of range"
+        }
         if row[6] > state.revisions.current || row[7] > state.revisions.change {
-            return "the tables go up to revision \(row[6]) and change \(row[7]), but table state only to \(state.revisions.current) and \(state.revisions.change)"
+            return
+                "the tables go up to revision \(row[6]) and change \(row[7]), but table state only to \(state.revisions.current) and \(state.revisions.change)"
         }
         return state.revisions.compacted > state.revisions.current ? "the compaction revision is above the current revision" : nil
     }

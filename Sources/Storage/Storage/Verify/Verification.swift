@@ -1,7 +1,7 @@
-import V2Store
+import Codec
 import Raft
 import SQLite
-import Codec
+import V2Store
 
 /// The invariants between the Raft log and the state database, checked at every start in time independent of their size.
 /// `FullVerification` is the complete check.
@@ -23,12 +23,15 @@ package enum Verification {
         guard applied.index <= tail.index else {
             throw .corrupted(
                 file: file, location: "table state, applied_index",
-                reason: "the state database has applied entry \(applied.index), but the log ends at \(tail.index): the log has lost entries; \(StorageError.corruptLogRemedy)")
+                reason:
+                    "the state database has applied entry \(applied.index), but the log ends at \(tail.index): the log has lost entries; \(StorageError.corruptLogRemedy)"
+            )
         }
         guard applied.index >= compactionPoint.index else {
             throw .corrupted(
                 file: file, location: "table state, applied_index",
-                reason: "the state database ends at entry \(applied.index), but the log is compacted up to \(compactionPoint.index)")
+                reason:
+                    "the state database ends at entry \(applied.index), but the log is compacted up to \(compactionPoint.index)")
         }
         let term = try log.link(at: applied.index).position.term
         guard term == applied.term || applied.index == 0 else {

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Checks that an acknowledged write is never lost, that no write is applied twice, and that a rejected write is never applied.
 package struct Acknowledgements {
@@ -24,7 +24,8 @@ package struct Acknowledgements {
             throw Violation("exactly once", "request \(request) was applied at \(index) and, on \(member), at \(entry.index)")
         }
         guard !rejectedRequests.contains(request) else {
-            throw Violation("rejected write not applied", "request \(request) was rejected, but \(member) applied it at \(entry.index)")
+            throw Violation(
+                "rejected write not applied", "request \(request) was rejected, but \(member) applied it at \(entry.index)")
         }
         appliedIndexes[request] = entry.index
     }
@@ -49,7 +50,8 @@ package struct Acknowledgements {
     package func checkFinalState(applied last: Index) throws(Violation) {
         for write in acknowledgedWrites where write.index > last {
             throw Violation(
-                "no acknowledged write lost", "request \(write.request) was acknowledged at \(write.index), but the cluster's last applied index is \(last)")
+                "no acknowledged write lost",
+                "request \(write.request) was acknowledged at \(write.index), but the cluster's last applied index is \(last)")
         }
     }
 }

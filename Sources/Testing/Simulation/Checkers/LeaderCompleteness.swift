@@ -28,7 +28,8 @@ package struct LeaderCompleteness {
             guard termAt(position.index) == position.term else {
                 throw Violation(
                     "leader completeness",
-                    "\(member) leads in term \(term) without entry \(position.index) of term \(position.term), which was committed before")
+                    "\(member) leads in term \(term) without entry \(position.index) of term \(position.term), which was committed before"
+                )
             }
         }
     }

@@ -1,5 +1,5 @@
-import Raft
 import Codec
+import Raft
 
 /// Checks that two logs with an entry of the same index and term are identical up to that entry (Raft thesis, figure 3.2).
 ///
@@ -25,7 +25,8 @@ package struct LogMatching {
             throw Violation(
                 "log matching",
                 "entry \(entry.index) of term \(entry.term) on \(member) differs from what another log has there: "
-                    + (seen.contents == contents ? "its predecessor is of term \(previous), not \(seen.previous)" : "its contents"))
+                    + (seen.contents == contents
+                        ? "its predecessor is of term \(previous), not \(seen.previous)" : "its contents"))
         }
     }
 }

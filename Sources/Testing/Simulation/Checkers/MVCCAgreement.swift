@@ -1,7 +1,7 @@
-import Raft
-import MVCC
-import Storage
 import Codec
+import MVCC
+import Raft
+import Storage
 
 /// Checks that every member's result for each MVCC write matches an in-memory model, and that a watcher gets every event once and
 /// in order from any member.
@@ -31,22 +31,29 @@ package struct MVCCAgreement {
             expectations[entry.index] = Expectation(outcome: applied.outcome, events: applied.events, revision: model.current)
             history += applied.events
         }
-        guard let expectation = expectations[entry.index], case .revisions(let result, let events, let revision) = outcome, result == expectation.outcome,
+        guard let expectation = expectations[entry.index], case .revisions(let result, let events, let revision) = outcome,
+            result == expectation.outcome,
             revision == expectation.revision, events == expectation.events.map({ withPrevious ? $0 : $0.withoutPrevious })
-        else { throw Violation("agreement on revisions", "\(member) applied \(command) at \(entry.index) with the unexpected result \(outcome)") }
+        else {
+            throw Violation(
+                "agreement on revisions", "\(member) applied \(command) at \(entry.index) with the unexpected result \(outcome)")
+        }
     }
 
     /// Checks the `events` that `member` returned for a watch from revision `first`, with `next` as the revision to continue
     /// from.
     package func checkWatchEvents(
-        _ events: [MVCCEvent], from first: Int64, next: Int64, in range: KeyRange, withPrevious: Bool, compacted: Int64, by member: MemberID
+        _ events: [MVCCEvent], from first: Int64, next: Int64, in range: KeyRange, withPrevious: Bool, compacted: Int64,
+        by member: MemberID
     ) throws(Violation) {
         var start = history.count
         while start > 0, history[start - 1].state.modified >= first { start -= 1 }
         let expected = history[start...].prefix { $0.state.modified < next }.filter { range.contains($0.state.key) }
         let expectedEvents = expected.map { withPrevious && $0.state.modified > compacted ? $0 : $0.withoutPrevious }
         guard next > first, events == expectedEvents else {
-            throw Violation("order of watched events", "\(member) returned \(events) for revisions \(first)..<\(next), expected \(expectedEvents)")
+            throw Violation(
+                "order of watched events",
+                "\(member) returned \(events) for revisions \(first)..<\(next), expected \(expectedEvents)")
         }
     }
 }

@@ -1,6 +1,6 @@
-import V2Store
-import Raft
 import Codec
+import Raft
+import V2Store
 
 /// Checks that all members apply the same entry at each index and have the same state afterwards (Raft thesis, figure 3.2).
 package struct StateMachineSafety {
@@ -34,7 +34,8 @@ package struct StateMachineSafety {
         guard first.term == entry.term, first.contents == contents else {
             throw Violation(
                 "state machine safety",
-                "\(member) applied an entry of term \(entry.term) at index \(entry.index), \(first.by) another one of term \(first.term)")
+                "\(member) applied an entry of term \(entry.term) at index \(entry.index), \(first.by) another one of term \(first.term)"
+            )
         }
         guard first.hash == hash else {
             throw Violation(
@@ -52,7 +53,8 @@ package struct StateMachineSafety {
         guard first.term == position.term, first.hash == hash else {
             throw Violation(
                 "state machine safety",
-                "the snapshot of index \(position.index), term \(position.term) on \(member) differs from the state of \(first.by) at that index")
+                "the snapshot of index \(position.index), term \(position.term) on \(member) differs from the state of \(first.by) at that index"
+            )
         }
     }
 }

@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// The stores of a member's data directory, opened in the same steps as in `ReplicaService.open`.
 struct OpenedMember {
@@ -21,7 +21,8 @@ struct OpenedMember {
         try FileReplacement.resumeState(in: directory, log: log)
         _ = try SnapshotInstall.resume(in: directory, log: log)
         guard FileOperations.exists(directory.stateDatabase) || log.compactionPoint == .origin else {
-            throw .corrupted(file: directory.stateDatabase, location: "the file", reason: "it is missing, and the log has been compacted")
+            throw .corrupted(
+                file: directory.stateDatabase, location: "the file", reason: "it is missing, and the log has been compacted")
         }
         let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
         if wal.isCorrupted {

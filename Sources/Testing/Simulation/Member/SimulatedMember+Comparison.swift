@@ -1,8 +1,8 @@
+import Codec
+import MVCC
 import Raft
 import ReplicaCore
-import MVCC
 import Storage
-import Codec
 
 /// The state comparison between members: any finding that was not planted is a violation.
 extension SimulatedMember {

@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// The flush thread, and sending and receiving snapshots.
 extension SimulatedMember {
@@ -23,9 +23,13 @@ extension SimulatedMember {
                 self.buffer = nil
                 _ = stateMachine.completeFlush()
             }
-            if random.happens(50), try stateWriter.compactStep(maxChanges: 1 + random.below(100)) { world.count("MVCC compaction slices") }
+            if random.happens(50), try stateWriter.compactStep(maxChanges: 1 + random.below(100)) {
+                world.count("MVCC compaction slices")
+            }
             if random.happens(20), try stateWriter.vacuumStep(isIdle: true) { world.count("vacuum steps") }
-            if random.happens(5), try stateWriter.truncateWAL() { try handle(.stateDurable(stateWriter.durable.index, isIdle: random.happens(50))) }
+            if random.happens(5), try stateWriter.truncateWAL() {
+                try handle(.stateDurable(stateWriter.durable.index, isIdle: random.happens(50)))
+            }
             let wasRequested = wantsCheckpoint
             if try stateWriter.checkpointIfDue(force: wasRequested || random.happens(10)) {
                 wantsCheckpoint = false
@@ -56,7 +60,8 @@ extension SimulatedMember {
         let path = "\(directory.transfer)/outgoing-\(snapshotNumber)"
         let manifest: SnapshotManifest
         do {
-            manifest = try SnapshotFile.make(stateDatabase: directory.stateDatabase, log: directory.log, cluster: log.identity.cluster, to: path)
+            manifest = try SnapshotFile.make(
+                stateDatabase: directory.stateDatabase, log: directory.log, cluster: log.identity.cluster, to: path)
         } catch .rejected {
             world.count("snapshots abandoned")
             return try handle(.snapshotSent(peer, .origin, succeeded: false))
@@ -103,7 +108,8 @@ extension SimulatedMember {
     /// Runs on the log thread, after all earlier writes.
     func install(_ position: LogPosition) throws(StorageError) {
         guard let slot = offers.firstIndex(where: { $0.manifest.position == position }) else {
-            return world.checks.report("snapshots", "\(id) was asked to install a snapshot at \(position.index) that it does not have")
+            return world.checks.report(
+                "snapshots", "\(id) was asked to install a snapshot at \(position.index) that it does not have")
         }
         let offered = offers.remove(at: slot)
         try SnapshotInstall.stage(offered.path, in: directory)

@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// One process of a member, structured like the real server: `ReplicaMachine` on its event loop, and the log, apply and flush
 /// threads with their queues. Each thread runs in steps of simulated duration. The stores and the state machine are the real
@@ -120,7 +120,9 @@ final class SimulatedMember {
         for finding in effects.findings { check(finding) }
         if let rejected = effects.rejectedAppend { world.checks.report("appends", "\(id) rejects entry \(rejected.index)") }
         for request in effects.rejected { world.reject(request, on: self) }
-        for peer in effects.sendSnapshot { world.schedule(after: random.within(1_000...50_000), .makeSnapshot(process, to: peer)) }
+        for peer in effects.sendSnapshot {
+            world.schedule(after: random.within(1_000...50_000), .makeSnapshot(process, to: peer))
+        }
         if let position = effects.dropSnapshot { drop(offer: position) }
         if effects.makeStateDurable {
             wantsCheckpoint = true
@@ -150,7 +152,9 @@ final class SimulatedMember {
         try handle(.tick)
         // After a time event, the machine must not request a wake-up for the same time again: the real runtime would spin.
         spuriousWakes = (wakeUp ?? .max) <= milliseconds ? spuriousWakes + 1 : 0
-        if spuriousWakes > 10 { world.checks.report("wake-ups", "\(id) requests a wake-up at \(next), but the time is already \(milliseconds)") }
+        if spuriousWakes > 10 {
+            world.checks.report("wake-ups", "\(id) requests a wake-up at \(next), but the time is already \(milliseconds)")
+        }
     }
 
     /// Reports the machine's state to the checkers after each step.
@@ -273,16 +277,22 @@ final class SimulatedMember {
         guard case .raft(let message, _) = message else { return }
         switch message.body {
         case .voteReply(granted: true):
-            let isDurable = log.hardState.term > message.term || (log.hardState.term == message.term && log.hardState.vote == message.to)
-            if !isDurable { world.checks.report("durability", "\(id) grants a vote in term \(message.term) that is not on its disk") }
+            let isDurable =
+                log.hardState.term > message.term || (log.hardState.term == message.term && log.hardState.vote == message.to)
+            if !isDurable {
+                world.checks.report("durability", "\(id) grants a vote in term \(message.term) that is not on its disk")
+            }
             world.checks.voted(id, for: message.to, in: message.term)
         case .vote:
             let isDurable = log.hardState.term > message.term || (log.hardState.term == message.term && log.hardState.vote == id)
-            if !isDurable { world.checks.report("durability", "\(id) campaigns in term \(message.term) without its vote on its disk") }
+            if !isDurable {
+                world.checks.report("durability", "\(id) campaigns in term \(message.term) without its vote on its disk")
+            }
             world.checks.voted(id, for: id, in: message.term)
         case .appendAccepted(let matched):
             if matched > log.tail.position.index, log.hardState.term == message.term {
-                world.checks.report("durability", "\(id) acknowledges entry \(matched), its disk ends at \(log.tail.position.index)")
+                world.checks.report(
+                    "durability", "\(id) acknowledges entry \(matched), its disk ends at \(log.tail.position.index)")
             }
         default: break
         }
@@ -290,7 +300,9 @@ final class SimulatedMember {
 
     private func compact(_ target: Index) throws(StorageError) {
         guard target <= stateWriter.durable.index else {
-            return world.checks.report("log compaction", "\(id) was asked to compact up to \(target), but its state is durable only up to \(stateWriter.durable.index)")
+            return world.checks.report(
+                "log compaction",
+                "\(id) was asked to compact up to \(target), but its state is durable only up to \(stateWriter.durable.index)")
         }
         do { while try !log.compactStep(upTo: target) {} } catch .diskFull {} catch { throw error }
         let start = log.compactionPoint.position.index
@@ -314,7 +326,8 @@ final class SimulatedMember {
         guard stateMachine.applied.index < applyTarget else { return }
         if applyTarget > log.tail.position.index {
             world.checks.report(
-                "applied <= durable", "\(id) was asked to apply \(applyTarget), but its log is durable only up to \(log.tail.position.index)")
+                "applied <= durable",
+                "\(id) was asked to apply \(applyTarget), but its log is durable only up to \(log.tail.position.index)")
             return
         }
         try stateReader.beginRead()

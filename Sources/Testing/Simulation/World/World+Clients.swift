@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// Client requests and their responses.
 extension World {
@@ -69,7 +69,9 @@ extension World {
 
     /// Closes the connections of the member's clients. Their requests may still have taken effect.
     func abandonClients(of member: MemberID) {
-        for number in workload.clients.indices where workload.clients[number].pending?.member == member { finish(number, .unknown) }
+        for number in workload.clients.indices where workload.clients[number].pending?.member == member {
+            finish(number, .unknown)
+        }
     }
 
     /// The time between two requests of a client in a quiet period.
@@ -98,7 +100,9 @@ extension World {
         default: clientOutcome = nil
         }
         if let clientOutcome { workload.tookEffect(entry.payload.request, clientOutcome, at: now) }
-        guard entry.payload.request != 0, let client = workload.client(waitingFor: entry.payload.request, on: member.id) else { return }
+        guard entry.payload.request != 0, let client = workload.client(waitingFor: entry.payload.request, on: member.id) else {
+            return
+        }
         if clientOutcome != nil { checks.acknowledged(entry.payload.request, at: entry.index) }
         finish(client, clientOutcome ?? .unknown)
     }

@@ -29,13 +29,16 @@ extension World {
         case .kill, .crash, .crashAll, .pause: stop(kind, victim)
         case .silentDeath: dieSilently(victim)
         case .crashInWrite, .slowDisk, .fullDisk, .failedWrite, .lostDisk, .flippedBit: return injectDiskFault(kind, victim)
-        case .partitionHalves, .partitionOneWay, .partitionRing, .leaderAlone, .linkLost, .lossyNetwork: return injectNetworkFault(kind, victim)
+        case .partitionHalves, .partitionOneWay, .partitionRing, .leaderAlone, .linkLost, .lossyNetwork:
+            return injectNetworkFault(kind, victim)
         case .clockJump:
             hosts[hostIndex(of: id)].wallClockOffset += (Int64(faults.random.below(7_200)) - 3_600) * 1_000_000_000
         case .transfer:
             guard let leader else { return nil }
             let target = faults.random.happens(50) ? faults.random.pick(members).id : nil
-            step(leader.process) { (member: SimulatedMember) throws(StorageError) in try member.handle(.transferLeadership(target)) }
+            step(leader.process) { (member: SimulatedMember) throws(StorageError) in
+                try member.handle(.transferLeadership(target))
+            }
         case .membership: return changeMembership()
         case .removedReturns:
             guard mayLose(id), members.count > 1 else { return nil }
@@ -54,7 +57,9 @@ extension World {
         case .allFull: fillAll()
         case .longReader:
             let path = faults.random.pick([victim.directory.log, victim.directory.stateDatabase])
-            step(victim.process) { (member: SimulatedMember) throws(StorageError) in member.outsideReader = try ReadTransaction(on: path) }
+            step(victim.process) { (member: SimulatedMember) throws(StorageError) in
+                member.outsideReader = try ReadTransaction(on: path)
+            }
             schedule(after: faults.random.within(1_000_000...30_000_000), .heal(kind, id))
         case .deletedWAL: return deleteWAL(of: victim)
         case .interruptedSnapshots:
@@ -65,7 +70,8 @@ extension World {
     }
 
     private func stop(_ kind: FaultKind, _ victim: SimulatedMember) {
-        let pause: UInt64 = faults.random.happens(50) ? faults.random.within(1_000...2_000_000) : faults.random.within(1_000_000...30_000_000)
+        let pause: UInt64 =
+            faults.random.happens(50) ? faults.random.within(1_000...2_000_000) : faults.random.within(1_000_000...30_000_000)
         switch kind {
         case .pause: victim.pausedUntil = now + faults.random.within(10_000...15_000_000)
         case .crashAll:
@@ -156,7 +162,11 @@ extension World {
             network.split(Array(ids.prefix(cut)), from: Array(ids.dropFirst(cut)))
         case .partitionOneWay:
             for other in others where faults.random.happens(70) {
-                if faults.random.happens(50) { network.block(from: victim.id, to: other) } else { network.block(from: other, to: victim.id) }
+                if faults.random.happens(50) {
+                    network.block(from: victim.id, to: other)
+                } else {
+                    network.block(from: other, to: victim.id)
+                }
             }
         case .partitionRing:
             guard ids.count > 3 else { return nil }

@@ -44,16 +44,21 @@ extension World {
         guard faults.total == faultsBefore, isOtherwiseHealthy, hosts[hostIndex(of: id)].isFull else { return }
         switch moment {
         case .begin:
-            let next = FullLeaderMoment.end(served: workload.succeeded, hadDetected: hosts[hostIndex(of: id)].member?.space != .free)
+            let next = FullLeaderMoment.end(
+                served: workload.succeeded, hadDetected: hosts[hostIndex(of: id)].member?.space != .free)
             schedule(after: 9_000_000, .checkFullLeader(id, faults: faultsBefore, moment: next))
         case .end(let served, let hadDetected):
             count("full leaders checked")
             // In a quiet period clients send few requests, and some keep sleeping after it ends.
             let areClientsAwake = quietUntil == 0 || now > quietUntil + World.quietPauses.upperBound + 9_000_000
-            if workload.succeeded == served, areClientsAwake { checks.report("progress", "no client was served while only one disk was full: \(state)") }
+            if workload.succeeded == served, areClientsAwake {
+                checks.report("progress", "no client was served while only one disk was full: \(state)")
+            }
             guard hadDetected else { return }
             count("full leaders that had detected it")
-            if leader == nil || leader?.id == id { checks.report("full leader", "\(id) is still the leader, or there is no leader: \(state)") }
+            if leader == nil || leader?.id == id {
+                checks.report("full leader", "\(id) is still the leader, or there is no leader: \(state)")
+            }
         }
     }
 

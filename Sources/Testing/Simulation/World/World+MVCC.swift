@@ -1,7 +1,7 @@
-import Raft
-import MVCC
-import Storage
 import Codec
+import MVCC
+import Raft
+import Storage
 
 /// The MVCC part of the workload: half of the clients' keys, background writes to many keys at once, and watchers.
 extension World {
@@ -36,7 +36,8 @@ extension World {
     }
 
     func readMVCC(_ key: String, on member: SimulatedMember) throws(StorageError) -> KeyOperation.Outcome {
-        guard case .success(.range(let found))? = try member.stateMachine.read(.range(RangeRequest(KeyRange(Array(key.utf8))))) else { return .unknown }
+        guard case .success(.range(let found))? = try member.stateMachine.read(.range(RangeRequest(KeyRange(Array(key.utf8)))))
+        else { return .unknown }
         return .value(found.keyValues.first.map { Workload.name(of: $0.value) })
     }
 
@@ -51,7 +52,8 @@ extension World {
     private func drawKey() -> [UInt8] { Array("x\(random.below(8))".utf8) }
 
     private func drawPut(_ key: [UInt8]) -> Operation {
-        var request = PutRequest(key: key, value: [UInt8](repeating: UInt8(ascii: "y"), count: random.below(settings.maxValueBytes)))
+        var request = PutRequest(
+            key: key, value: [UInt8](repeating: UInt8(ascii: "y"), count: random.below(settings.maxValueBytes)))
         if random.happens(30) { request.lease = Int64(1 + random.below(3)) }
         request.wantsPrevious = random.happens(30)
         return .put(request)
@@ -67,12 +69,16 @@ extension World {
         case 4: return .operation(drawPut(drawKey()))
         default:
             let (one, other) = (drawKey(), drawKey())
-            let compare = Compare(KeyRange(one), random.pick([.greater, .less]), .modified(checks.revisions.current - Int64(random.below(20))))
+            let compare = Compare(
+                KeyRange(one), random.pick([.greater, .less]), .modified(checks.revisions.current - Int64(random.below(20))))
             var inner = Txn(compares: [Compare(KeyRange(other), .equal, .version(0))])
             inner.success = [.range(RangeRequest(KeyRange(one, .open)))]
             if one != other { inner.failure = [drawPut(other)] }
             return .operation(
-                .txn(Txn(compares: [compare], success: [drawPut(one), .txn(inner)], failure: [.delete(DeleteRequest(KeyRange(one, .before(other))))])))
+                .txn(
+                    Txn(
+                        compares: [compare], success: [drawPut(one), .txn(inner)],
+                        failure: [.delete(DeleteRequest(KeyRange(one, .before(other))))])))
         }
     }
 
@@ -93,8 +99,11 @@ extension World {
             let range = number == 0 ? KeyRange([], .open) : KeyRange(Array("x\(number)".utf8), .before(Array("x6".utf8)))
             let withPrevious = random.happens(50)
             let found = try member.stateMachine.changes(
-                from: first, upTo: current, maxChanges: 1 + random.below(50), maxBytes: 1 + random.below(5000), wantsPrevious: withPrevious, in: [range])
-            checks.checkWatchEvents(found.events, from: first, next: found.next, in: range, withPrevious: withPrevious, compacted: compacted, by: member.id)
+                from: first, upTo: current, maxChanges: 1 + random.below(50), maxBytes: 1 + random.below(5000),
+                wantsPrevious: withPrevious, in: [range])
+            checks.checkWatchEvents(
+                found.events, from: first, next: found.next, in: range, withPrevious: withPrevious, compacted: compacted,
+                by: member.id)
             watchersNext[number] = found.next
             count("MVCC history queries")
         }

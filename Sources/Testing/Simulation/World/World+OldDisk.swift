@@ -53,7 +53,9 @@ extension World {
             return schedule(after: OldDisk.pause, .heal(.oldDisk, old.member))
         }
         old.attempts += 1
-        guard old.attempts <= OldDisk.maxAttempts, newestMembership.index == old.membership else { return restartAfterRollback(old.member) }
+        guard old.attempts <= OldDisk.maxAttempts, newestMembership.index == old.membership else {
+            return restartAfterRollback(old.member)
+        }
         let isSafe = isRollbackSafe(old, lost.tail, lost.term)
         guard isSafe, old.wasRollbackSafe else {
             old.wasRollbackSafe = isSafe

@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// The simulated operator, which adds, removes and replaces members one at a time through the leader.
 extension World {

@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// The life cycle of hosts and their processes.
 extension World {
@@ -43,7 +43,10 @@ extension World {
     func join(_ id: MemberID) {
         let host = hosts[hostIndex(of: id)]
         // If the disk is full, the operator tries again later.
-        guard !host.isFull else { return host.isStarting = false }
+        guard !host.isFull else {
+            host.isStarting = false
+            return
+        }
         do {
             try FileOperations.makeDirectories(host.directory.member)
             try LogStore.join(
@@ -70,7 +73,9 @@ extension World {
             let member = try SimulatedMember(process, stores, machine: machine, world: self, random: random.fork())
             hosts[slot].member = member
             count("starts")
-            traceEvent("\(id) starts: term \(machine.core.term), last \(machine.core.last.index), applied \(stores.stateMachine.applied.index)")
+            traceEvent(
+                "\(id) starts: term \(machine.core.term), last \(machine.core.last.index), applied \(stores.stateMachine.applied.index)"
+            )
             checks.addToDigest(10, id.value, machine.core.last.index.value, machine.core.term.value)
             // Apply the entries that an earlier incarnation committed but did not flush.
             member.apply(upTo: machine.core.committed)
@@ -92,7 +97,9 @@ extension World {
             "corruption", "\(stores.log.identity.member) started with the state hash \(found.hex), but \(stored.hex) is stored")
     }
 
-    private func makeMachine(_ stores: OpenedMember, incarnation: Int, now: UInt64, seed: UInt64) throws(StorageError) -> ReplicaMachine {
+    private func makeMachine(_ stores: OpenedMember, incarnation: Int, now: UInt64, seed: UInt64) throws(StorageError)
+        -> ReplicaMachine
+    {
         let log = stores.log
         let core = RaftCore(
             id: log.identity.member, settings: settings.core, hardState: log.hardState,

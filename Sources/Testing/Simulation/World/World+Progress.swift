@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// The progress of a healthy majority.
 struct MajorityProgress {
@@ -24,7 +24,10 @@ struct Outage {
 extension World {
     /// Called once a second.
     func checkProgress() {
-        guard let majority = healthyMajority else { return progress.majority = [] }
+        guard let majority = healthyMajority else {
+            progress.majority = []
+            return
+        }
         guard majority == progress.majority, checks.applied == progress.applied else {
             progress = MajorityProgress(majority: majority, since: now, applied: checks.applied)
             return
@@ -36,7 +39,8 @@ extension World {
             for id in majority { _ = probe(id) }
         }
         if now - progress.since > bound {
-            checks.report("progress", "the healthy majority \(majority) has made no progress for \(bound / 1_000_000) s: \(state)")
+            checks.report(
+                "progress", "the healthy majority \(majority) has made no progress for \(bound / 1_000_000) s: \(state)")
         }
         if progress.isProbed { count("seconds in which a majority was probed") }
     }
@@ -90,7 +94,8 @@ extension World {
         outage = nil
         let voters = MembershipRules.configuration(of: newestMembership.members).voters
         let survivors = voters.filter { $0 != victim.id }
-        guard wasLeader, survivors.count > voters.count / 2, survivors.allSatisfy({ isHealthy($0) }), let majority = healthyMajority,
+        guard wasLeader, survivors.count > voters.count / 2, survivors.allSatisfy({ isHealthy($0) }),
+            let majority = healthyMajority,
             majority.filter({ $0 != victim.id }) == survivors
         else { return }
         outage = Outage(since: now, requests: Set(survivors.compactMap { probe($0) }))

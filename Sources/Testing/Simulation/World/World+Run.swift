@@ -1,7 +1,7 @@
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
 
 /// The result of one run.
 package struct Outcome: Sendable {
@@ -53,7 +53,9 @@ extension World {
             nextCheck = now + 500_000
             hasRecovered = isFullyRecovered()
         }
-        if checks.isPassing, !hasRecovered { checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)") }
+        if checks.isPassing, !hasRecovered {
+            checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
+        }
         if checks.isPassing { checks.checkFinalState() }
         if checks.isPassing {
             // Operations that are still pending may have taken effect and been observed by other clients.
@@ -63,7 +65,8 @@ extension World {
         for host in hosts { checks.addToDigest(disk.calls(host.volume)) }
         checks.addToDigest(now)
         let outcome = Outcome(
-            violation: checks.violation, digest: checks.digest.hex, microseconds: now, quiet: min(quietTime, now), faults: faults.counts, counts: counts,
+            violation: checks.violation, digest: checks.digest.hex, microseconds: now, quiet: min(quietTime, now),
+            faults: faults.counts, counts: counts,
             completed: workload.succeeded, unknown: workload.unknown, applied: checks.applied.value,
             failoverTimes: failoverTimes, settings: settings.text)
         for slot in hosts.indices { hosts[slot].member = nil }
@@ -90,7 +93,8 @@ extension World {
             inProcess(process, event) { (member) throws(StorageError) in try member.compareState() }
         case .makeSnapshot(let process, let peer):
             inProcess(process, event) { (member) throws(StorageError) in try member.makeSnapshot(to: peer) }
-        case .notify(let process, let replicaEvent): inProcess(process, event) { (member) throws(StorageError) in try member.handle(replicaEvent) }
+        case .notify(let process, let replicaEvent):
+            inProcess(process, event) { (member) throws(StorageError) in try member.handle(replicaEvent) }
         case .snapshotArrives(let transfer): deliverSnapshot(transfer, event)
         case .client(let number): client(number)
         case .clientTimeout(let number, let operation): handleClientTimeout(number, operation)
@@ -125,11 +129,13 @@ extension World {
         switch message {
         case .raft(let message, _):
             if case .append(let previous, let entries, let commit) = message.body {
-                return "term \(message.term) append after \(previous.index)/\(previous.term), \(entries.count) entries, commit \(commit)"
+                return
+                    "term \(message.term) append after \(previous.index)/\(previous.term), \(entries.count) entries, commit \(commit)"
             }
             return "term \(message.term) \(message.body)"
         case .stateReport(_, _, let report): return "state report, \(report.status), \(report.digests.count) digests"
-        case .forward(_, _, let term, let number, let payloads): return "term \(term) forward \(number), \(payloads.count) payloads"
+        case .forward(_, _, let term, let number, let payloads):
+            return "term \(term) forward \(number), \(payloads.count) payloads"
         case .forwarded(_, _, let term, let number): return "term \(term) forwarded \(number)"
         case .outcomeRequest, .outcome, .leaseRequest, .leaseResponse: return "runtime message"
         }
@@ -140,7 +146,8 @@ extension World {
         if let member = hosts[hostIndex(of: transfer.to)].member {
             guard member.pausedUntil <= now else { return schedule(at: member.pausedUntil, event) }
             let isInterrupted =
-                network.isBlocked(from: transfer.from.member, to: transfer.to) || (faults.interruptsSnapshots && faults.random.happens(70))
+                network.isBlocked(from: transfer.from.member, to: transfer.to)
+                || (faults.interruptsSnapshots && faults.random.happens(70))
             if isInterrupted { count("snapshots interrupted") }
             step(member.process) { (member: SimulatedMember) throws(StorageError) in
                 wasReceived = try member.receive(transfer, isInterrupted: isInterrupted)
@@ -186,7 +193,9 @@ extension World {
         guard servedInCalm >= 10 else { return false }
         let core = leader.machine.core
         for voter in core.configuration.voters {
-            guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index else { return false }
+            guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index else {
+                return false
+            }
         }
         return true
     }
@@ -198,7 +207,9 @@ extension World {
     }
 
     var state: String {
-        let leading = leader.map { "\($0.id) leads in term \($0.machine.core.term) with \($0.machine.core.configuration.voters)" } ?? "no leader"
+        let leading =
+            leader.map { "\($0.id) leads in term \($0.machine.core.term) with \($0.machine.core.configuration.voters)" }
+            ?? "no leader"
         let members = hosts.map { host in
             guard let member = host.member else { return "\(host.id) \(host.isGone ? "gone" : "down")" }
             let core = member.machine.core

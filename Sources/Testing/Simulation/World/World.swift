@@ -1,8 +1,8 @@
-import V2Store
+import Codec
 import Raft
 import ReplicaCore
 import Storage
-import Codec
+import V2Store
 
 /// A simulated cluster with its hosts, network, clients and faults. It runs on one thread and is determined by one seed.
 package final class World {
@@ -136,7 +136,9 @@ package final class World {
     }
 
     func running(_ process: MemberProcess) -> SimulatedMember? {
-        guard let member = hosts[hostIndex(of: process.member)].member, member.process.incarnation == process.incarnation else { return nil }
+        guard let member = hosts[hostIndex(of: process.member)].member, member.process.incarnation == process.incarnation else {
+            return nil
+        }
         return member
     }
 

@@ -11,7 +11,8 @@ enum CompletionCommand {
 
     private static var manual: ProgramManual {
         ProgramManual(
-            name: "etclitectl", aliases: ["etcdctl"], summary: "a command line client for etclite and etcd", version: HelpText.version, chapter: 1,
+            name: "etclitectl", aliases: ["etcdctl"], summary: "a command line client for etclite and etcd",
+            version: HelpText.version, chapter: 1,
             synopsis: ["etclitectl [global options] command [command options] [arguments...]"],
             options: [
                 ("Global options", (GlobalOptions.flags + CommandLineRunner.programFlags).map(describe)),
@@ -20,28 +21,43 @@ enum CompletionCommand {
             commands: merged(CommandTable.commands.map(describe), V3.CommandTable.commands.map(describe)),
             sections: [
                 ProgramManual.Section(
-                    "Description", [
+                    "Description",
+                    [
                         "Reads, writes and watches the keys of a cluster, and manages its members, users and roles, as etcdctl does.",
                         "If ETCDCTL_API is set, it selects the API version for all commands. Otherwise, a command that exists in only one version uses that version (2: set, mk, ls; 3: put, txn, lease), and a command that exists in both (get, watch, member, user, role, auth) uses version 2.",
                     ]),
                 ProgramManual.Section(
                     "Environment",
-                    ["ETCDCTL_ENDPOINTS, ETCDCTL_USERNAME, ETCDCTL_CERT_FILE, ETCDCTL_KEY_FILE, ETCDCTL_CA_FILE and similar variables set the global options of the same name. NO_COLOR disables colours."]),
+                    [
+                        "ETCDCTL_ENDPOINTS, ETCDCTL_USERNAME, ETCDCTL_CERT_FILE, ETCDCTL_KEY_FILE, ETCDCTL_CA_FILE and similar variables set the global options of the same name. NO_COLOR disables colours."
+                    ]),
                 ProgramManual.Section(
-                    "Exit status", ["0: success. 1: invalid arguments. 2: connection failure. 3: unknown command. 4: server error. 5: the cluster is not healthy."]),
+                    "Exit status",
+                    [
+                        "0: success. 1: invalid arguments. 2: connection failure. 3: unknown command. 4: server error. 5: the cluster is not healthy."
+                    ]),
             ], seeAlso: ["etclite (8)", "etcliteutl (1)"])
     }
 
-    private static func isV2GlobalFlag(_ flag: Flag) -> Bool { GlobalOptions.flags.contains { $0.names.first == flag.names.first } }
+    private static func isV2GlobalFlag(_ flag: Flag) -> Bool {
+        GlobalOptions.flags.contains { $0.names.first == flag.names.first }
+    }
 
     /// Merges two command lists. A command that exists in both appears once, with the union of its options.
-    private static func merged(_ primary: [ProgramManual.Command], _ secondary: [ProgramManual.Command]) -> [ProgramManual.Command] {
+    private static func merged(_ primary: [ProgramManual.Command], _ secondary: [ProgramManual.Command]) -> [ProgramManual
+        .Command]
+    {
         let both = primary.map { command in
             guard let counterpart = secondary.first(where: { $0.name == command.name }) else { return command }
-            let extraOptions = counterpart.options.filter { option in !command.options.contains { $0.names.first == option.names.first } }
-            let operands = counterpart.operands.isEmpty || counterpart.operands == command.operands ? command.operands : "\(command.operands) | \(counterpart.operands)"
+            let extraOptions = counterpart.options.filter { option in
+                !command.options.contains { $0.names.first == option.names.first }
+            }
+            let operands =
+                counterpart.operands.isEmpty || counterpart.operands == command.operands
+                ? command.operands : "\(command.operands) | \(counterpart.operands)"
             return ProgramManual.Command(
-                command.name, command.summary, operands: command.operands.isEmpty ? counterpart.operands : operands, options: command.options + extraOptions,
+                command.name, command.summary, operands: command.operands.isEmpty ? counterpart.operands : operands,
+                options: command.options + extraOptions,
                 commands: merged(command.commands, counterpart.commands), words: command.words)
         }
         return both + secondary.filter { command in !primary.contains { $0.name == command.name } }
@@ -65,7 +81,8 @@ enum CompletionCommand {
         var members: [Command] = []
         if case .group(let commands) = command.action { members = commands }
         return ProgramManual.Command(
-            command.name, command.usage, operands: command.argumentsUsage, options: command.flags.map(describe), commands: members.map(describe),
+            command.name, command.usage, operands: command.argumentsUsage, options: command.flags.map(describe),
+            commands: members.map(describe),
             words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [])
     }
 }

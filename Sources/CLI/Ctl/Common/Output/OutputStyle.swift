@@ -1,7 +1,7 @@
 #if canImport(Glibc)
-import Glibc
+    import Glibc
 #elseif canImport(Musl)
-import Musl
+    import Musl
 #endif
 
 /// Controls tables and colours in terminal output.
@@ -10,7 +10,10 @@ import Musl
 /// also drive terminals. Whole phrases are coloured, so that a search for a phrase still matches.
 struct OutputStyle: Sendable {
     enum Colour: Int {
-        case red = 31, green = 32, yellow = 33, blue = 34
+        case red = 31
+        case green = 32
+        case yellow = 33
+        case blue = 34
     }
 
     let isTerminal: Bool
@@ -36,7 +39,8 @@ struct OutputStyle: Sendable {
     ///
     /// - Parameter paint: Colours a cell, given its text and column, after the widths are computed.
     static func table(_ header: [String], _ rows: [[String]], paint: (String, Int) -> String = { cell, _ in cell }) -> String {
-        let widths = header.indices.map { column in ([header] + rows).map { column < $0.count ? $0[column].count : 0 }.max() ?? 0 }
+        let widths = header.indices.map { column in ([header] + rows).map { column < $0.count ? $0[column].count : 0 }.max() ?? 0
+        }
         func line(_ cells: [String], _ paint: (String, Int) -> String) -> String {
             cells.enumerated().map { column, cell in
                 let padding = column == cells.count - 1 ? 0 : widths[column] - cell.count + 2

@@ -48,26 +48,35 @@ extension ClusterRequest {
         return encoder
     }
 
-    static func read(auth path: String) -> ClusterRequest { ClusterRequest(method: "GET", path: root + path, acceptsErrorMessage: true) }
+    static func read(auth path: String) -> ClusterRequest {
+        ClusterRequest(method: "GET", path: root + path, acceptsErrorMessage: true)
+    }
 
     static func change(auth path: String, _ change: some Encodable) throws -> ClusterRequest {
         ClusterRequest(
-            method: "PUT", path: root + path, json: String(decoding: try encoder.encode(change), as: UTF8.self), acceptsErrorMessage: true)
+            method: "PUT", path: root + path, json: String(decoding: try encoder.encode(change), as: UTF8.self),
+            acceptsErrorMessage: true)
     }
 
     static func enableAuth(_ isEnabled: Bool) -> ClusterRequest {
-        ClusterRequest(method: isEnabled ? "PUT" : "DELETE", path: root + "enable", json: isEnabled ? "" : nil, acceptsErrorMessage: true)
+        ClusterRequest(
+            method: isEnabled ? "PUT" : "DELETE", path: root + "enable", json: isEnabled ? "" : nil, acceptsErrorMessage: true)
     }
 
-    static func remove(auth path: String) -> ClusterRequest { ClusterRequest(method: "DELETE", path: root + path, acceptsErrorMessage: true) }
+    static func remove(auth path: String) -> ClusterRequest {
+        ClusterRequest(method: "DELETE", path: root + path, acceptsErrorMessage: true)
+    }
 }
 
 extension ClusterClient {
     /// - Throws: `UnexpectedResponse.serverMessage` if the server gives a reason, otherwise `unexpectedStatus`.
-    mutating func sendAuthRequest(_ request: ClusterRequest, before deadline: ContinuousClock.Instant?) async throws -> HTTPClientResponse {
+    mutating func sendAuthRequest(_ request: ClusterRequest, before deadline: ContinuousClock.Instant?) async throws
+        -> HTTPClientResponse
+    {
         let response = try await response(to: request, before: deadline)
         guard response.status / 100 == 2 else {
-            throw Self.errorMessage(in: response).map { UnexpectedResponse.serverMessage($0) } ?? .unexpectedStatus(response.status)
+            throw Self.errorMessage(in: response).map { UnexpectedResponse.serverMessage($0) }
+                ?? .unexpectedStatus(response.status)
         }
         return response
     }

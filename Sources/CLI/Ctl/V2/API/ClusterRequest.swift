@@ -30,10 +30,11 @@ struct ClusterRequest: Equatable, Sendable {
 
     /// The encoded form or JSON body.
     var bodyText: String? {
-        json ?? form.map { fields in
-            fields.sorted { $0.key < $1.key }.map { "\($0.key)=\(GoText.queryEscaped($0.value))" }
-                .joined(separator: "&")
-        }
+        json
+            ?? form.map { fields in
+                fields.sorted { $0.key < $1.key }.map { "\($0.key)=\(GoText.queryEscaped($0.value))" }
+                    .joined(separator: "&")
+            }
     }
 }
 

@@ -42,7 +42,9 @@ struct LegacySnapshot: Sendable {
     /// Returns the store's JSON. Verifies and strips the checksum line and the Raft wrapper, if present.
     private static func state(in bytes: [UInt8]) throws(LegacySnapshotError) -> [UInt8] {
         var rest = bytes[...]
-        if bytes.count > 9, bytes[8] == UInt8(ascii: "\n"), let checksum = UInt32(String(decoding: bytes[..<8], as: UTF8.self), radix: 16) {
+        if bytes.count > 9, bytes[8] == UInt8(ascii: "\n"),
+            let checksum = UInt32(String(decoding: bytes[..<8], as: UTF8.self), radix: 16)
+        {
             rest = bytes[9...]
             guard crc32(rest) == checksum else { throw .badChecksum }
         }
@@ -67,7 +69,9 @@ struct LegacySnapshot: Sendable {
             !node.isDirectory && (path == top || path.isBelow(top)) && !Self.isHidden(path, below: top)
         }
         return found.sorted { $0.path < $1.path }.map { path, node in
-            Key(path: path.text, value: String(decoding: node.value, as: UTF8.self), expiration: node.expiration.map { Date(timeIntervalSince1970: Double($0) / 1e9) })
+            Key(
+                path: path.text, value: String(decoding: node.value, as: UTF8.self),
+                expiration: node.expiration.map { Date(timeIntervalSince1970: Double($0) / 1e9) })
         }
     }
 

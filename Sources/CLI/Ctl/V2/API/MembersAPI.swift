@@ -40,7 +40,9 @@ extension ClusterClient {
     mutating func addMember(peerURLs: [String], before deadline: ContinuousClock.Instant?) async throws -> Member {
         let response = try await response(to: .addMember(peerURLs: peerURLs), before: deadline)
         guard response.status == 201 else { throw Self.rejection(in: response) }
-        guard let member = try? JSONDecoder().decode(Member.self, from: Data(response.body)) else { throw UnexpectedResponse.invalidJSON }
+        guard let member = try? JSONDecoder().decode(Member.self, from: Data(response.body)) else {
+            throw UnexpectedResponse.invalidJSON
+        }
         return member
     }
 
@@ -69,7 +71,9 @@ extension ClusterClient {
     /// Returns true if the server rejected the change itself. Otherwise the failure is transient, and another member may succeed.
     static func isFinalRejection(_ response: HTTPClientResponse) -> Bool {
         guard let text = errorMessage(in: response) else { return false }
-        let transientErrors = ["request timed out", "request cancelled", "server stopped", "no leader", "no space left", "too many requests"]
+        let transientErrors = [
+            "request timed out", "request cancelled", "server stopped", "no leader", "no space left", "too many requests",
+        ]
         return !transientErrors.contains { text.hasPrefix("etcdserver: " + $0) }
     }
 

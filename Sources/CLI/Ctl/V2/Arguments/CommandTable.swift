@@ -90,7 +90,9 @@ enum CommandTable {
     private static let backup = Command(
         name: "backup", usage: "backup an etcd directory", argumentsUsage: " ",
         flags: [
-            Flag("data-dir", kind: .string(), usage: "Path to the etcd data dir; if omitted, the backup is downloaded from the endpoints"),
+            Flag(
+                "data-dir", kind: .string(),
+                usage: "Path to the etcd data dir; if omitted, the backup is downloaded from the endpoints"),
             Flag("wal-dir", kind: .string(), usage: "Path to the etcd wal dir"),
             Flag("backup-dir", kind: .string(), usage: "Path to the backup dir"),
             Flag("backup-wal-dir", kind: .string(), usage: "Path to the backup wal dir"),
@@ -134,17 +136,21 @@ enum CommandTable {
         name: "user", usage: "user add, grant and revoke subcommands",
         action: .group([
             Command(
-                name: "add", usage: "add a new user for the etcd cluster", argumentsUsage: "<user>", action: .v2(UserCommands.add)),
+                name: "add", usage: "add a new user for the etcd cluster", argumentsUsage: "<user>", action: .v2(UserCommands.add)
+            ),
             Command(
                 name: "get", usage: "get details for a user", argumentsUsage: "<user>", action: .v2(UserCommands.get)),
             Command(
                 name: "list", usage: "list all current users", argumentsUsage: "<user>", action: .v2(UserCommands.list)),
             Command(
-                name: "remove", usage: "remove a user for the etcd cluster", argumentsUsage: "<user>", action: .v2(UserCommands.remove)),
+                name: "remove", usage: "remove a user for the etcd cluster", argumentsUsage: "<user>",
+                action: .v2(UserCommands.remove)),
             Command(
-                name: "grant", usage: "grant roles to an etcd user", argumentsUsage: "<user>", flags: [roles], action: .v2(UserCommands.grant)),
+                name: "grant", usage: "grant roles to an etcd user", argumentsUsage: "<user>", flags: [roles],
+                action: .v2(UserCommands.grant)),
             Command(
-                name: "revoke", usage: "revoke roles for an etcd user", argumentsUsage: "<user>", flags: [roles], action: .v2(UserCommands.revoke)),
+                name: "revoke", usage: "revoke roles for an etcd user", argumentsUsage: "<user>", flags: [roles],
+                action: .v2(UserCommands.revoke)),
             Command(
                 name: "passwd", usage: "change password for a user", argumentsUsage: "<user>", action: .v2(UserCommands.passwd)),
         ]))
@@ -165,13 +171,15 @@ enum CommandTable {
         name: "role", usage: "role add, grant and revoke subcommands",
         action: .group([
             Command(
-                name: "add", usage: "add a new role for the etcd cluster", argumentsUsage: "<role>", action: .v2(RoleCommands.add)),
+                name: "add", usage: "add a new role for the etcd cluster", argumentsUsage: "<role>", action: .v2(RoleCommands.add)
+            ),
             Command(
                 name: "get", usage: "get details for a role", argumentsUsage: "<role>", action: .v2(RoleCommands.get)),
             Command(
                 name: "list", usage: "list all roles", argumentsUsage: " ", action: .v2(RoleCommands.list)),
             Command(
-                name: "remove", usage: "remove a role from the etcd cluster", argumentsUsage: "<role>", action: .v2(RoleCommands.remove)),
+                name: "remove", usage: "remove a role from the etcd cluster", argumentsUsage: "<role>",
+                action: .v2(RoleCommands.remove)),
             Command(
                 name: "grant", usage: "grant path matches to an etcd role", argumentsUsage: "<role>",
                 flags: permissions("Grant", participle: "granted", suffix: "-only"), action: .v2(RoleCommands.grant)),

@@ -59,7 +59,8 @@ struct GlobalOptions: Sendable {
         func firstNonEmpty(_ texts: String?...) -> String? { texts.compactMap { $0 }.first { !$0.isEmpty } }
         discoveryDomain = firstNonEmpty(flags.string("discovery-srv"), environment["ETCDCTL_DISCOVERY_SRV"])
         isInsecureDiscoveryAllowed =
-            flags.bool("insecure-discovery") || ["1", "t", "T", "true", "TRUE", "True"].contains(environment["ETCDCTL_INSECURE_DISCOVERY"] ?? "")
+            flags.bool("insecure-discovery")
+            || ["1", "t", "T", "true", "TRUE", "True"].contains(environment["ETCDCTL_INSECURE_DISCOVERY"] ?? "")
         let list =
             firstNonEmpty(
                 flags.string("endpoints"), flags.string("endpoint"), flags.string("peers"),

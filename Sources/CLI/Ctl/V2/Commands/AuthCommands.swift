@@ -50,7 +50,8 @@ enum UserCommands {
 
     /// Takes the password from `name:password`, or prompts for it.
     @Sendable static func add(_ invocation: Invocation) async throws {
-        let words = try invocation.singleArgument(orFailWith: missingNameMessage).split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
+        let words = try invocation.singleArgument(orFailWith: missingNameMessage).split(
+            separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
         let name = String(words.first ?? "")
         let password = words.count > 1 ? String(words[1]) : try newPassword(invocation)
         try await change(invocation, UserChange(user: name, password: password))
@@ -81,9 +82,13 @@ enum UserCommands {
         invocation.console.line("Password updated")
     }
 
-    @Sendable static func grant(_ invocation: Invocation) async throws { try await update(invocation) { UserChange(user: $0, grant: $1) } }
+    @Sendable static func grant(_ invocation: Invocation) async throws {
+        try await update(invocation) { UserChange(user: $0, grant: $1) }
+    }
 
-    @Sendable static func revoke(_ invocation: Invocation) async throws { try await update(invocation) { UserChange(user: $0, revoke: $1) } }
+    @Sendable static func revoke(_ invocation: Invocation) async throws {
+        try await update(invocation) { UserChange(user: $0, revoke: $1) }
+    }
 
     private static func update(_ invocation: Invocation, _ make: (String, [String]) -> UserChange) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
@@ -100,7 +105,9 @@ enum UserCommands {
     }
 
     private static func newPassword(_ invocation: Invocation) throws(CommandError) -> String {
-        guard let password = invocation.console.readPassword("New password: ") else { throw CommandError(lines: "Error reading password: EOF") }
+        guard let password = invocation.console.readPassword("New password: ") else {
+            throw CommandError(lines: "Error reading password: EOF")
+        }
         return password
     }
 }
@@ -126,10 +133,13 @@ enum RoleCommands {
     @Sendable static func add(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
         try await invocation.withAuthClient { client in
-            if (try? await client.sendAuthRequest(RoleRecord.self, .read(auth: "roles/\(name)"), before: invocation.deadline)) != nil {
+            if (try? await client.sendAuthRequest(RoleRecord.self, .read(auth: "roles/\(name)"), before: invocation.deadline))
+                != nil
+            {
                 throw CommandError(lines: "Role \(name) already exists")
             }
-            _ = try await client.sendAuthRequest(.change(auth: "roles/\(name)", RoleChange(role: name, permissions: .init())), before: invocation.deadline)
+            _ = try await client.sendAuthRequest(
+                .change(auth: "roles/\(name)", RoleChange(role: name, permissions: .init())), before: invocation.deadline)
         }
         invocation.console.line("Role \(name) created")
     }
@@ -154,9 +164,13 @@ enum RoleCommands {
         invocation.console.line("Role \(name) removed")
     }
 
-    @Sendable static func grant(_ invocation: Invocation) async throws { try await update(invocation) { RoleChange(role: $0, grant: $1) } }
+    @Sendable static func grant(_ invocation: Invocation) async throws {
+        try await update(invocation) { RoleChange(role: $0, grant: $1) }
+    }
 
-    @Sendable static func revoke(_ invocation: Invocation) async throws { try await update(invocation) { RoleChange(role: $0, revoke: $1) } }
+    @Sendable static func revoke(_ invocation: Invocation) async throws {
+        try await update(invocation) { RoleChange(role: $0, revoke: $1) }
+    }
 
     private static func update(_ invocation: Invocation, _ make: (String, RoleRecord.Permissions) -> RoleChange) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)

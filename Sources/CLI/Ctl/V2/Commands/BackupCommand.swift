@@ -6,7 +6,8 @@ enum BackupCommand {
     @Sendable static func run(_ invocation: Invocation) async throws {
         let flags = invocation.flags
         for name in ["wal-dir", "backup-wal-dir"] where !flags.string(name).isEmpty {
-            throw CommandError(lines: "--\(name) is not supported, because etclite keeps the log in the data directory; omit the flag")
+            throw CommandError(
+                lines: "--\(name) is not supported, because etclite keeps the log in the data directory; omit the flag")
         }
         let (source, target) = (flags.string("data-dir"), flags.string("backup-dir"))
         guard !target.isEmpty else { throw CommandError(lines: "no backup directory provided (use --backup-dir)") }

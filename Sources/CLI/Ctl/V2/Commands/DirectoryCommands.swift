@@ -9,7 +9,9 @@ enum DirectoryCommands {
                 quorum: flags.bool("quorum")), with: &client)
         guard invocation.options.output == "simple" else { return invocation.print(response) }
         var lines = response.node.isDirectory ? "" : response.node.key + "\n"
-        for node in response.node.nodes ?? [] { append(node, marksDirectories: flags.bool("p"), invocation.console.style, to: &lines) }
+        for node in response.node.nodes ?? [] {
+            append(node, marksDirectories: flags.bool("p"), invocation.console.style, to: &lines)
+        }
         invocation.console.out(lines)
     }
 
@@ -47,7 +49,8 @@ enum DirectoryCommands {
 
     /// Appends the paths of a node and its descendants, one per line.
     private static func append(_ node: KeyNode, marksDirectories: Bool, _ style: OutputStyle, to lines: inout String) {
-        lines += (node.isDirectory ? style.paint(node.key, .blue) : node.key) + (marksDirectories && node.isDirectory ? "/\n" : "\n")
+        lines +=
+            (node.isDirectory ? style.paint(node.key, .blue) : node.key) + (marksDirectories && node.isDirectory ? "/\n" : "\n")
         for child in node.nodes ?? [] { append(child, marksDirectories: marksDirectories, style, to: &lines) }
     }
 }

@@ -38,7 +38,9 @@ enum ImportCommand {
         console.line("finished importing \(keys.count) keys")
     }
 
-    private static func set(_ keys: [LegacySnapshot.Key], by count: Int, _ client: ClusterClient, _ invocation: Invocation) async throws {
+    private static func set(_ keys: [LegacySnapshot.Key], by count: Int, _ client: ClusterClient, _ invocation: Invocation)
+        async throws
+    {
         let queue = KeyQueue(keys)
         try await withThrowingTaskGroup(of: Void.self) { group in
             for _ in 0..<count {

@@ -16,7 +16,9 @@ enum MemberCommands {
         } catch {
             throw CommandError(lines: "Failed to get leader:  \(error)")
         }
-        if invocation.console.style.isTerminal { return invocation.console.out(table(members, leader: leader.id, invocation.console.style)) }
+        if invocation.console.style.isTerminal {
+            return invocation.console.out(table(members, leader: leader.id, invocation.console.style))
+        }
         for member in members {
             let peerURLs = member.peerURLs.joined(separator: ",")
             if member.name.isEmpty {
@@ -33,7 +35,9 @@ enum MemberCommands {
     private static func table(_ members: [Member], leader: String, _ style: OutputStyle) -> String {
         let rows = members.map { member in
             let state = member.name.isEmpty ? "unstarted" : member.id == leader ? "leader" : "follower"
-            return [member.id, member.name, state, member.peerURLs.joined(separator: ","), member.clientURLs.joined(separator: ",")]
+            return [
+                member.id, member.name, state, member.peerURLs.joined(separator: ","), member.clientURLs.joined(separator: ","),
+            ]
         }
         return OutputStyle.table(["ID", "NAME", "STATE", "PEER URLS", "CLIENT URLS"], rows) { cell, _ in
             switch cell {
@@ -96,7 +100,8 @@ enum MemberCommands {
         do {
             try await client.removeMember(id, before: invocation.deadline)
         } catch {
-            throw CommandError(text: "Received an error trying to remove member \(id): \(error)", status: CommandError.badArguments)
+            throw CommandError(
+                text: "Received an error trying to remove member \(id): \(error)", status: CommandError.badArguments)
         }
         invocation.console.line("Removed member \(id) from cluster")
     }
@@ -107,7 +112,9 @@ enum MemberCommands {
                 lines: "Provide an ID and a list of comma separated peerURL (0xabcd http://example.com,http://example1.com)")
         }
         let urls = list.split(separator: ",", omittingEmptySubsequences: false).map { String($0) }
-        if let problem = urls.lazy.compactMap({ GoText.validationError(ofMemberURL: $0) }).first { throw CommandError(lines: problem) }
+        if let problem = urls.lazy.compactMap({ GoText.validationError(ofMemberURL: $0) }).first {
+            throw CommandError(lines: problem)
+        }
         var client = try await invocation.connect()
         do {
             try await client.updateMember(id, peerURLs: urls, before: invocation.deadline)

@@ -27,7 +27,9 @@ extension V3 {
 
         /// Returns a client that uses only this endpoint.
         func at(_ endpoint: Endpoint) -> Gateway {
-            Gateway(endpoints: [endpoint], http: http, dialTimeout: dialTimeout, callTimeout: callTimeout, logFailover: logFailover, token: token)
+            Gateway(
+                endpoints: [endpoint], http: http, dialTimeout: dialTimeout, callTimeout: callTimeout, logFailover: logFailover,
+                token: token)
         }
 
         /// Moves the first endpoint to the end of the list.
@@ -44,7 +46,9 @@ extension V3 {
                     to: httpRequest(method, [request], endpoint, deadlines), maxBodyBytes: Self.maxBodyBytes)
                 guard response.status == 200 else { throw Self.failure(status: response.status, response.body, endpoint) }
                 // A streaming method wraps its response in a frame, even if there is only one.
-                let message = try method.response.isStreamed ? Frame(response.body, method.response).message : Message(json: response.body, as: method.response)
+                let message =
+                    try method.response.isStreamed
+                    ? Frame(response.body, method.response).message : Message(json: response.body, as: method.response)
                 guard let message else { throw Self.invalidResponse(endpoint) }
                 return message
             }
@@ -67,7 +71,9 @@ extension V3 {
                         lines.append(chunk)
                         guard head.status == 200 else { continue }
                         while let line = lines.next() {
-                            guard let message = try Frame(line, method.response).message else { throw Self.invalidResponse(endpoint) }
+                            guard let message = try Frame(line, method.response).message else {
+                                throw Self.invalidResponse(endpoint)
+                            }
                             guard try await consume(message) else { return }
                         }
                     }
@@ -87,10 +93,13 @@ extension V3 {
                         return try await body(endpoint)
                     } catch let error as HTTPClientError {
                         if case .timedOut(.total, _) = error { throw CallError.deadlineExceeded }
-                        guard error.isConnectFailure || method.isIdempotent else { throw CallError.connectionLost(error.description) }
+                        guard error.isConnectFailure || method.isIdempotent else {
+                            throw CallError.connectionLost(error.description)
+                        }
                         if reportedEndpoints.insert(endpoint.text).inserted { logFailover("\(endpoint.text): \(error)") }
                     } catch CallError.rejected(CallError.unavailable, let message)
-                        where endpoints.count > 1 && (method.isIdempotent || message == CallError.noConnectionMessage && !method.response.isStreamed)
+                        where endpoints.count > 1
+                        && (method.isIdempotent || message == CallError.noConnectionMessage && !method.response.isStreamed)
                     {
                         if reportedEndpoints.insert(endpoint.text).inserted { logFailover("\(endpoint.text): \(message)") }
                     }
@@ -100,7 +109,9 @@ extension V3 {
             }
         }
 
-        private func httpRequest(_ method: Method, _ requests: [Message], _ endpoint: Endpoint, _ deadlines: HTTPClientDeadlines) -> HTTPClientRequest {
+        private func httpRequest(_ method: Method, _ requests: [Message], _ endpoint: Endpoint, _ deadlines: HTTPClientDeadlines)
+            -> HTTPClientRequest
+        {
             var headers: HTTPClientHeaders = ["User-Agent": "etclitectl", "Content-Type": "application/json"]
             if let token { headers.append("Authorization", token) }
             // Require a leader, so that a watch on a member without one fails instead of staying silent.

@@ -8,7 +8,9 @@ extension V3 {
         /// Empty for a single key.
         var end: [UInt8] = []
 
-        static func prefix(_ key: [UInt8]) -> KeyRange { key.isEmpty ? KeyRange(key: zero, end: zero) : KeyRange(key: key, end: end(ofPrefix: key)) }
+        static func prefix(_ key: [UInt8]) -> KeyRange {
+            key.isEmpty ? KeyRange(key: zero, end: zero) : KeyRange(key: key, end: end(ofPrefix: key))
+        }
         static func from(_ key: [UInt8]) -> KeyRange { KeyRange(key: key.isEmpty ? zero : key, end: zero) }
 
         /// Returns the smallest key that is greater than every key with this prefix.

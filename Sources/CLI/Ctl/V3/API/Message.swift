@@ -84,12 +84,15 @@ extension V3.Message {
     private static func value(of jsonValue: Any, _ kind: V3.MessageSchema.Kind) -> V3.Value? {
         switch kind {
         case .int: ((jsonValue as? String).flatMap { Int64($0) } ?? (jsonValue as? NSNumber)?.int64Value).map { .int($0) }
-        case .unsigned: ((jsonValue as? String).flatMap { UInt64($0) } ?? (jsonValue as? NSNumber)?.uint64Value).map { .unsigned($0) }
+        case .unsigned:
+            ((jsonValue as? String).flatMap { UInt64($0) } ?? (jsonValue as? NSNumber)?.uint64Value).map { .unsigned($0) }
         case .bool: (jsonValue as? Bool).map { .bool($0) }
         case .text: (jsonValue as? String).map { .text($0) }
         case .bytes: (jsonValue as? String).flatMap { Data(base64Encoded: $0) }.map { .bytes(Array($0)) }
         case .enumeration(let names):
-            ((jsonValue as? String).flatMap { names.firstIndex(of: $0) } ?? (jsonValue as? NSNumber)?.intValue).map { .int(Int64($0)) }
+            ((jsonValue as? String).flatMap { names.firstIndex(of: $0) } ?? (jsonValue as? NSNumber)?.intValue).map {
+                .int(Int64($0))
+            }
         case .message(let schema): (jsonValue as? [String: Any]).flatMap { V3.Message($0, as: schema) }.map { .message($0) }
         }
     }

@@ -39,13 +39,18 @@ extension V3 {
         private static let headerField = Field(1, "header", .message(.header))
 
         private static let table: [MessageSchema: [Field]] = [
-            .header: [Field(1, "cluster_id", .unsigned), Field(2, "member_id", .unsigned), Field(3, "revision", .int), Field(4, "raft_term", .unsigned)],
+            .header: [
+                Field(1, "cluster_id", .unsigned), Field(2, "member_id", .unsigned), Field(3, "revision", .int),
+                Field(4, "raft_term", .unsigned),
+            ],
             .keyValue: [
-                Field(1, "key", .bytes), Field(2, "create_revision", .int), Field(3, "mod_revision", .int), Field(4, "version", .int),
+                Field(1, "key", .bytes), Field(2, "create_revision", .int), Field(3, "mod_revision", .int),
+                Field(4, "version", .int),
                 Field(5, "value", .bytes), Field(6, "lease", .int),
             ],
             .event: [
-                Field(1, "type", .enumeration(["PUT", "DELETE"])), Field(2, "kv", .message(.keyValue)), Field(3, "prev_kv", .message(.keyValue)),
+                Field(1, "type", .enumeration(["PUT", "DELETE"])), Field(2, "kv", .message(.keyValue)),
+                Field(3, "prev_kv", .message(.keyValue)),
             ],
             .range: [headerField, .list(2, "kvs", .message(.keyValue)), Field(3, "more", .bool), Field(4, "count", .int)],
             .put: [headerField, Field(2, "prev_kv", .message(.keyValue))],
@@ -56,12 +61,15 @@ extension V3 {
                 Field(3, "response_delete_range", .message(.deleteRange)), Field(4, "response_txn", .message(.transaction)),
             ],
             .watch: [
-                headerField, Field(2, "watch_id", .int), Field(3, "created", .bool), Field(4, "canceled", .bool), Field(5, "compact_revision", .int),
+                headerField, Field(2, "watch_id", .int), Field(3, "created", .bool), Field(4, "canceled", .bool),
+                Field(5, "compact_revision", .int),
                 Field(6, "cancel_reason", .text), Field(7, "fragment", .bool), .list(11, "events", .message(.event)),
             ],
             .leaseGrant: [headerField, Field(2, "ID", .int), Field(3, "TTL", .int), Field(4, "error", .text)],
             .leaseKeepAlive: [headerField, Field(2, "ID", .int), Field(3, "TTL", .int)],
-            .leaseTimeToLive: [headerField, Field(2, "ID", .int), Field(3, "TTL", .int), Field(4, "grantedTTL", .int), .list(5, "keys", .bytes)],
+            .leaseTimeToLive: [
+                headerField, Field(2, "ID", .int), Field(3, "TTL", .int), Field(4, "grantedTTL", .int), .list(5, "keys", .bytes),
+            ],
             .leases: [headerField, .list(2, "leases", .message(.leaseStatus))],
             .leaseStatus: [Field(1, "ID", .int)],
             .member: [
@@ -73,8 +81,10 @@ extension V3 {
             .alarm: [Field(1, "memberID", .unsigned), Field(2, "alarm", .enumeration(["NONE", "NOSPACE", "CORRUPT"]))],
             .alarms: [headerField, .list(2, "alarms", .message(.alarm))],
             .status: [
-                headerField, Field(2, "version", .text), Field(3, "dbSize", .int), Field(4, "leader", .unsigned), Field(5, "raftIndex", .unsigned),
-                Field(6, "raftTerm", .unsigned), Field(7, "raftAppliedIndex", .unsigned), .list(8, "errors", .text), Field(9, "dbSizeInUse", .int),
+                headerField, Field(2, "version", .text), Field(3, "dbSize", .int), Field(4, "leader", .unsigned),
+                Field(5, "raftIndex", .unsigned),
+                Field(6, "raftTerm", .unsigned), Field(7, "raftAppliedIndex", .unsigned), .list(8, "errors", .text),
+                Field(9, "dbSizeInUse", .int),
                 Field(10, "isLearner", .bool),
             ],
             .hash: [headerField, Field(2, "hash", .unsigned), Field(3, "compact_revision", .int)],
@@ -83,7 +93,10 @@ extension V3 {
             .userDetail: [headerField, .list(2, "roles", .text)],
             .users: [headerField, .list(2, "users", .text)],
             .roles: [headerField, .list(2, "roles", .text)],
-            .permission: [Field(1, "permType", .enumeration(["READ", "WRITE", "READWRITE"])), Field(2, "key", .bytes), Field(3, "range_end", .bytes)],
+            .permission: [
+                Field(1, "permType", .enumeration(["READ", "WRITE", "READWRITE"])), Field(2, "key", .bytes),
+                Field(3, "range_end", .bytes),
+            ],
             .roleDetail: [headerField, .list(2, "perm", .message(.permission))],
             .authStatus: [headerField, Field(2, "enabled", .bool), Field(3, "authRevision", .unsigned)],
             .headerOnly: [headerField],

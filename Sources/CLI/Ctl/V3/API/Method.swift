@@ -39,7 +39,9 @@ extension V3 {
         /// An auth method that changes users or roles, such as `enable` or `user/add`.
         static func auth(_ path: String) -> Method { Method(path: "auth/" + path, response: .headerOnly) }
         /// A read-only auth method.
-        static func auth(_ path: String, _ response: MessageSchema) -> Method { Method(path: "auth/" + path, response: response, isIdempotent: true) }
+        static func auth(_ path: String, _ response: MessageSchema) -> Method {
+            Method(path: "auth/" + path, response: response, isIdempotent: true)
+        }
     }
 
     /// A failed v3 call.
@@ -69,8 +71,10 @@ extension V3 {
 
         private static func name(of code: Int) -> String {
             let names = [
-                "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
-                "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable", "DataLoss",
+                "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists",
+                "PermissionDenied",
+                "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
+                "DataLoss",
                 "Unauthenticated",
             ]
             return names.indices.contains(code) ? names[code] : "Code(\(code))"

@@ -43,7 +43,9 @@ extension V3 {
                         .message(["request_put": .message(["key": .bytes(key), "value": .bytes(value), "lease": .int(lease)])])
                     ]),
                 ])
-            guard response.bool("succeeded") else { throw CommandError(v3: "the key \(String(decoding: key, as: UTF8.self)) was created by another client") }
+            guard response.bool("succeeded") else {
+                throw CommandError(v3: "the key \(String(decoding: key, as: UTF8.self)) was created by another client")
+            }
             let created = response.revision
             while true {
                 // Watch only the immediate predecessor, so that each release wakes a single waiter.

@@ -52,7 +52,8 @@ extension V3 {
         /// Returns the reason why the server cancelled the watch.
         static func reason(ofCancellation message: Message) -> String {
             if message.int("compact_revision") != 0 { return "etcdserver: mvcc: required revision has been compacted" }
-            return message.text("cancel_reason").isEmpty ? "etcdserver: mvcc: required revision is a future revision" : message.text("cancel_reason")
+            return message.text("cancel_reason").isEmpty
+                ? "etcdserver: mvcc: required revision is a future revision" : message.text("cancel_reason")
         }
     }
 }

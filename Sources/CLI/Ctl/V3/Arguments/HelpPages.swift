@@ -41,7 +41,9 @@ extension V3 {
                 text += Self.aligned(members.map { ($0.name, $0.usage) }.sorted { $0.0 < $1.0 }, indent: "\t")
             }
             if let description = command.description {
-                text += "\nDESCRIPTION:\n" + description.split(separator: "\n", omittingEmptySubsequences: false).map { "\t\($0)\n" }.joined()
+                text +=
+                    "\nDESCRIPTION:\n"
+                    + description.split(separator: "\n", omittingEmptySubsequences: false).map { "\t\($0)\n" }.joined()
             }
             text += "\nOPTIONS:\n" + Self.flags(command.flags + [Self.help(for: command.name)])
             return text + "\nGLOBAL OPTIONS:\n" + Self.flags(Options.flags + inherited) + "\n"

@@ -16,7 +16,9 @@ extension V3 {
                         rest.removeFirst()
                         continue
                     }
-                    guard let word = GoLiteral.unquoted(rest[..<end]) else { throw CommandError(v3: "invalid syntax", status: CommandError.invalidInput) }
+                    guard let word = GoLiteral.unquoted(rest[..<end]) else {
+                        throw CommandError(v3: "invalid syntax", status: CommandError.invalidInput)
+                    }
                     words.append(word)
                     rest = rest[end...]
                 case apostrophe:

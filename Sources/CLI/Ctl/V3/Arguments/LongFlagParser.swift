@@ -38,11 +38,15 @@ extension V3 {
             return parsed
         }
 
-        private func parseLongFlag(_ word: String, _ words: [String], _ position: inout Int, _ parsed: inout ParsedFlags) throws(FlagError) {
+        private func parseLongFlag(_ word: String, _ words: [String], _ position: inout Int, _ parsed: inout ParsedFlags)
+            throws(FlagError)
+        {
             let body = word.dropFirst(2)
             guard !body.hasPrefix("-"), !body.hasPrefix("=") else { throw FlagError(text: "bad flag syntax: \(word)") }
             let name = body.prefix { $0 != "=" }
-            guard let flag = flags.first(where: { $0.names.first == String(name) }) else { throw FlagError(text: "unknown flag: --\(name)") }
+            guard let flag = flags.first(where: { $0.names.first == String(name) }) else {
+                throw FlagError(text: "unknown flag: --\(name)")
+            }
             var value = body.count > name.count ? String(body.dropFirst(name.count + 1)) : nil
             if value == nil, flag.isBool { value = "true" }
             if value == nil, position < words.count {
@@ -53,7 +57,9 @@ extension V3 {
             try set(flag, to: value, &parsed)
         }
 
-        private func parseShorthands(_ word: String, _ words: [String], _ position: inout Int, _ parsed: inout ParsedFlags) throws(FlagError) {
+        private func parseShorthands(_ word: String, _ words: [String], _ position: inout Int, _ parsed: inout ParsedFlags)
+            throws(FlagError)
+        {
             var letters = word.dropFirst()
             while let letter = letters.popFirst() {
                 guard let flag = flags.first(where: { $0.names.dropFirst().contains(String(letter)) }) else {
@@ -85,7 +91,8 @@ extension V3 {
                 let function =
                     switch flag.kind {
                     case .bool, .boolDefaultTrue: "strconv.ParseBool: parsing \"\(text)\": invalid syntax"
-                    case .int, .number: "strconv.ParseInt: parsing \"\(text)\": \(error.text.hasSuffix("range") ? "value out of range" : "invalid syntax")"
+                    case .int, .number:
+                        "strconv.ParseInt: parsing \"\(text)\": \(error.text.hasSuffix("range") ? "value out of range" : "invalid syntax")"
                     case .duration: "time: invalid duration \"\(text)\""
                     case .string, .strings: error.text
                     }

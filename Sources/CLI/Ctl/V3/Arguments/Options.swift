@@ -28,10 +28,14 @@ extension V3 {
         static let flags: [Flag] = [
             Flag("cacert", kind: .string(), usage: "verify certificates of TLS-enabled secure servers using this CA bundle"),
             Flag("cert", kind: .string(), usage: "identify secure client using this TLS certificate file"),
-            Flag("command-timeout", kind: .duration(default: 5_000_000_000, text: "5s"), usage: "timeout for short running command (excluding dial timeout)"),
+            Flag(
+                "command-timeout", kind: .duration(default: 5_000_000_000, text: "5s"),
+                usage: "timeout for short running command (excluding dial timeout)"),
             Flag("debug", kind: .bool, usage: "enable client-side debug logging"),
-            Flag("dial-timeout", kind: .duration(default: 2_000_000_000, text: "2s"), usage: "dial timeout for client connections"),
-            Flag("discovery-srv", "d", kind: .string(), usage: "domain name to query for SRV records describing cluster endpoints"),
+            Flag(
+                "dial-timeout", kind: .duration(default: 2_000_000_000, text: "2s"), usage: "dial timeout for client connections"),
+            Flag(
+                "discovery-srv", "d", kind: .string(), usage: "domain name to query for SRV records describing cluster endpoints"),
             Flag("discovery-srv-name", kind: .string(), usage: "service name to query when using DNS discovery"),
             Flag("endpoints", kind: .strings, placeholder: "[\(defaultEndpoint)]", usage: "gRPC endpoints"),
             Flag("hex", kind: .bool, usage: "print byte strings as hex encoded strings"),
@@ -40,14 +44,20 @@ extension V3 {
                 "insecure-skip-tls-verify", kind: .bool,
                 usage: "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)"),
             Flag("insecure-transport", kind: .boolDefaultTrue, usage: "disable transport security for client connections"),
-            Flag("keepalive-time", kind: .duration(default: 2_000_000_000, text: "2s"), usage: "keepalive time for client connections"),
-            Flag("keepalive-timeout", kind: .duration(default: 6_000_000_000, text: "6s"), usage: "keepalive timeout for client connections"),
+            Flag(
+                "keepalive-time", kind: .duration(default: 2_000_000_000, text: "2s"),
+                usage: "keepalive time for client connections"),
+            Flag(
+                "keepalive-timeout", kind: .duration(default: 6_000_000_000, text: "6s"),
+                usage: "keepalive timeout for client connections"),
             Flag("key", kind: .string(), usage: "identify secure client using this TLS key file"),
             Flag(
                 "password", kind: .string(),
                 usage: "password for authentication (if this option is used, --user option shouldn't include password)"),
             Flag("user", kind: .string(), usage: "username[:password] for authentication (prompt if password is not supplied)"),
-            Flag("write-out", "w", kind: .string(default: "simple"), usage: "set the output format (fields, json, protobuf, simple, table)"),
+            Flag(
+                "write-out", "w", kind: .string(default: "simple"),
+                usage: "set the output format (fields, json, protobuf, simple, table)"),
         ]
 
         private static let defaultEndpoint = "127.0.0.1:2379"
@@ -66,7 +76,9 @@ extension V3 {
                 }
             }
             func text(_ name: String) -> String? { flags.string(name).isEmpty ? nil : flags.string(name) }
-            let list = flags.list("endpoints").flatMap { $0.split(separator: ",") }.map { String($0.trimmingCharacters(in: .whitespaces)) }
+            let list = flags.list("endpoints").flatMap { $0.split(separator: ",") }.map {
+                String($0.trimmingCharacters(in: .whitespaces))
+            }
             endpoints = list.isEmpty ? [Self.defaultEndpoint] : list
             discoveryDomain = text("discovery-srv")
             discoveryName = flags.string("discovery-srv-name")
@@ -87,7 +99,8 @@ extension V3 {
                 throw CommandError(v3: "empty string is passed to --\(name) option", status: CommandError.badUsage)
             }
             (tls, scheme) = try Self.tlsConfiguration(
-                certificate: text("cert"), key: text("key"), caFile: text("cacert"), trustsAnyServer: flags.bool("insecure-skip-tls-verify"),
+                certificate: text("cert"), key: text("key"), caFile: text("cacert"),
+                trustsAnyServer: flags.bool("insecure-skip-tls-verify"),
                 requiresTLS: !flags.bool("insecure-transport"))
         }
 
@@ -96,10 +109,13 @@ extension V3 {
             certificate: String?, key: String?, caFile: String?, trustsAnyServer: Bool = false, requiresTLS: Bool
         ) throws(CommandError) -> (TLSPolicy, String) {
             var tls = TLSSettings()
-            (tls.certificateFile, tls.keyFile, tls.trustedCAFile, tls.trustsAnyServer) = (certificate, key, caFile, trustsAnyServer)
+            (tls.certificateFile, tls.keyFile, tls.trustedCAFile, tls.trustsAnyServer) = (
+                certificate, key, caFile, trustsAnyServer
+            )
             guard (certificate == nil) == (key == nil) else {
                 throw CommandError(
-                    v3: "KeyFile and CertFile must both be present[key: \(key ?? ""), cert: \(certificate ?? "")]", status: CommandError.badUsage)
+                    v3: "KeyFile and CertFile must both be present[key: \(key ?? ""), cert: \(certificate ?? "")]",
+                    status: CommandError.badUsage)
             }
             let scheme = tls.isEmpty && !requiresTLS ? "http://" : "https://"
             do throws(TLSError) {
@@ -137,13 +153,15 @@ extension V3 {
         func unauthenticatedGateway() async throws -> Gateway {
             var texts = try await discoveredEndpoints()
             if texts.isEmpty { texts = options.endpoints }
-            return gateway(try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
+            return gateway(
+                try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
         }
 
         func gateway(_ endpoints: [Endpoint], tls: TLSPolicy) -> Gateway {
             let console = console
             return Gateway(
-                endpoints: endpoints, http: context.http.with(tls), dialTimeout: options.dialTimeout, callTimeout: options.commandTimeout,
+                endpoints: endpoints, http: context.http.with(tls), dialTimeout: options.dialTimeout,
+                callTimeout: options.commandTimeout,
                 logFailover: { console.errorLine($0) })
         }
 
@@ -168,7 +186,8 @@ extension V3 {
             }
             var authorized = gateway
             do {
-                authorized.token = try await gateway.call(.authenticate, ["name": .text(name), "password": .text(password)]).text("token")
+                authorized.token = try await gateway.call(.authenticate, ["name": .text(name), "password": .text(password)]).text(
+                    "token")
             } catch CallError.rejected(_, "etcdserver: authentication is not enabled") {
                 // As in etcdctl, continue without a token.
             } catch let failure as CallError {

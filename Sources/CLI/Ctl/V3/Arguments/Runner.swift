@@ -8,7 +8,8 @@ extension V3 {
         func run(_ words: [String]) async throws {
             let located = Self.operands(of: words)
             guard let first = located.first else {
-                _ = try parse(words, Options.flags + [HelpPages.help(for: help.program)], page: help.application(CommandTable.commands))
+                _ = try parse(
+                    words, Options.flags + [HelpPages.help(for: help.program)], page: help.application(CommandTable.commands))
                 return context.console.out(help.application(CommandTable.commands))
             }
             guard first.word != "help" else { return try printHelp(located.dropFirst().map(\.word)) }
@@ -62,7 +63,9 @@ extension V3 {
             guard let first = path.first else { return context.console.out(help.application(CommandTable.commands)) }
             guard var command = Self.command(first, in: CommandTable.commands) else { throw unknownCommandError(first) }
             var (names, inherited) = ([command.name], [Flag]())
-            if case .group(let members) = command.action, let second = path.dropFirst().first, let member = Self.command(second, in: members) {
+            if case .group(let members) = command.action, let second = path.dropFirst().first,
+                let member = Self.command(second, in: members)
+            {
                 inherited = command.flags
                 command = member
                 names.append(member.name)

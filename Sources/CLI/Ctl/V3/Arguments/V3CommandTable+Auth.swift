@@ -3,7 +3,9 @@ extension V3.CommandTable {
     ///
     /// - Parameter path: The command name, preceded by its parent commands; empty for a global flag.
     static func hasFlag(in error: FlagError, path: String) -> Bool {
-        guard let name = error.text.firstRange(of: "not defined: -").map({ String(error.text[$0.upperBound...]) }) else { return false }
+        guard let name = error.text.firstRange(of: "not defined: -").map({ String(error.text[$0.upperBound...]) }) else {
+            return false
+        }
         var (flags, level) = (V3.Options.flags, commands)
         for word in path.split(separator: " ") {
             guard let command = level.first(where: { $0.name == word }) else { return false }
@@ -36,13 +38,19 @@ extension V3.CommandTable {
             Command(name: "delete", usage: "Deletes a user", argumentsUsage: "<user name>", action: .v3(V3.UserCommands.delete)),
             Command(
                 name: "get", usage: "Gets detailed information of a user", argumentsUsage: "<user name> [options]",
-                flags: [Flag("detail", kind: .bool, usage: "Show permissions of roles granted to the user")], action: .v3(V3.UserCommands.get)),
+                flags: [Flag("detail", kind: .bool, usage: "Show permissions of roles granted to the user")],
+                action: .v3(V3.UserCommands.get)),
             Command(
-                name: "grant-role", usage: "Grants a role to a user", argumentsUsage: "<user name> <role name>", action: .v3(V3.UserCommands.grantRole)),
+                name: "grant-role", usage: "Grants a role to a user", argumentsUsage: "<user name> <role name>",
+                action: .v3(V3.UserCommands.grantRole)),
             Command(name: "list", usage: "Lists all users", action: .v3(V3.UserCommands.list)),
             Command(
                 name: "passwd", usage: "Changes password of user", argumentsUsage: "<user name> [options]",
-                flags: [Flag("interactive", kind: .boolDefaultTrue, usage: "If true, read password from stdin instead of interactive terminal")],
+                flags: [
+                    Flag(
+                        "interactive", kind: .boolDefaultTrue,
+                        usage: "If true, read password from stdin instead of interactive terminal")
+                ],
                 action: .v3(V3.UserCommands.changePassword)),
             Command(
                 name: "revoke-role", usage: "Revokes a role from a user", argumentsUsage: "<user name> <role name>",
@@ -53,7 +61,9 @@ extension V3.CommandTable {
     private static func rangeFlags(_ verb: String) -> [Flag] {
         [
             Flag("prefix", kind: .bool, usage: "\(verb) a prefix permission"),
-            Flag("from-key", kind: .bool, usage: "\(verb) a permission of keys that are greater than or equal to the given key using byte compare"),
+            Flag(
+                "from-key", kind: .bool,
+                usage: "\(verb) a permission of keys that are greater than or equal to the given key using byte compare"),
         ]
     }
 
@@ -62,9 +72,12 @@ extension V3.CommandTable {
         action: .group([
             Command(name: "add", usage: "Adds a new role", argumentsUsage: "<role name>", action: .v3(V3.RoleCommands.add)),
             Command(name: "delete", usage: "Deletes a role", argumentsUsage: "<role name>", action: .v3(V3.RoleCommands.delete)),
-            Command(name: "get", usage: "Gets detailed information of a role", argumentsUsage: "<role name>", action: .v3(V3.RoleCommands.get)),
             Command(
-                name: "grant-permission", usage: "Grants a key to a role", argumentsUsage: "[options] <role name> <permission type> <key> [endkey]",
+                name: "get", usage: "Gets detailed information of a role", argumentsUsage: "<role name>",
+                action: .v3(V3.RoleCommands.get)),
+            Command(
+                name: "grant-permission", usage: "Grants a key to a role",
+                argumentsUsage: "[options] <role name> <permission type> <key> [endkey]",
                 flags: rangeFlags("grant"), action: .v3(V3.RoleCommands.grantPermission)),
             Command(name: "list", usage: "Lists all roles", action: .v3(V3.RoleCommands.list)),
             Command(
@@ -76,11 +89,15 @@ extension V3.CommandTable {
         name: "check", usage: "commands for checking properties of the etcd cluster", argumentsUsage: "<subcommand>",
         action: .group([
             Command(
-                name: "datascale", usage: "Check the memory usage of holding data for different workloads on a given server endpoint.",
-                argumentsUsage: "[options]", description: "If no endpoint is provided, localhost will be used. If multiple endpoints are provided, first endpoint will be used.",
+                name: "datascale",
+                usage: "Check the memory usage of holding data for different workloads on a given server endpoint.",
+                argumentsUsage: "[options]",
+                description:
+                    "If no endpoint is provided, localhost will be used. If multiple endpoints are provided, first endpoint will be used.",
                 flags: workloadFlags("datascale"), action: .v3(V3.CheckCommands.dataScale)),
             Command(
-                name: "perf", usage: "Check the performance of the etcd cluster", argumentsUsage: "[options]", flags: workloadFlags("performance", "perf"),
+                name: "perf", usage: "Check the performance of the etcd cluster", argumentsUsage: "[options]",
+                flags: workloadFlags("performance", "perf"),
                 action: .v3(V3.CheckCommands.performance)),
         ]))
 
@@ -90,7 +107,8 @@ extension V3.CommandTable {
                 "load", kind: .string(default: "s"),
                 usage: "The \(subject) check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)"),
             Flag(
-                "prefix", kind: .string(default: "/etcdctl-check-\(name ?? subject)/"), usage: "The prefix for writing the \(subject) check's keys."),
+                "prefix", kind: .string(default: "/etcdctl-check-\(name ?? subject)/"),
+                usage: "The prefix for writing the \(subject) check's keys."),
             Flag("auto-compact", kind: .bool, usage: "Compact storage with last revision after test is finished."),
             Flag("auto-defrag", kind: .bool, usage: "Defragment storage after test is finished."),
         ]

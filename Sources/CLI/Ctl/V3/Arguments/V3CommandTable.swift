@@ -2,7 +2,8 @@ extension V3 {
     /// The v3 commands, in etcdctl's order.
     enum CommandTable {
         static let commands: [Command] = [
-            get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot, mirror, lock, elect, auth, user,
+            get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot, mirror,
+            lock, elect, auth, user,
             role, check, Ctl.CommandTable.completion,
         ]
 
@@ -20,11 +21,13 @@ extension V3 {
                 Flag("limit", kind: .int, usage: "Maximum number of results"), bool("prefix", "Get keys with matching prefix"),
                 bool("from-key", "Get keys that are greater than or equal to the given key using byte compare"),
                 Flag("rev", kind: .int, usage: "Specify the kv revision"), bool("keys-only", "Get only the keys"),
-                bool("count-only", "Get only the count"), bool("print-value-only", "Only write values when using the \"simple\" output format"),
+                bool("count-only", "Get only the count"),
+                bool("print-value-only", "Only write values when using the \"simple\" output format"),
             ], action: .v3(KeyCommands.get))
 
         private static let put = Command(
-            name: "put", usage: "Puts the given key into the store", argumentsUsage: "[options] <key> <value> (<value> can also be given from stdin)",
+            name: "put", usage: "Puts the given key into the store",
+            argumentsUsage: "[options] <key> <value> (<value> can also be given from stdin)",
             description: """
                 Puts the given key into the store.
 
@@ -39,11 +42,13 @@ extension V3 {
             flags: [
                 text("lease", "lease ID (in hexadecimal) to attach to the key", default: "0"),
                 bool("prev-kv", "return the previous key-value pair before modification"),
-                bool("ignore-value", "updates the key using its current value"), bool("ignore-lease", "updates the key using its current lease"),
+                bool("ignore-value", "updates the key using its current value"),
+                bool("ignore-lease", "updates the key using its current lease"),
             ], action: .v3(KeyCommands.put))
 
         private static let del = Command(
-            name: "del", usage: "Removes the specified key or range of keys [key, range_end)", argumentsUsage: "[options] <key> [range_end]",
+            name: "del", usage: "Removes the specified key or range of keys [key, range_end)",
+            argumentsUsage: "[options] <key> [range_end]",
             flags: [
                 bool("prefix", "delete keys with matching prefix"), bool("prev-kv", "return deleted key-value pairs"),
                 bool("from-key", "delete keys that are greater than or equal to the given key using byte compare"),
@@ -54,11 +59,13 @@ extension V3 {
 
         private static let txn = Command(
             name: "txn", usage: "Txn processes all the requests in one transaction", argumentsUsage: "[options]",
-            flags: [Flag("interactive", "i", kind: .bool, usage: "Input transaction in interactive mode")], action: .v3(TransactionCommand.run))
+            flags: [Flag("interactive", "i", kind: .bool, usage: "Input transaction in interactive mode")],
+            action: .v3(TransactionCommand.run))
 
         private static let compaction = Command(
             name: "compaction", usage: "Compacts the event history in etcd", argumentsUsage: "[options] <revision>",
-            flags: [bool("physical", "'true' to wait for compaction to physically remove all old revisions")], action: .v3(KeyCommands.compact))
+            flags: [bool("physical", "'true' to wait for compaction to physically remove all old revisions")],
+            action: .v3(KeyCommands.compact))
 
         private static let alarm = Command(
             name: "alarm", usage: "Alarm related commands", argumentsUsage: "<subcommand>",
@@ -79,9 +86,11 @@ extension V3 {
             action: .group([
                 Command(
                     name: "hashkv", usage: "Prints the KV history hash for each endpoint in --endpoints",
-                    flags: [Flag("rev", kind: .int, usage: "maximum revision to hash (default: all revisions)")], action: .v3(EndpointCommands.hash)),
+                    flags: [Flag("rev", kind: .int, usage: "maximum revision to hash (default: all revisions)")],
+                    action: .v3(EndpointCommands.hash)),
                 Command(
-                    name: "health", usage: "Checks the healthiness of endpoints specified in `--endpoints` flag", action: .v3(EndpointCommands.health)),
+                    name: "health", usage: "Checks the healthiness of endpoints specified in `--endpoints` flag",
+                    action: .v3(EndpointCommands.health)),
                 Command(
                     name: "status", usage: "Prints out the status of endpoints specified in `--endpoints` flag",
                     description: """
@@ -91,7 +100,8 @@ extension V3 {
             ]))
 
         private static let moveLeader = Command(
-            name: "move-leader", usage: "Transfers leadership to another etcd cluster member.", argumentsUsage: "<transferee-member-id>",
+            name: "move-leader", usage: "Transfers leadership to another etcd cluster member.",
+            argumentsUsage: "<transferee-member-id>",
             action: .v3(MaintenanceCommands.moveLeader))
 
         private static let watch = Command(
@@ -117,7 +127,8 @@ extension V3 {
                 Command(name: "grant", usage: "Creates leases", argumentsUsage: "<ttl>", action: .v3(LeaseCommands.grant)),
                 Command(
                     name: "keep-alive", usage: "Keeps leases alive (renew)", argumentsUsage: "[options] <leaseID>",
-                    flags: [bool("once", "Resets the keep-alive time to its original value and exits immediately")], action: .v3(LeaseCommands.keepAlive)),
+                    flags: [bool("once", "Resets the keep-alive time to its original value and exits immediately")],
+                    action: .v3(LeaseCommands.keepAlive)),
                 Command(name: "list", usage: "List all active leases", action: .v3(LeaseCommands.list)),
                 Command(name: "revoke", usage: "Revokes leases", argumentsUsage: "<leaseID>", action: .v3(LeaseCommands.revoke)),
                 Command(
@@ -130,7 +141,10 @@ extension V3 {
             action: .group([
                 Command(
                     name: "add", usage: "Adds a member into the cluster", argumentsUsage: "<memberName> [options]",
-                    flags: [text("peer-urls", "comma separated peer URLs for the new member."), bool("learner", "indicates if the new member is raft learner")],
+                    flags: [
+                        text("peer-urls", "comma separated peer URLs for the new member."),
+                        bool("learner", "indicates if the new member is raft learner"),
+                    ],
                     action: .v3(MemberCommands.add)),
                 Command(
                     name: "list", usage: "Lists all members in the cluster",
@@ -140,29 +154,43 @@ extension V3 {
                         """, action: .v3(MemberCommands.list)),
                 Command(
                     name: "promote", usage: "Promotes a non-voting member in the cluster", argumentsUsage: "<memberID>",
-                    description: "Promotes a non-voting learner member to a voting one in the cluster.", action: .v3(MemberCommands.promote)),
-                Command(name: "remove", usage: "Removes a member from the cluster", argumentsUsage: "<memberID>", action: .v3(MemberCommands.remove)),
+                    description: "Promotes a non-voting learner member to a voting one in the cluster.",
+                    action: .v3(MemberCommands.promote)),
+                Command(
+                    name: "remove", usage: "Removes a member from the cluster", argumentsUsage: "<memberID>",
+                    action: .v3(MemberCommands.remove)),
                 Command(
                     name: "update", usage: "Updates a member in the cluster", argumentsUsage: "<memberID> [options]",
-                    flags: [text("peer-urls", "comma separated peer URLs for the updated member.")], action: .v3(MemberCommands.update)),
+                    flags: [text("peer-urls", "comma separated peer URLs for the updated member.")],
+                    action: .v3(MemberCommands.update)),
             ]))
 
         private static let snapshot = Command(
             name: "snapshot", usage: "Manages etcd node snapshots", argumentsUsage: "<subcommand>",
             action: .group([
                 Command(
-                    name: "restore", usage: "Restores an etcd member snapshot to an etcd directory", argumentsUsage: "<filename> [options]",
+                    name: "restore", usage: "Restores an etcd member snapshot to an etcd directory",
+                    argumentsUsage: "<filename> [options]",
                     flags: [
-                        text("data-dir", "Path to the data directory"), text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
-                        text("initial-cluster", "Initial cluster configuration for restore bootstrap", default: "default=http://localhost:2380"),
-                        text("initial-cluster-token", "Initial cluster token for the etcd cluster during restore bootstrap", default: "etcd-cluster"),
+                        text("data-dir", "Path to the data directory"),
+                        text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
                         text(
-                            "initial-advertise-peer-urls", "List of this member's peer URLs to advertise to the rest of the cluster",
+                            "initial-cluster", "Initial cluster configuration for restore bootstrap",
+                            default: "default=http://localhost:2380"),
+                        text(
+                            "initial-cluster-token", "Initial cluster token for the etcd cluster during restore bootstrap",
+                            default: "etcd-cluster"),
+                        text(
+                            "initial-advertise-peer-urls",
+                            "List of this member's peer URLs to advertise to the rest of the cluster",
                             default: "http://localhost:2380"),
                         text("name", "Human-readable name for this member", default: "default"),
                         bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
                         text("bump-revision", "How much to increase the latest revision after restore", default: "0"),
-                        bool("mark-compacted", "Mark the latest revision after restore as the point of scheduled compaction (etclite always does this)"),
+                        bool(
+                            "mark-compacted",
+                            "Mark the latest revision after restore as the point of scheduled compaction (etclite always does this)"
+                        ),
                     ], action: .v3(SnapshotCommands.restore)),
                 Command(
                     name: "save", usage: "Stores an etcd node backend snapshot to a given file", argumentsUsage: "<filename>",
@@ -176,7 +204,8 @@ extension V3 {
             ]))
 
         private static let mirror = Command(
-            name: "make-mirror", usage: "Makes a mirror at the destination etcd cluster", argumentsUsage: "[options] <destination>",
+            name: "make-mirror", usage: "Makes a mirror at the destination etcd cluster",
+            argumentsUsage: "[options] <destination>",
             flags: [
                 text("prefix", "Key-value prefix to mirror"),
                 text("dest-prefix", "destination prefix to mirror a prefix to a different prefix in the destination cluster"),
@@ -184,7 +213,8 @@ extension V3 {
                 text("dest-cert", "Identify secure client using this TLS certificate file for the destination cluster"),
                 text("dest-key", "Identify secure client using this TLS key file"),
                 text("dest-cacert", "Verify certificates of TLS enabled secure servers using this CA bundle"),
-                Flag("dest-insecure-transport", kind: .boolDefaultTrue, usage: "Disable transport security for client connections"),
+                Flag(
+                    "dest-insecure-transport", kind: .boolDefaultTrue, usage: "Disable transport security for client connections"),
             ], action: .v3(MirrorCommand.run))
 
         private static let lock = Command(

@@ -39,11 +39,14 @@ extension V3 {
             try evaluate(report, perSecond: Double(rate), total, invocation.console)
         }
 
-        private static func evaluate(_ report: Report, perSecond: Double, _ total: Duration, _ console: Console) throws(CommandError) {
+        private static func evaluate(_ report: Report, perSecond: Double, _ total: Duration, _ console: Console)
+            throws(CommandError)
+        {
             let (latencies, errors) = report.result
             let throughput = Double(latencies.count) / (total / .seconds(1))
             let mean = latencies.reduce(0, +) / Double(max(latencies.count, 1))
-            let deviation = (latencies.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / Double(max(latencies.count, 1))).squareRoot()
+            let deviation = (latencies.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / Double(max(latencies.count, 1)))
+                .squareRoot()
             let slowest = latencies.max() ?? 0
             func text(_ value: Double) -> String { String(format: "%f", value) }
             if !errors.isEmpty {
@@ -51,8 +54,14 @@ extension V3 {
                 for (error, count) in errors { console.line("FAIL: ERROR(\(error)) -> \(count)") }
             }
             let verdicts = [
-                (throughput / perSecond > 0.9, "PASS: Throughput is \(Int(throughput) + 1) writes/s", "FAIL: Throughput too low: \(Int(throughput) + 1) writes/s"),
-                (slowest <= 0.5, "PASS: Slowest request took \(text(slowest))s", "Slowest request took too long: \(text(slowest))s"),
+                (
+                    throughput / perSecond > 0.9, "PASS: Throughput is \(Int(throughput) + 1) writes/s",
+                    "FAIL: Throughput too low: \(Int(throughput) + 1) writes/s"
+                ),
+                (
+                    slowest <= 0.5, "PASS: Slowest request took \(text(slowest))s",
+                    "Slowest request took too long: \(text(slowest))s"
+                ),
                 (deviation <= 0.1, "PASS: Stddev is \(text(deviation))s", "Stddev too high: \(text(deviation))s"),
             ]
             for (passed, pass, fail) in verdicts { console.line(passed ? pass : fail) }
@@ -69,7 +78,9 @@ extension V3 {
             let gateway = try await invocation.connect()
             try await requireEmpty(prefix, gateway)
             let before = try await residentMemory(gateway, "before")
-            console.line("Start data scale check for work load [\(keys) key-value pairs, 1024 bytes per key-value, \(clients) concurrent clients].")
+            console.line(
+                "Start data scale check for work load [\(keys) key-value pairs, 1024 bytes per key-value, \(clients) concurrent clients]."
+            )
             let report = Report()
             await withTaskGroup(of: Void.self) { group in
                 for _ in 0..<clients {
@@ -102,7 +113,8 @@ extension V3 {
             request["limit"] = .int(1)
             guard try await gateway.call(.range, request).messages("kvs").isEmpty else {
                 throw CommandError(
-                    v3: "prefix \(GoFormat.quoted(prefix)) has keys. Delete with etcdctl del --prefix \(prefix) first", status: CommandError.invalidInput)
+                    v3: "prefix \(GoFormat.quoted(prefix)) has keys. Delete with etcdctl del --prefix \(prefix) first",
+                    status: CommandError.invalidInput)
             }
         }
 
@@ -111,7 +123,9 @@ extension V3 {
             let key = Array((prefix + name).utf8) + [UInt8](repeating: 0, count: keyBytes - 16)
             let start = ContinuousClock.now
             do {
-                _ = try await gateway.call(.put, ["key": .bytes(key), "value": .bytes([UInt8](repeating: 0, count: valueBytes))], timeout: .seconds(seconds))
+                _ = try await gateway.call(
+                    .put, ["key": .bytes(key), "value": .bytes([UInt8](repeating: 0, count: valueBytes))],
+                    timeout: .seconds(seconds))
                 report.add(start.duration(to: .now) / .seconds(1))
             } catch {
                 report.add("\(error)")
@@ -123,7 +137,8 @@ extension V3 {
             let response = try await gateway.call(.deleteRange, KeyRange.prefix(Array(prefix.utf8)).fields, timeout: timeout)
             if invocation.flags.bool("auto-compact") {
                 invocation.console.line("Compacting with revision \(response.revision)")
-                _ = try await gateway.call(.compact, ["revision": .int(response.revision), "physical": .bool(true)], timeout: timeout)
+                _ = try await gateway.call(
+                    .compact, ["revision": .int(response.revision), "physical": .bool(true)], timeout: timeout)
                 invocation.console.line("Compacted with revision \(response.revision)")
             }
             guard invocation.flags.bool("auto-defrag") else { return }
@@ -138,8 +153,11 @@ extension V3 {
         private static func residentMemory(_ gateway: Gateway, _ phase: String) async throws -> Double {
             let name = "process_resident_memory_bytes"
             if let endpoint = gateway.endpoints.first,
-                let response = try? await gateway.http.response(to: HTTPClientRequest(method: "GET", url: endpoint.url.with(target: "/metrics"))),
-                let line = String(decoding: response.body, as: UTF8.self).split(separator: "\n").first(where: { $0.hasPrefix(name) }),
+                let response = try? await gateway.http.response(
+                    to: HTTPClientRequest(method: "GET", url: endpoint.url.with(target: "/metrics"))),
+                let line = String(decoding: response.body, as: UTF8.self).split(separator: "\n").first(where: {
+                    $0.hasPrefix(name)
+                }),
                 let value = line.split(separator: " ").last.flatMap({ Double($0) })
             {
                 return value

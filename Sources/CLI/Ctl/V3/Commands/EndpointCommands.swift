@@ -30,7 +30,9 @@ extension V3 {
         private static func printHealth(_ results: [Health], _ invocation: Invocation) throws {
             guard invocation.printer.format != .simple else {
                 for result in results {
-                    let text = result.error.map { "unhealthy: failed to commit proposal: \($0)" } ?? "healthy: successfully committed proposal: took = \(result.took)"
+                    let text =
+                        result.error.map { "unhealthy: failed to commit proposal: \($0)" }
+                        ?? "healthy: successfully committed proposal: took = \(result.took)"
                     invocation.console.errorLine("\(result.endpoint) is \(text)")
                 }
                 return
@@ -50,13 +52,17 @@ extension V3 {
                         return lines
                     },
                     json: {
-                        "[" + results.map { result in
-                            let error = result.error.map { ",\"error\":\(GoText.json($0))" } ?? ""
-                            return "{\"endpoint\":\(GoText.json(result.endpoint)),\"health\":\(result.error == nil),\"took\":\(GoText.json(result.took))\(error)}"
-                        }.joined(separator: ",") + "]"
+                        "["
+                            + results.map { result in
+                                let error = result.error.map { ",\"error\":\(GoText.json($0))" } ?? ""
+                                return
+                                    "{\"endpoint\":\(GoText.json(result.endpoint)),\"health\":\(result.error == nil),\"took\":\(GoText.json(result.took))\(error)}"
+                            }.joined(separator: ",") + "]"
                     },
                     table: {
-                        FramedTable.text(["endpoint", "health", "took", "error"], results.map { [$0.endpoint, "\($0.error == nil)", $0.took, $0.error ?? ""] })
+                        FramedTable.text(
+                            ["endpoint", "health", "took", "error"],
+                            results.map { [$0.endpoint, "\($0.error == nil)", $0.took, $0.error ?? ""] })
                     }))
         }
 
@@ -65,7 +71,8 @@ extension V3 {
             let rows = responses.map { endpoint, status in
                 let id = status.header.unsigned("member_id")
                 return [
-                    endpoint, GoFormat.hex(id), status.text("version"), GoFormat.size(status.int("dbSize")), "\(status.unsigned("leader") == id)",
+                    endpoint, GoFormat.hex(id), status.text("version"), GoFormat.size(status.int("dbSize")),
+                    "\(status.unsigned("leader") == id)",
                     "\(status.bool("isLearner"))", "\(status.unsigned("raftTerm"))", "\(status.unsigned("raftIndex"))",
                     "\(status.unsigned("raftAppliedIndex"))", status.texts("errors").joined(separator: ", "),
                 ]
@@ -92,14 +99,18 @@ extension V3 {
                     },
                     json: { json(responses, "Status", .status) },
                     table: {
-                        let header = ["endpoint", "ID", "version", "db size", "is leader", "is learner", "raft term", "raft index", "raft applied index", "errors"]
+                        let header = [
+                            "endpoint", "ID", "version", "db size", "is leader", "is learner", "raft term", "raft index",
+                            "raft applied index", "errors",
+                        ]
                         return FramedTable.text(header, rows)
                     }))
             if failure != nil { throw CommandError(text: "", status: 1) }
         }
 
         @Sendable static func hash(_ invocation: Invocation) async throws {
-            let (responses, failure) = try await callEachEndpoint(invocation, .hashKV, ["revision": .int(invocation.flags.int("rev"))], subject: "hash")
+            let (responses, failure) = try await callEachEndpoint(
+                invocation, .hashKV, ["revision": .int(invocation.flags.int("rev"))], subject: "hash")
             let rows = responses.map { [$0, "\($1.unsigned("hash"))"] }
             try invocation.printer.print(
                 Printer.Renderers(
@@ -137,7 +148,8 @@ extension V3 {
         }
 
         private static func json(_ responses: [(String, Message)], _ name: String, _ shape: MessageSchema) -> String {
-            "[" + responses.map { "{\"Endpoint\":\(GoText.json($0)),\"\(name)\":\($1.goJSON(as: shape))}" }.joined(separator: ",") + "]"
+            "[" + responses.map { "{\"Endpoint\":\(GoText.json($0)),\"\(name)\":\($1.goJSON(as: shape))}" }.joined(separator: ",")
+                + "]"
         }
     }
 }
@@ -154,7 +166,8 @@ extension V3.Invocation {
             throw CommandError(v3: "failed to fetch endpoints from etcd cluster member list: \(failure)")
         }
         let urls = members.messages("members").flatMap { $0.texts("clientURLs") }
-        var clusterGateway = self.gateway(try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
+        var clusterGateway = self.gateway(
+            try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
         clusterGateway.token = gateway.token
         return clusterGateway
     }

@@ -4,24 +4,31 @@ extension V3 {
         @Sendable static func grant(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw usageError("lease grant command needs TTL argument") }
             let seconds = try GoNumber.int(invocation.arguments[0]).get { usageError("bad TTL (\($0))") }
-            let response = try await withErrorPrefix(prefix: "failed to grant lease") { try await invocation.connect().call(.leaseGrant, ["TTL": .int(seconds)]) }
+            let response = try await withErrorPrefix(prefix: "failed to grant lease") {
+                try await invocation.connect().call(.leaseGrant, ["TTL": .int(seconds)])
+            }
             let (id, granted) = (response.int("ID"), response.int("TTL"))
             try invocation.printer.print(
                 lease: response, simple: Lines("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s)"),
-                fields: Lines("\"ID\" : \(id)", "\"TTL\" : \(granted)"), json: ["\"ID\":\(id)", "\"TTL\":\(granted)", "\"Error\":\(GoText.json(response.text("error")))"])
+                fields: Lines("\"ID\" : \(id)", "\"TTL\" : \(granted)"),
+                json: ["\"ID\":\(id)", "\"TTL\":\(granted)", "\"Error\":\(GoText.json(response.text("error")))"])
         }
 
         @Sendable static func revoke(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw usageError("lease revoke command needs 1 argument") }
             let id = try id(invocation)
-            let response = try await withErrorPrefix(prefix: "failed to revoke lease") { try await invocation.connect().call(.leaseRevoke, ["ID": .int(id)]) }
+            let response = try await withErrorPrefix(prefix: "failed to revoke lease") {
+                try await invocation.connect().call(.leaseRevoke, ["ID": .int(id)])
+            }
             try invocation.printer.print(done: response, "lease \(GoFormat.lease(id)) revoked")
         }
 
         @Sendable static func timeToLive(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw usageError("lease timetolive command needs lease ID as argument") }
             let (id, wantsKeys) = (try id(invocation), invocation.flags.bool("keys"))
-            let response = try await withConnectionErrorStatus { try await invocation.connect().call(.leaseTimeToLive, ["ID": .int(id), "keys": .bool(wantsKeys)]) }
+            let response = try await withConnectionErrorStatus {
+                try await invocation.connect().call(.leaseTimeToLive, ["ID": .int(id), "keys": .bool(wantsKeys)])
+            }
             let (remaining, granted) = (response.int("TTL"), response.int("grantedTTL"))
             let keys = response.list("keys").compactMap { if case .bytes(let key) = $0 { key } else { nil } }
             var simple = Lines()
@@ -29,7 +36,9 @@ extension V3 {
                 simple.add("lease \(GoFormat.lease(id)) already expired")
             } else {
                 var line = Array("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s), remaining(\(remaining)s)".utf8)
-                if wantsKeys { line += Array(", attached keys([".utf8) + keys.joined(separator: Array(" ".utf8)) + Array("])".utf8) }
+                if wantsKeys {
+                    line += Array(", attached keys([".utf8) + keys.joined(separator: Array(" ".utf8)) + Array("])".utf8)
+                }
                 simple.add(line)
             }
             var fields = Lines("\"ID\" : \(response.int("ID"))", "\"TTL\" : \(remaining)", "\"GrantedTTL\" : \(granted)")
@@ -49,7 +58,8 @@ extension V3 {
                 fields.add("\"ID\" : \(id)")
             }
             try invocation.printer.print(
-                lease: response, simple: simple, fields: fields, json: ["\"leases\":[" + ids.map { "{\"id\":\($0)}" }.joined(separator: ",") + "]"])
+                lease: response, simple: simple, fields: fields,
+                json: ["\"leases\":[" + ids.map { "{\"id\":\($0)}" }.joined(separator: ",") + "]"])
         }
 
         @Sendable static func keepAlive(_ invocation: Invocation) async throws {
@@ -63,7 +73,9 @@ extension V3 {
                     if invocation.flags.bool("once") {
                         throw CommandError(v3: "etcdserver: requested lease not found", status: CommandError.badConnection)
                     }
-                    if invocation.printer.format == .simple { invocation.console.line("lease \(GoFormat.lease(id)) expired or revoked.") }
+                    if invocation.printer.format == .simple {
+                        invocation.console.line("lease \(GoFormat.lease(id)) expired or revoked.")
+                    }
                     return
                 }
                 try invocation.printer.print(
@@ -75,7 +87,9 @@ extension V3 {
         }
 
         private static func id(_ invocation: Invocation) throws(CommandError) -> Int64 {
-            try GoNumber.int(invocation.arguments[0], radix: 16).get { usageError("bad lease ID arg (\($0)), expecting ID in Hex") }
+            try GoNumber.int(invocation.arguments[0], radix: 16).get {
+                usageError("bad lease ID arg (\($0)), expecting ID in Hex")
+            }
         }
 
         private static func withErrorPrefix(prefix text: String, _ body: () async throws -> Message) async throws -> Message {

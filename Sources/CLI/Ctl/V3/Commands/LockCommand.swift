@@ -8,7 +8,8 @@ extension V3 {
 
         @Sendable static func run(_ invocation: Invocation) async throws {
             guard let name = invocation.arguments.first else {
-                throw CommandError(v3: "lock takes a lock name argument and an optional command to execute", status: CommandError.badUsage)
+                throw CommandError(
+                    v3: "lock takes a lock name argument and an optional command to execute", status: CommandError.badUsage)
             }
             let program = Array(invocation.arguments.dropFirst())
             let (gateway, context) = (try await invocation.connect(), invocation.context)
@@ -45,7 +46,9 @@ extension V3 {
         }
 
         /// Runs the program while holding the lock. Ctrl-C reaches the program directly, and the lock is held until it exits.
-        private static func runHoldingLock(_ session: Session, _ key: [UInt8], _ revision: Int64, _ program: [String], _ invocation: Invocation) async throws {
+        private static func runHoldingLock(
+            _ session: Session, _ key: [UInt8], _ revision: Int64, _ program: [String], _ invocation: Invocation
+        ) async throws {
             let context = invocation.context
             var environment = context.environment
             environment["ETCD_LOCK_KEY"] = environment["ETCD_LOCK_KEY"] ?? String(decoding: key, as: UTF8.self)
@@ -77,7 +80,11 @@ extension V3 {
             guard arguments.count == 2 || listens else { throw usageError("no proposal argument but -l not set") }
             guard arguments.count == 1 || !listens else { throw usageError("proposal given but -l is set") }
             let gateway = try await invocation.connect()
-            if listens { try await observe(arguments[0], gateway, invocation) } else { try await campaign(arguments, gateway, invocation) }
+            if listens {
+                try await observe(arguments[0], gateway, invocation)
+            } else {
+                try await campaign(arguments, gateway, invocation)
+            }
         }
 
         private static func campaign(_ arguments: [String], _ gateway: Gateway, _ invocation: Invocation) async throws {
@@ -104,7 +111,9 @@ extension V3 {
 
         private static func observe(_ name: String, _ gateway: Gateway, _ invocation: Invocation) async throws {
             let context = invocation.context
-            try await V3.race({ await context.waitForInterrupt() }, { try await printLeaderChanges(Array("\(name)/".utf8), gateway, invocation) })
+            try await V3.race(
+                { await context.waitForInterrupt() },
+                { try await printLeaderChanges(Array("\(name)/".utf8), gateway, invocation) })
         }
 
         /// Prints each new leader, and each update of the leader's value.
@@ -117,15 +126,21 @@ extension V3 {
                 let response = try await gateway.call(.range, request)
                 guard let leader = response.messages("kvs").first else {
                     var arrival = Watch(gateway: gateway, range: .prefix(prefix), revision: response.revision + 1)
-                    try await arrival.run { message in !message.messages("events").contains { $0.int("type") == 0 } && !message.bool("canceled") }
+                    try await arrival.run { message in
+                        !message.messages("events").contains { $0.int("type") == 0 } && !message.bool("canceled")
+                    }
                     continue
                 }
-                try invocation.printer.print(range: ["header": .message(response.header), "kvs": .list([.message(leader)]), "count": response["count"] ?? .int(0)])
+                try invocation.printer.print(range: [
+                    "header": .message(response.header), "kvs": .list([.message(leader)]), "count": response["count"] ?? .int(0),
+                ])
                 var watch = Watch(gateway: gateway, range: KeyRange(key: leader.bytes("key")), revision: response.revision + 1)
                 try await watch.run { message in
                     for event in message.messages("events") {
                         guard event.int("type") == 0 else { return false }
-                        try invocation.printer.print(range: ["header": .message(message.header), "kvs": .list([.message(event.message("kv") ?? [:])])])
+                        try invocation.printer.print(range: [
+                            "header": .message(message.header), "kvs": .list([.message(event.message("kv") ?? [:])]),
+                        ])
                     }
                     return !message.bool("canceled")
                 }

@@ -14,7 +14,9 @@ extension V3 {
             let gateway = try await invocation.connect()
             var disarmed: [Value] = []
             for alarm in try await gateway.call(.alarm).messages("alarms") {
-                let request: Message = ["action": .int(2), "memberID": .unsigned(alarm.unsigned("memberID")), "alarm": .int(alarm.int("alarm"))]
+                let request: Message = [
+                    "action": .int(2), "memberID": .unsigned(alarm.unsigned("memberID")), "alarm": .int(alarm.int("alarm")),
+                ]
                 disarmed += try await gateway.call(.alarm, request).list("alarms")
             }
             // As in etcd's client, the merged response has no header.
@@ -46,7 +48,10 @@ extension V3 {
 
         @Sendable static func defragment(_ invocation: Invocation) async throws {
             guard invocation.flags.string("data-dir").isEmpty else {
-                throw CommandError(v3: "--data-dir is not supported, because etclite reclaims free space automatically; to rewrite a data directory, run `etcliteutl compact`")
+                throw CommandError(
+                    v3:
+                        "--data-dir is not supported, because etclite reclaims free space automatically; to rewrite a data directory, run `etcliteutl compact`"
+                )
             }
             let gateway = try await invocation.selectedEndpoints()
             var hasFailed = false
@@ -73,7 +78,9 @@ extension V3 {
                 guard leader == status.header.unsigned("member_id") else { continue }
                 let response = try await member.call(.moveLeader, ["targetID": .unsigned(target)])
                 return try invocation.printer.print(
-                    response, as: .headerOnly, simple: { Lines("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") }, fields: nil)
+                    response, as: .headerOnly,
+                    simple: { Lines("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") },
+                    fields: nil)
             }
             throw usageError("no leader endpoint given at [\(gateway.endpoints.map(\.text).joined(separator: " "))]")
         }

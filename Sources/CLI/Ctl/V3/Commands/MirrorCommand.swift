@@ -14,7 +14,8 @@ extension V3 {
                 throw usageError("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
             }
             let (tls, scheme) = try Options.tlsConfiguration(
-                certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"), requiresTLS: !flags.bool("dest-insecure-transport"))
+                certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"),
+                requiresTLS: !flags.bool("dest-insecure-transport"))
             let destination = invocation.gateway([try Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls)
             let prefix = Array(flags.string("prefix").utf8)
             let mirror = MirrorSync(
@@ -65,7 +66,8 @@ extension V3 {
                     request["limit"] = .int(pageSize)
                     let page = try await source.call(.range, request)
                     for pair in page.messages("kvs") {
-                        _ = try await destination.call(.put, ["key": .bytes(destinationKey(pair.bytes("key"))), "value": .bytes(pair.bytes("value"))])
+                        _ = try await destination.call(
+                            .put, ["key": .bytes(destinationKey(pair.bytes("key"))), "value": .bytes(pair.bytes("value"))])
                         count.add(1, ordering: .relaxed)
                     }
                     guard page.bool("more"), let last = page.messages("kvs").last else { return revision }

@@ -3,17 +3,20 @@ extension V3 {
     enum RoleCommands {
         @Sendable static func add(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role add command requires role name as its argument")
-            try invocation.printer.print(done: await invocation.connect().call(.auth("role/add"), ["name": .text(name)]), "Role \(name) created")
+            try invocation.printer.print(
+                done: await invocation.connect().call(.auth("role/add"), ["name": .text(name)]), "Role \(name) created")
         }
 
         @Sendable static func delete(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role delete command requires role name as its argument")
-            try invocation.printer.print(done: await invocation.connect().call(.auth("role/delete"), ["role": .text(name)]), "Role \(name) deleted")
+            try invocation.printer.print(
+                done: await invocation.connect().call(.auth("role/delete"), ["role": .text(name)]), "Role \(name) deleted")
         }
 
         @Sendable static func get(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role get command requires role name as its argument")
-            try invocation.printer.print(role: name, await invocation.connect().call(.auth("role/get", .roleDetail), ["role": .text(name)]))
+            try invocation.printer.print(
+                role: name, await invocation.connect().call(.auth("role/get", .roleDetail), ["role": .text(name)]))
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
@@ -27,37 +30,45 @@ extension V3 {
         @Sendable static func grantPermission(_ invocation: Invocation) async throws {
             let arguments = invocation.arguments
             guard arguments.count >= 3 else {
-                throw AuthCommands.usageError("role grant command requires role name, permission type, and key [endkey] as its argument")
+                throw AuthCommands.usageError(
+                    "role grant command requires role name, permission type, and key [endkey] as its argument")
             }
             guard let kind = ["READ", "WRITE", "READWRITE"].firstIndex(of: arguments[1].uppercased()) else {
                 throw AuthCommands.usageError("invalid permission type: \(arguments[1])")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst(2)))
             let permission: Message = ["permType": .int(Int64(kind)), "key": .bytes(range.key), "range_end": .bytes(range.end)]
-            let response = try await invocation.connect().call(.auth("role/grant"), ["name": .text(arguments[0]), "perm": .message(permission)])
+            let response = try await invocation.connect().call(
+                .auth("role/grant"), ["name": .text(arguments[0]), "perm": .message(permission)])
             try invocation.printer.print(done: response, "Role \(arguments[0]) updated")
         }
 
         @Sendable static func revokePermission(_ invocation: Invocation) async throws {
             let arguments = invocation.arguments
             guard arguments.count >= 2 else {
-                throw AuthCommands.usageError("role revoke-permission command requires role name and key [endkey] as its argument")
+                throw AuthCommands.usageError(
+                    "role revoke-permission command requires role name and key [endkey] as its argument")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst()))
             let response = try await invocation.connect().call(
                 .auth("role/revoke"), ["role": .text(arguments[0]), "key": .bytes(range.key), "range_end": .bytes(range.end)])
             let (key, end) = (arguments[1], String(decoding: range.end, as: UTF8.self))
-            let subject = end.isEmpty ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
+            let subject =
+                end.isEmpty ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
             try invocation.printer.print(done: response, "Permission of \(subject) is revoked from role \(arguments[0])")
         }
 
         private static func range(_ flags: ParsedFlags, _ keys: [[UInt8]]) throws(CommandError) -> KeyRange {
             let (isPrefix, isOpen) = (flags.bool("prefix"), flags.bool("from-key"))
-            guard !isPrefix || !isOpen else { throw AuthCommands.usageError("--from-key and --prefix flags are mutually exclusive") }
+            guard !isPrefix || !isOpen else {
+                throw AuthCommands.usageError("--from-key and --prefix flags are mutually exclusive")
+            }
             // An empty key means the smallest key.
             if keys[0].isEmpty { return KeyRange(key: KeyRange.zero, end: isPrefix || isOpen ? KeyRange.zero : []) }
             if keys.count > 1 {
-                guard !isPrefix, !isOpen else { throw AuthCommands.usageError("unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag") }
+                guard !isPrefix, !isOpen else {
+                    throw AuthCommands.usageError("unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag")
+                }
                 return KeyRange(key: keys[0], end: keys[1])
             }
             return isPrefix ? .prefix(keys[0]) : isOpen ? .from(keys[0]) : KeyRange(key: keys[0])
@@ -75,7 +86,9 @@ extension V3.Printer {
                 // Each section excludes one permission type; READWRITE appears in both.
                 for (title, excludedType) in [("KV Read:", 1), ("KV Write:", 0)] as [(String, Int64)] {
                     lines.add(title)
-                    for permission in permissions where permission.int("permType") != excludedType { lines.add(Self.line(permission)) }
+                    for permission in permissions where permission.int("permType") != excludedType {
+                        lines.add(Self.line(permission))
+                    }
                 }
                 return lines
             },

@@ -15,14 +15,16 @@ extension V3 {
             let gateway = try await invocation.connect()
             guard gateway.endpoints.count == 1 else {
                 throw CommandError(
-                    v3: "snapshot must be requested to one selected node, not multiple [\(gateway.endpoints.map(\.text).joined(separator: " "))]",
+                    v3:
+                        "snapshot must be requested to one selected node, not multiple [\(gateway.endpoints.map(\.text).joined(separator: " "))]",
                     status: CommandError.interrupted)
             }
             let options = invocation.options
             do {
                 let target = SnapshotSink(path)
                 var remainingBytes: UInt64?
-                try await gateway.stream(.snapshot, [[:]], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) { chunk in
+                try await gateway.stream(.snapshot, [[:]], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) {
+                    chunk in
                     try target.append(chunk.bytes("blob"))
                     remainingBytes = chunk.unsigned("remaining_bytes")
                     return true
@@ -68,10 +70,14 @@ extension V3 {
                     // As in etcdctl, an existing file is replaced, but only once the new one is complete.
                     backup = try IncomingBackup(to: path, isReplacing: true)
                 } else {
-                    guard FileManager.default.createFile(atPath: path + ".part", contents: nil, attributes: [.posixPermissions: 0o600]),
+                    guard
+                        FileManager.default.createFile(
+                            atPath: path + ".part", contents: nil, attributes: [.posixPermissions: 0o600]),
                         let handle = FileHandle(forWritingAtPath: path + ".part")
                     else {
-                        throw CommandError(v3: "could not open \(path).part (\(String(cString: strerror(errno)).lowercased()))", status: CommandError.interrupted)
+                        throw CommandError(
+                            v3: "could not open \(path).part (\(String(cString: strerror(errno)).lowercased()))",
+                            status: CommandError.interrupted)
                     }
                     file = handle
                 }
@@ -90,7 +96,9 @@ extension V3 {
                     try file.synchronize()
                     try file.close()
                     guard rename(path + ".part", path) == 0 else {
-                        throw CommandError(v3: "could not rename \(path).part to \(path) (\(String(cString: strerror(errno)).lowercased()))", status: CommandError.interrupted)
+                        throw CommandError(
+                            v3: "could not rename \(path).part to \(path) (\(String(cString: strerror(errno)).lowercased()))",
+                            status: CommandError.interrupted)
                     }
                     self.file = nil
                 }
@@ -98,18 +106,24 @@ extension V3 {
         }
 
         @Sendable static func status(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw AuthCommands.usageError("snapshot status requires exactly one argument") }
+            guard invocation.arguments.count == 1 else {
+                throw AuthCommands.usageError("snapshot status requires exactly one argument")
+            }
             let (hash, revision, keys, bytes) = try summary(of: invocation.arguments[0])
             let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
             try invocation.printer.print(
                 Printer.Renderers(
                     simple: { Lines([row]) },
-                    fields: { Lines("\"Hash\" : \(hash)", "\"Revision\" : \(revision)", "\"Keys\" : \(keys)", "\"Size\" : \(bytes)") },
+                    fields: {
+                        Lines("\"Hash\" : \(hash)", "\"Revision\" : \(revision)", "\"Keys\" : \(keys)", "\"Size\" : \(bytes)")
+                    },
                     json: { "{\"hash\":\(hash),\"revision\":\(revision),\"totalKey\":\(keys),\"totalSize\":\(bytes)}" },
                     table: { FramedTable.text(["hash", "revision", "total keys", "total size"], [row]) }))
         }
 
-        private static func summary(of path: String) throws(CommandError) -> (hash: UInt32, revision: Int64, keys: Int, bytes: Int64) {
+        private static func summary(of path: String) throws(CommandError) -> (
+            hash: UInt32, revision: Int64, keys: Int, bytes: Int64
+        ) {
             guard SnapshotSummary.isEtcdSnapshot(path) else {
                 let (manifest, revision) = try mappingRecoveryErrors { () throws(RecoveryError) in try Backup.inspect(of: path) }
                 let bytes = (try? FileManager.default.attributesOfItem(atPath: path)[.size] as? Int64) ?? 0
@@ -124,18 +138,26 @@ extension V3 {
         }
 
         @Sendable static func restore(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw AuthCommands.usageError("snapshot restore requires exactly one argument") }
+            guard invocation.arguments.count == 1 else {
+                throw AuthCommands.usageError("snapshot restore requires exactly one argument")
+            }
             let flags = invocation.flags
             guard flags.string("wal-dir").isEmpty else {
-                throw CommandError(v3: "--wal-dir is not supported, because etclite keeps the log in the data directory; omit the flag")
+                throw CommandError(
+                    v3: "--wal-dir is not supported, because etclite keeps the log in the data directory; omit the flag")
             }
             let name = flags.string("name")
             let urls = flags.string("initial-advertise-peer-urls").split(separator: ",").map(String.init)
-            let others = flags.given.contains("initial-cluster") ? try parseOtherMembers(in: flags.string("initial-cluster"), excluding: name, flags.string("initial-advertise-peer-urls")) : [:]
+            let others =
+                flags.given.contains("initial-cluster")
+                ? try parseOtherMembers(
+                    in: flags.string("initial-cluster"), excluding: name, flags.string("initial-advertise-peer-urls")) : [:]
             guard let revisionBump = UInt64(flags.string("bump-revision")) else {
                 throw CommandError(v3: "--bump-revision: \(flags.string("bump-revision")) is not a non-negative integer")
             }
-            var plan = Restore(name: name, peerURLs: urls, otherMembers: others, token: flags.string("initial-cluster-token"), indexBump: revisionBump)
+            var plan = Restore(
+                name: name, peerURLs: urls, otherMembers: others, token: flags.string("initial-cluster-token"),
+                indexBump: revisionBump)
             plan.skipsDigest = flags.bool("skip-hash-check")
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")
@@ -143,13 +165,17 @@ extension V3 {
             let report = try mappingRecoveryErrors { () throws(RecoveryError) in try plan.run(path, into: directory) }
             for notice in report.notices { invocation.console.errorLine("note: \(notice)") }
             invocation.console.errorLine(
-                "restored snapshot \(path), made at index \(report.backup.applied.index) of member \(report.backup.member), to \(directory)")
-            invocation.console.errorLine("added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)")
+                "restored snapshot \(path), made at index \(report.backup.applied.index) of member \(report.backup.member), to \(directory)"
+            )
+            invocation.console.errorLine(
+                "added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)")
         }
 
         /// Returns the other members in `--initial-cluster`, after the checks that the server runs at startup. Without them, a
         /// wrong URL would show only when the members fail to connect.
-        private static func parseOtherMembers(in text: String, excluding name: String, _ urls: String) throws(CommandError) -> [String: [String]] {
+        private static func parseOtherMembers(in text: String, excluding name: String, _ urls: String) throws(CommandError)
+            -> [String: [String]]
+        {
             do {
                 let cluster = try InitialCluster(parsing: text)
                 try cluster.verify(name: name, advertised: EndpointURL.list(urls)) { _ in nil }
@@ -162,7 +188,8 @@ extension V3 {
             }
         }
 
-        private static func mappingRecoveryErrors<Value>(_ body: () throws(RecoveryError) -> Value) throws(CommandError) -> Value {
+        private static func mappingRecoveryErrors<Value>(_ body: () throws(RecoveryError) -> Value) throws(CommandError) -> Value
+        {
             do throws(RecoveryError) {
                 return try body()
             } catch {

@@ -3,7 +3,9 @@
 extension V3 {
     enum TransactionCommand {
         @Sendable static func run(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw CommandError(v3: "txn command does not accept argument", status: CommandError.badUsage) }
+            guard invocation.arguments.isEmpty else {
+                throw CommandError(v3: "txn command does not accept argument", status: CommandError.badUsage)
+            }
             let gateway = try await invocation.connect()
             func readSection(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Message) throws -> Value {
                 if invocation.flags.bool("interactive") { invocation.console.line(prompt) }
@@ -27,10 +29,13 @@ extension V3 {
             let text = String(decoding: line, as: UTF8.self)
             let words = try InputLine.words(of: line)
             guard let name = words.first, words.count > 1 else { throw inputError("invalid txn compare request: \(text)") }
-            guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }) else { throw inputError("invalid txn request: \(text)") }
+            guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }) else {
+                throw inputError("invalid txn request: \(text)")
+            }
             let parsed: ParsedWords
             do throws(FlagError) {
-                parsed = try LongFlagParser(flags: command.flags).parse(words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
+                parsed = try LongFlagParser(flags: command.flags).parse(
+                    words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
             } catch {
                 throw inputError("invalid txn request: \(text)")
             }
@@ -47,16 +52,21 @@ extension V3 {
         /// operators are `<`, `>` and `!=`.
         static func comparison(_ line: [UInt8]) throws(CommandError) -> Message {
             let text = String(decoding: line, as: UTF8.self)
-            guard let parenthesis = line.firstIndex(of: UInt8(ascii: "(")) else { throw inputError("malformed comparison: \(text)") }
+            guard let parenthesis = line.firstIndex(of: UInt8(ascii: "(")) else {
+                throw inputError("malformed comparison: \(text)")
+            }
             let target = String(decoding: line[..<parenthesis], as: UTF8.self)
             var (key, sign, value): ([UInt8], String, [UInt8]) = ([], "", [])
             /// The error includes the parts parsed so far.
             func malformed() -> CommandError {
-                inputError("malformed comparison: \(text); got \(target)(\(GoFormat.quoted(key))) \(sign) \(GoFormat.quoted(value))")
+                inputError(
+                    "malformed comparison: \(text); got \(target)(\(GoFormat.quoted(key))) \(sign) \(GoFormat.quoted(value))")
             }
             var rest = line[(parenthesis + 1)...]
             func quoted() throws(CommandError) -> [UInt8] {
-                guard rest.first == UInt8(ascii: "\""), let end = InputLine.endOfQuoted(rest), let word = GoLiteral.unquoted(rest[..<end]) else {
+                guard rest.first == UInt8(ascii: "\""), let end = InputLine.endOfQuoted(rest),
+                    let word = GoLiteral.unquoted(rest[..<end])
+                else {
                     throw malformed()
                 }
                 rest = rest[end...]
@@ -70,7 +80,10 @@ extension V3 {
             value = try quoted()
             guard let result = ["=": 0, ">": 1, "<": 2, "!=": 3][sign] else { throw malformed() }
             func integerOperand(radix: Int = 10) throws(CommandError) -> Value {
-                .int(try GoNumber.int(String(decoding: value, as: UTF8.self), radix: radix).get { _ in inputError("invalid txn compare request: \(text)") })
+                .int(
+                    try GoNumber.int(String(decoding: value, as: UTF8.self), radix: radix).get { _ in
+                        inputError("invalid txn compare request: \(text)")
+                    })
             }
             let (number, field, operand): (Int64, String, Value) =
                 switch target {
@@ -84,6 +97,8 @@ extension V3 {
             return ["key": .bytes(key), "result": .int(Int64(result)), "target": .int(number), field: operand]
         }
 
-        private static func inputError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.invalidInput) }
+        private static func inputError(_ text: String) -> CommandError {
+            CommandError(v3: text, status: CommandError.invalidInput)
+        }
     }
 }

@@ -24,10 +24,14 @@ extension V3 {
         @Sendable static func status(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw usageError("auth status command does not accept any arguments") }
             let response = try await invocation.connect().call(.authStatus)
-            let lines = { Lines("Authentication Status: \(response.bool("enabled"))", "AuthRevision: \(response.unsigned("authRevision"))") }
+            let lines = {
+                Lines("Authentication Status: \(response.bool("enabled"))", "AuthRevision: \(response.unsigned("authRevision"))")
+            }
             try invocation.printer.print(
                 response, as: .authStatus, simple: lines,
-                fields: { Lines("\"Enabled\" : \(response.bool("enabled"))", "\"AuthRevision\" : \(response.unsigned("authRevision"))") })
+                fields: {
+                    Lines("\"Enabled\" : \(response.bool("enabled"))", "\"AuthRevision\" : \(response.unsigned("authRevision"))")
+                })
         }
 
         static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
@@ -51,13 +55,15 @@ extension V3 {
                 }
             }
             let options: Value = .message(["no_password": .bool(flags.bool("no-password"))])
-            let response = try await invocation.connect().call(.auth("user/add"), ["name": .text(name), "password": .text(password), "options": options])
+            let response = try await invocation.connect().call(
+                .auth("user/add"), ["name": .text(name), "password": .text(password), "options": options])
             try invocation.printer.print(done: response, "User \(name) created")
         }
 
         @Sendable static func delete(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("user delete command requires user name as its argument")
-            try invocation.printer.print(done: await invocation.connect().call(.auth("user/delete"), ["name": .text(name)]), "User \(name) deleted")
+            try invocation.printer.print(
+                done: await invocation.connect().call(.auth("user/delete"), ["name": .text(name)]), "User \(name) deleted")
         }
 
         @Sendable static func get(_ invocation: Invocation) async throws {
@@ -66,39 +72,49 @@ extension V3 {
             let response = try await gateway.call(.auth("user/get", .userDetail), ["name": .text(name)])
             guard invocation.flags.bool("detail") else {
                 return try invocation.printer.print(
-                    response, as: .userDetail, simple: { Lines("User: \(name)", "Roles:" + response.texts("roles").map { " " + $0 }.joined()) }, fields: nil)
+                    response, as: .userDetail,
+                    simple: { Lines("User: \(name)", "Roles:" + response.texts("roles").map { " " + $0 }.joined()) }, fields: nil)
             }
             invocation.console.line("User: \(name)")
             for role in response.texts("roles") {
                 invocation.console.line("")
-                try invocation.printer.print(role: role, await gateway.call(.auth("role/get", .roleDetail), ["role": .text(role)]))
+                try invocation.printer.print(
+                    role: role, await gateway.call(.auth("role/get", .roleDetail), ["role": .text(role)]))
             }
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("user list command requires no arguments") }
             let response = try await invocation.connect().call(.auth("user/list", .users))
-            try invocation.printer.print(response, as: .users, simple: { Lines(response.texts("users").map { [$0] }) }, fields: nil)
+            try invocation.printer.print(
+                response, as: .users, simple: { Lines(response.texts("users").map { [$0] }) }, fields: nil)
         }
 
         @Sendable static func changePassword(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("user passwd command requires user name as its argument")
             let password = try newPassword(of: name, invocation)
-            let response = try await invocation.connect().call(.auth("user/changepw"), ["name": .text(name), "password": .text(password)])
+            let response = try await invocation.connect().call(
+                .auth("user/changepw"), ["name": .text(name), "password": .text(password)])
             try invocation.printer.print(done: response, "Password updated")
         }
 
         @Sendable static func grantRole(_ invocation: Invocation) async throws {
             let names = invocation.arguments
-            guard names.count == 2 else { throw AuthCommands.usageError("user grant command requires user name and role name as its argument") }
-            let response = try await invocation.connect().call(.auth("user/grant"), ["user": .text(names[0]), "role": .text(names[1])])
+            guard names.count == 2 else {
+                throw AuthCommands.usageError("user grant command requires user name and role name as its argument")
+            }
+            let response = try await invocation.connect().call(
+                .auth("user/grant"), ["user": .text(names[0]), "role": .text(names[1])])
             try invocation.printer.print(done: response, "Role \(names[1]) is granted to user \(names[0])")
         }
 
         @Sendable static func revokeRole(_ invocation: Invocation) async throws {
             let names = invocation.arguments
-            guard names.count == 2 else { throw AuthCommands.usageError("user revoke-role requires user name and role name as its argument") }
-            let response = try await invocation.connect().call(.auth("user/revoke"), ["name": .text(names[0]), "role": .text(names[1])])
+            guard names.count == 2 else {
+                throw AuthCommands.usageError("user revoke-role requires user name and role name as its argument")
+            }
+            let response = try await invocation.connect().call(
+                .auth("user/revoke"), ["name": .text(names[0]), "role": .text(names[1])])
             try invocation.printer.print(done: response, "Role \(names[1]) is revoked from user \(names[0])")
         }
 
@@ -106,9 +122,12 @@ extension V3 {
         private static func newPassword(of name: String, _ invocation: Invocation) throws(CommandError) -> String {
             let console = invocation.console
             guard invocation.flags.bool("interactive") else {
-                return String(decoding: console.readInputLine(), as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ""
+                return String(decoding: console.readInputLine(), as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(
+                    String.init) ?? ""
             }
-            guard let password = console.readPassword("Password of \(name): ") else { throw AuthCommands.usageError("failed to ask password: EOF") }
+            guard let password = console.readPassword("Password of \(name): ") else {
+                throw AuthCommands.usageError("failed to ask password: EOF")
+            }
             guard !password.isEmpty else { throw AuthCommands.usageError("empty password") }
             guard let confirmation = console.readPassword("Type password of \(name) again for confirmation: ") else {
                 throw AuthCommands.usageError("failed to ask password: EOF")

@@ -32,26 +32,34 @@ extension V3 {
         }
 
         @Sendable static func compact(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw CommandError(v3: "compaction command needs 1 argument", status: CommandError.badUsage) }
+            guard invocation.arguments.count == 1 else {
+                throw CommandError(v3: "compaction command needs 1 argument", status: CommandError.badUsage)
+            }
             let revision = try GoNumber.int(invocation.arguments[0]).get { CommandError(v3: $0) }
-            _ = try await invocation.connect().call(.compact, ["revision": .int(revision), "physical": .bool(invocation.flags.bool("physical"))])
+            _ = try await invocation.connect().call(
+                .compact, ["revision": .int(revision), "physical": .bool(invocation.flags.bool("physical"))])
             invocation.console.line("compacted revision \(revision)")
         }
 
         // MARK: Request builders, shared with txn
 
         static func rangeRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Message {
-            guard !operands.isEmpty else { throw usageError("get command needs one argument as key and an optional argument as range_end") }
+            guard !operands.isEmpty else {
+                throw usageError("get command needs one argument as key and an optional argument as range_end")
+            }
             try rejectConflictingRangeFlags(flags)
             guard !flags.bool("keys-only") || !flags.bool("count-only") else {
                 throw usageError("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
             }
             guard ["l", "s"].contains(flags.string("consistency")) else {
-                throw CommandError(v3: "unknown consistency flag \(GoFormat.quoted(flags.string("consistency")))", status: CommandError.badFeature)
+                throw CommandError(
+                    v3: "unknown consistency flag \(GoFormat.quoted(flags.string("consistency")))",
+                    status: CommandError.badFeature)
             }
             var request = try range(flags, operands).fields
             let order = try choice(flags, "order", ["": 0, "ASCEND": 1, "DESCEND": 2], "bad sort order")
-            let target = try choice(flags, "sort-by", ["": 0, "KEY": 0, "VERSION": 1, "CREATE": 2, "MODIFY": 3, "VALUE": 4], "bad sort target")
+            let target = try choice(
+                flags, "sort-by", ["": 0, "KEY": 0, "VERSION": 1, "CREATE": 2, "MODIFY": 3, "VALUE": 4], "bad sort target")
             // Ascending by key is the default order. Requesting it explicitly would make the server sort all keys before applying
             // the limit.
             request["sort_order"] = .int(target == 0 && order == 1 ? 0 : order)
@@ -65,19 +73,24 @@ extension V3 {
         }
 
         /// - Parameter input: Supplies the value if it is not among the operands.
-        static func putRequest(_ flags: ParsedFlags, _ operands: [[UInt8]], input: () -> [UInt8]) throws(CommandError) -> Message {
+        static func putRequest(_ flags: ParsedFlags, _ operands: [[UInt8]], input: () -> [UInt8]) throws(CommandError) -> Message
+        {
             let usage = "put command needs 1 argument and input from stdin or 2 arguments"
             guard let key = operands.first else { throw usageError(usage) }
             var request: Message = ["key": .bytes(key)]
             if flags.bool("ignore-value") {
-                guard operands.count == 1 else { throw usageError("put command needs only 1 argument when 'ignore-value' is set") }
+                guard operands.count == 1 else {
+                    throw usageError("put command needs only 1 argument when 'ignore-value' is set")
+                }
                 request["ignore_value"] = .bool(true)
             } else {
                 let value = operands.count > 1 ? operands[1] : input()
                 guard operands.count > 1 || !value.isEmpty else { throw usageError(usage) }
                 request["value"] = .bytes(value)
             }
-            let lease = try GoNumber.int(flags.string("lease"), radix: 16).get { usageError("bad lease ID (\($0)), expecting ID in Hex") }
+            let lease = try GoNumber.int(flags.string("lease"), radix: 16).get {
+                usageError("bad lease ID (\($0)), expecting ID in Hex")
+            }
             if lease != 0 { request["lease"] = .int(lease) }
             request["ignore_lease"] = .bool(flags.bool("ignore-lease"))
             request["prev_kv"] = .bool(flags.bool("prev-kv"))
@@ -103,7 +116,9 @@ extension V3 {
         private static func range(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> KeyRange {
             let isOpen = flags.bool("prefix") || flags.bool("from-key")
             if operands.count > 1 {
-                guard !isOpen else { throw usageError("too many arguments, only accept one argument when `--prefix` or `--from-key` is set") }
+                guard !isOpen else {
+                    throw usageError("too many arguments, only accept one argument when `--prefix` or `--from-key` is set")
+                }
                 return KeyRange(key: operands[0], end: operands[1])
             }
             if flags.bool("prefix") { return .prefix(operands[0]) }
@@ -142,15 +157,20 @@ enum GoNumber {
         }
     }
 
-    static func int(_ text: String, radix: Int = 10) -> Result<Int64> { read(text, "ParseInt", Int64(text, radix: radix), radix, isSigned: true) }
+    static func int(_ text: String, radix: Int = 10) -> Result<Int64> {
+        read(text, "ParseInt", Int64(text, radix: radix), radix, isSigned: true)
+    }
     static func unsigned(_ text: String, radix: Int = 10) -> Result<UInt64> {
         read(text, "ParseUint", text.hasPrefix("+") ? nil : UInt64(text, radix: radix), radix, isSigned: false)
     }
 
-    private static func read<Value>(_ text: String, _ function: String, _ value: Value?, _ radix: Int, isSigned: Bool) -> Result<Value> {
+    private static func read<Value>(_ text: String, _ function: String, _ value: Value?, _ radix: Int, isSigned: Bool) -> Result<
+        Value
+    > {
         if let value { return .value(value) }
         let digits = isSigned && (text.hasPrefix("-") || text.hasPrefix("+")) ? text.dropFirst() : text[...]
         let isNumber = !digits.isEmpty && digits.allSatisfy { Int(String($0), radix: radix) != nil }
-        return .invalid("strconv.\(function): parsing \(GoFormat.quoted(text)): \(isNumber ? "value out of range" : "invalid syntax")")
+        return .invalid(
+            "strconv.\(function): parsing \(GoFormat.quoted(text)): \(isNumber ? "value out of range" : "invalid syntax")")
     }
 }

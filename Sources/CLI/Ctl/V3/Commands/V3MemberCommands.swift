@@ -6,8 +6,10 @@ extension V3 {
             let members = response.messages("members")
             let rows = members.map { member in
                 [
-                    GoFormat.hex(member.unsigned("ID")), member.text("name").isEmpty ? "unstarted" : "started", member.text("name"),
-                    member.texts("peerURLs").joined(separator: ","), member.texts("clientURLs").joined(separator: ","), "\(member.bool("isLearner"))",
+                    GoFormat.hex(member.unsigned("ID")), member.text("name").isEmpty ? "unstarted" : "started",
+                    member.text("name"),
+                    member.texts("peerURLs").joined(separator: ","), member.texts("clientURLs").joined(separator: ","),
+                    "\(member.bool("isLearner"))",
                 ]
             }
             try invocation.printer.print(
@@ -40,7 +42,8 @@ extension V3 {
                 .memberAdd, ["peerURLs": .list(urls.map { .text($0) }), "isLearner": .bool(invocation.flags.bool("learner"))])
             let id = response.message("member")?.unsigned("ID") ?? 0
             try invocation.printer.print(
-                response, as: .memberAdded, simple: { Lines("Member \(padded(id)) added to cluster \(padded(response.header.unsigned("cluster_id")))") },
+                response, as: .memberAdded,
+                simple: { Lines("Member \(padded(id)) added to cluster \(padded(response.header.unsigned("cluster_id")))") },
                 fields: nil)
             guard invocation.printer.format == .simple else { return }
             let cluster = response.messages("members").flatMap { member in
@@ -56,27 +59,37 @@ extension V3 {
                 """)
         }
 
-        @Sendable static func remove(_ invocation: Invocation) async throws { try await change(invocation, "remove", "removed from") }
+        @Sendable static func remove(_ invocation: Invocation) async throws {
+            try await change(invocation, "remove", "removed from")
+        }
 
-        @Sendable static func promote(_ invocation: Invocation) async throws { try await change(invocation, "promote", "promoted in") }
+        @Sendable static func promote(_ invocation: Invocation) async throws {
+            try await change(invocation, "promote", "promoted in")
+        }
 
         @Sendable static func update(_ invocation: Invocation) async throws {
             _ = try id(invocation)
             try await change(invocation, "update", "updated in", ["peerURLs": .list(peerURLs(invocation).map { .text($0) })])
         }
 
-        private static func change(_ invocation: Invocation, _ verb: String, _ participle: String, _ fields: Message = [:]) async throws {
+        private static func change(_ invocation: Invocation, _ verb: String, _ participle: String, _ fields: Message = [:])
+            async throws
+        {
             let id = try id(invocation)
             var request = fields
             request["ID"] = .unsigned(id)
             let response = try await invocation.connect().call(.member(verb), request)
             try invocation.printer.print(
-                response, as: .members, simple: { Lines("Member \(padded(id)) \(participle) cluster \(padded(response.header.unsigned("cluster_id")))") }, fields: nil)
+                response, as: .members,
+                simple: { Lines("Member \(padded(id)) \(participle) cluster \(padded(response.header.unsigned("cluster_id")))") },
+                fields: nil)
         }
 
         private static func id(_ invocation: Invocation) throws(CommandError) -> UInt64 {
             guard invocation.arguments.count == 1 else { throw usageError("member ID is not provided") }
-            return try GoNumber.unsigned(invocation.arguments[0], radix: 16).get { usageError("bad member ID arg (\($0)), expecting ID in Hex") }
+            return try GoNumber.unsigned(invocation.arguments[0], radix: 16).get {
+                usageError("bad member ID arg (\($0)), expecting ID in Hex")
+            }
         }
 
         private static func peerURLs(_ invocation: Invocation) throws(CommandError) -> [String] {

@@ -21,12 +21,16 @@ extension V3 {
                     }
                     try invocation.printer.print(watch: message)
                     guard !program.isEmpty else { return true }
-                    for event in message.messages("events") { try await Self.start(program, event, revision: message.revision, invocation) }
+                    for event in message.messages("events") {
+                        try await Self.start(program, event, revision: message.revision, invocation)
+                    }
                     return true
                 }
             }
 
-            private static func start(_ program: [String], _ event: Message, revision: Int64, _ invocation: Invocation) async throws {
+            private static func start(_ program: [String], _ event: Message, revision: Int64, _ invocation: Invocation)
+                async throws
+            {
                 let pair = event.message("kv") ?? [:]
                 var environment = invocation.context.environment
                 environment["ETCD_WATCH_REVISION"] = String(revision)
@@ -59,7 +63,8 @@ extension V3 {
                 task = Self.start(await task.value, invocation, requestsProgress: true)
             }
 
-            private static func start(_ job: WatchJob, _ invocation: Invocation, requestsProgress: Bool) -> Task<WatchJob, Never> {
+            private static func start(_ job: WatchJob, _ invocation: Invocation, requestsProgress: Bool) -> Task<WatchJob, Never>
+            {
                 Task {
                     var job = job
                     do {
@@ -104,7 +109,9 @@ extension V3 {
             guard !isPrefix || keys.count != 2 else { throw usageError("`range_end` and `--prefix` are mutually exclusive") }
             let range = isPrefix ? KeyRange.prefix(key) : KeyRange(key: key, end: keys.count == 2 ? keys[1] : [])
             return WatchJob(
-                watch: Watch(gateway: gateway, range: range, includesPrevious: words.flags.bool("prev-kv"), revision: max(words.flags.int("rev"), 0)),
+                watch: Watch(
+                    gateway: gateway, range: range, includesPrevious: words.flags.bool("prev-kv"),
+                    revision: max(words.flags.int("rev"), 0)),
                 program: program)
         }
 
@@ -117,7 +124,9 @@ extension V3 {
             while true {
                 // Reading stdin blocks.
                 let input = try await NIOThreadPool.singleton.runIfActive { console.readCompleteLine() }
-                guard let input else { throw CommandError(v3: "Error reading watch request line: EOF", status: CommandError.invalidInput) }
+                guard let input else {
+                    throw CommandError(v3: "Error reading watch request line: EOF", status: CommandError.invalidInput)
+                }
                 let words = try InputLine.words(of: input)
                 let line = String(decoding: input, as: UTF8.self)
                 switch words.first.map({ String(decoding: $0, as: UTF8.self) }) {
@@ -134,14 +143,18 @@ extension V3 {
             }
         }
 
-        private static func makeJob(_ words: [[UInt8]], _ invocation: Invocation, _ gateway: Gateway) throws(CommandError) -> WatchJob {
+        private static func makeJob(_ words: [[UInt8]], _ invocation: Invocation, _ gateway: Gateway) throws(CommandError)
+            -> WatchJob
+        {
             let parsed: ParsedWords
             do throws(FlagError) {
-                parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
+                parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(
+                    words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
             } catch {
                 throw usageError(error.text)
             }
-            return try makeJob(parsed, parsed.operandPositions.map { words[$0 + 1] }, invocation.context.environment, gateway: gateway)
+            return try makeJob(
+                parsed, parsed.operandPositions.map { words[$0 + 1] }, invocation.context.environment, gateway: gateway)
         }
 
         private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }

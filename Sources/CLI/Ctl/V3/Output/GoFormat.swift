@@ -75,7 +75,8 @@ enum GoFormat {
         }
         let minutes = count / 60_000_000_000
         let seconds = duration - .seconds(60 * Int64(minutes)) * (nanoseconds < 0 ? -1 : 1)
-        let rest = Swift.abs(seconds.components.seconds) * 1_000_000_000 + Swift.abs(seconds.components.attoseconds) / 1_000_000_000
+        let rest =
+            Swift.abs(seconds.components.seconds) * 1_000_000_000 + Swift.abs(seconds.components.attoseconds) / 1_000_000_000
         let digits = String(rest % 1_000_000_000 + 1_000_000_000).dropFirst().reversed().drop { $0 == "0" }.reversed()
         let secondsText = "\(rest / 1_000_000_000)" + (digits.isEmpty ? "" : "." + String(digits)) + "s"
         if minutes == 0 { return sign + secondsText }
@@ -90,6 +91,8 @@ enum GoFormat {
         while value >= 1000, unit < units.count - 1 { (unit, value) = (unit + 1, value / 1000) }
         let tenths = Int((value * 10 + 0.5).rounded(.down))
         // Values of ten or more have no fraction, and ties round to even.
-        return tenths < 100 ? "\(tenths / 10).\(tenths % 10) \(units[unit])" : "\(Int((Double(tenths) / 10).rounded(.toNearestOrEven))) \(units[unit])"
+        return tenths < 100
+            ? "\(tenths / 10).\(tenths % 10) \(units[unit])"
+            : "\(Int((Double(tenths) / 10).rounded(.toNearestOrEven))) \(units[unit])"
     }
 }

@@ -35,11 +35,15 @@ enum FramedTable {
         let rule = "+" + widths.map { String(repeating: "-", count: $0 + 2) + "+" }.joined() + "\n"
         func row(_ row: [[String]], _ pad: (String, Int) -> String) -> String {
             (0..<(row.map(\.count).max() ?? 0)).map { line in
-                "|" + row.enumerated().map { column, lines in " \(pad(line < lines.count ? lines[line] : "", widths[column])) |" }.joined() + "\n"
+                "|"
+                    + row.enumerated().map { column, lines in " \(pad(line < lines.count ? lines[line] : "", widths[column])) |" }
+                    .joined() + "\n"
             }.joined()
         }
         func spaces(_ count: Int) -> String { String(repeating: " ", count: max(count, 0)) }
-        let top = row(headerCells) { text, width in spaces((width - text.count) / 2) + text + spaces(width - text.count - (width - text.count) / 2) }
+        let top = row(headerCells) { text, width in
+            spaces((width - text.count) / 2) + text + spaces(width - text.count - (width - text.count) / 2)
+        }
         let body = cells.map { row($0) { text, width in spaces(width - text.count) + text } }.joined()
         return rule + top + rule + body + rule
     }

@@ -13,7 +13,9 @@ extension V3.Printer {
     }
 
     func print(transaction: V3.Message) throws(CommandError) {
-        try print(transaction, as: .transaction, simple: { simple(transaction: transaction) }, fields: { fields(transaction: transaction) })
+        try print(
+            transaction, as: .transaction, simple: { simple(transaction: transaction) },
+            fields: { fields(transaction: transaction) })
     }
 
     private func simple(range: V3.Message) -> V3.Lines { lines(range.messages("kvs")) }
@@ -68,7 +70,8 @@ extension V3.Printer {
         var lines = V3.Lines("\"Succeeded\" : \(transaction.bool("succeeded"))")
         for response in transaction.messages("responses") {
             let parts: [(V3.Message, V3.Lines)] = [
-                response.message("response_range").map { ($0, fields(range: $0)) }, response.message("response_put").map { ($0, fields(put: $0)) },
+                response.message("response_range").map { ($0, fields(range: $0)) },
+                response.message("response_put").map { ($0, fields(put: $0)) },
                 response.message("response_delete_range").map { ($0, fields(deletion: $0)) },
             ].compactMap { $0 }
             for (part, text) in parts { lines.add(Self.joined(Self.fields(ofHeader: part.header), text)) }
@@ -117,7 +120,8 @@ extension V3.Printer {
                 // The layout of the Go client's `WatchResponse`, not of the protobuf message.
                 json: {
                     let list = "[" + events.map { $0.goJSON(as: .event) }.joined(separator: ",") + "]"
-                    return "{\"Header\":\(response.header.goJSON(as: .header)),\"Events\":\(list),\"CompactRevision\":\(response.int("compact_revision"))"
+                    return
+                        "{\"Header\":\(response.header.goJSON(as: .header)),\"Events\":\(list),\"CompactRevision\":\(response.int("compact_revision"))"
                         + ",\"Canceled\":\(response.bool("canceled")),\"Created\":\(response.bool("created"))}"
                 },
                 protobuf: {

@@ -32,15 +32,20 @@ extension V3 {
         }
 
         /// - Parameter fields: The fields that follow the header's; nil if the response does not support the `fields` format.
-        func print(_ message: Message, as schema: MessageSchema, simple: @escaping () -> Lines, fields: (() -> Lines)? = { Lines() }) throws(CommandError) {
+        func print(
+            _ message: Message, as schema: MessageSchema, simple: @escaping () -> Lines, fields: (() -> Lines)? = { Lines() }
+        ) throws(CommandError) {
             try print(
                 Renderers(
-                    simple: simple, fields: fields.map { extraFields in { Self.joined(Self.fields(ofHeader: message.header), extraFields()) } },
+                    simple: simple,
+                    fields: fields.map { extraFields in { Self.joined(Self.fields(ofHeader: message.header), extraFields()) } },
                     json: { message.goJSON(as: schema) }, protobuf: { message.protobuf(as: schema) }))
         }
 
         /// Prints a response that has only a header, with `line` as its simple format.
-        func print(done message: Message, _ line: String) throws(CommandError) { try print(message, as: .headerOnly, simple: { Lines(line) }) }
+        func print(done message: Message, _ line: String) throws(CommandError) {
+            try print(message, as: .headerOnly, simple: { Lines(line) })
+        }
 
         static func joined(_ first: Lines, _ second: Lines) -> Lines {
             var lines = first

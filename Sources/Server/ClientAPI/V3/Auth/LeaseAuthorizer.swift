@@ -1,6 +1,6 @@
 import Auth
-import ReplicaRuntime
 import MVCC
+import ReplicaRuntime
 
 /// Checks a user's permissions on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease, read to
 /// list it.
@@ -23,7 +23,8 @@ final class LeaseAuthorizer {
     init(_ replica: any V3Replica) { self.replica = replica }
 
     /// Reports nil if the admitted caller has `permission` on every key of `leases`. A permission on all keys needs no lookup.
-    func check(_ caller: V3Caller, may permission: PermissionType, leases: ArraySlice<Int64>, then: @escaping (V3Error?) -> Void) {
+    func check(_ caller: V3Caller, may permission: PermissionType, leases: ArraySlice<Int64>, then: @escaping (V3Error?) -> Void)
+    {
         let user = caller.identity?.user
         if leases.isEmpty || replica.v3AuthStore.allows(user, permission, KeyRange([0], .open)) { return then(nil) }
         if caller.isCancelled { return }
@@ -52,7 +53,9 @@ final class LeaseAuthorizer {
             case .success(let time):
                 let store = replica.v3AuthStore
                 let permission: PermissionType = lookup.isWrite ? .write : .read
-                error = (time?.keys ?? []).allSatisfy { store.allows(lookup.user, permission, KeyRange($0)) } ? nil : .permissionDenied
+                error =
+                    (time?.keys ?? []).allSatisfy { store.allows(lookup.user, permission, KeyRange($0)) }
+                    ? nil : .permissionDenied
             }
             for waiter in waiting.removeValue(forKey: lookup) ?? [] { waiter(error) }
         }

@@ -19,7 +19,9 @@ struct MethodGuard {
                 }
             }
         case .stream(let open):
-            return .stream { caller, responseStream in AuthorizingRequestStream(self, caller, responseStream) { open(caller, responseStream) } }
+            return .stream { caller, responseStream in
+                AuthorizingRequestStream(self, caller, responseStream) { open(caller, responseStream) }
+            }
         }
     }
 
@@ -48,7 +50,8 @@ private final class AuthorizingRequestStream: RequestStream {
     private let handler: BufferedRequestStream
     private var state = State.new
 
-    init(_ method: MethodGuard, _ caller: V3Caller, _ responseStream: any ResponseStream, open: @escaping () -> any RequestStream) {
+    init(_ method: MethodGuard, _ caller: V3Caller, _ responseStream: any ResponseStream, open: @escaping () -> any RequestStream)
+    {
         self.method = method
         self.caller = caller
         self.responseStream = responseStream

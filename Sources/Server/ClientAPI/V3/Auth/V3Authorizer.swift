@@ -1,8 +1,8 @@
 import Auth
 import Crypto
 import FoundationEssentials
-import ReplicaRuntime
 import MVCC
+import ReplicaRuntime
 
 /// Authenticates and authorizes v3 calls. Confined to the replica's event loop.
 ///
@@ -152,7 +152,9 @@ final class V3Authorizer {
     func needsCatchUp(for caller: V3Caller) -> Bool {
         if caller.token.isEmpty { return false }
         if let jwt {
-            guard let claims = verifiedClaims(of: Self.withoutBearerPrefix(caller.token), jwt), claims.credential != nil else { return false }
+            guard let claims = verifiedClaims(of: Self.withoutBearerPrefix(caller.token), jwt), claims.credential != nil else {
+                return false
+            }
             return claims.revision > backend.v3AuthStore.revision
         }
         guard let token = SimpleToken(Self.withoutBearerPrefix(caller.token)) else { return false }
@@ -167,15 +169,20 @@ final class V3Authorizer {
     // MARK: Tokens
 
     /// - Parameter revision: The auth revision at which the password was verified.
-    func makeToken(for user: AuthName, revision: UInt64, _ caller: V3Caller, _ completion: @escaping (Result<String, V3Error>) -> Void) {
+    func makeToken(
+        for user: AuthName, revision: UInt64, _ caller: V3Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
+    ) {
         if let jwt {
             let token = jwt.makeToken(
                 String(decoding: user, as: UTF8.self), revision: revision,
                 credential: identity(of: user).password.map(Self.passwordDigest), at: Int64(Date().timeIntervalSince1970))
-            return completion(token.map { .success($0) } ?? .failure(V3Error(.unknown, "auth: token signing attempted with verify-only key")))
+            return completion(
+                token.map { .success($0) } ?? .failure(V3Error(.unknown, "auth: token signing attempted with verify-only key")))
         }
         let secret = SimpleToken.random()
-        backend.changeV3Auth(.logIn(user, revision: revision, digest: SimpleToken.digest(Array(secret.utf8))), client: caller.address) { [backend] result in
+        backend.changeV3Auth(
+            .logIn(user, revision: revision, digest: SimpleToken.digest(Array(secret.utf8))), client: caller.address
+        ) { [backend] result in
             switch result {
             // A member that has applied this index knows the token.
             case .done: completion(.success("\(secret).\(backend.appliedIndex)"))
@@ -215,7 +222,8 @@ struct SimpleToken {
 
     init?(_ token: [UInt8]) {
         let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 2, parts[0].count == Self.length, let index = UInt64(String(decoding: parts[1], as: UTF8.self)) else { return nil }
+        guard parts.count == 2, parts[0].count == Self.length, let index = UInt64(String(decoding: parts[1], as: UTF8.self))
+        else { return nil }
         digest = Self.digest(Array(parts[0]))
         self.index = index
     }

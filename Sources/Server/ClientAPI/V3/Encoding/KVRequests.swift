@@ -1,6 +1,6 @@
 import GRPCTransport
-import NIOCore
 import MVCC
+import NIOCore
 
 /// Decodes KV requests from protobuf directly into MVCC operations, validating them in etcd's order.
 enum KVRequests {
@@ -30,7 +30,8 @@ enum KVRequests {
             }
         }
         if key.isEmpty { throw .keyEmpty }
-        guard let order = UInt8(exactly: order).flatMap(RangeRequest.Order.init), let target = UInt8(exactly: target).flatMap(RangeRequest.Target.init)
+        guard let order = UInt8(exactly: order).flatMap(RangeRequest.Order.init),
+            let target = UInt8(exactly: target).flatMap(RangeRequest.Target.init)
         else { throw .sortInvalid }
         request.range = KeyRange(key: key, rangeEnd: end)
         request.target = target
@@ -149,7 +150,9 @@ struct TxnRequest {
         return txn
     }
 
-    private static func operation(_ message: ByteBuffer, maxTxnOps: Int, depth: Int, _ summary: inout Summary) throws(V3Error) -> Operation {
+    private static func operation(_ message: ByteBuffer, maxTxnOps: Int, depth: Int, _ summary: inout Summary) throws(V3Error)
+        -> Operation
+    {
         var chosen: (field: UInt64, message: ByteBuffer)?
         var reader = ProtobufReader(message)
         while let (field, value) = try reader.next() { if 1...4 ~= field { chosen = (field, value.message) } }

@@ -1,5 +1,5 @@
-import NIOCore
 import MVCC
+import NIOCore
 
 /// The header of every response (etcd's `ResponseHeader`).
 struct V3Header: Equatable {

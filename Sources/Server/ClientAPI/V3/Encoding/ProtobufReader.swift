@@ -24,7 +24,9 @@ struct ProtobufReader {
         case 0: return (tag >> 3, .number(try varint()))
         case 2:
             let length = try varint()
-            guard length <= UInt64(buffer.readableBytes), let slice = buffer.readSlice(length: Int(length)) else { throw .malformed }
+            guard length <= UInt64(buffer.readableBytes), let slice = buffer.readSlice(length: Int(length)) else {
+                throw .malformed
+            }
             return (tag >> 3, .bytes(slice))
         case 1, 5:
             let length = tag & 7 == 1 ? 8 : 4

@@ -48,7 +48,9 @@ extension OutputRawSpan {
 
 /// The same for buffers. Each method reserves only what it needs, because responses are allocated at their exact size.
 extension ByteBuffer {
-    mutating func writeVarint(_ value: UInt64) { writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.varint(value)) { $0.append(varint: value) } }
+    mutating func writeVarint(_ value: UInt64) {
+        writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.varint(value)) { $0.append(varint: value) }
+    }
 
     mutating func writeField(_ number: UInt8, _ value: UInt64) {
         writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.field(value)) { $0.append(field: number, value) }
@@ -63,6 +65,8 @@ extension ByteBuffer {
     }
 
     mutating func writeMessageHead(_ number: UInt8, bytes: Int) {
-        writeWithOutputRawSpan(minimumWritableBytes: 1 + ProtobufSize.varint(UInt64(bytes))) { $0.append(messageHead: number, bytes: bytes) }
+        writeWithOutputRawSpan(minimumWritableBytes: 1 + ProtobufSize.varint(UInt64(bytes))) {
+            $0.append(messageHead: number, bytes: bytes)
+        }
     }
 }

@@ -1,5 +1,5 @@
-import NIOCore
 import MVCC
+import NIOCore
 
 extension Txn {
     /// Decodes and validates a `TxnRequest` as the KV service does; nil if the service would reject it.

@@ -5,7 +5,9 @@ enum JSONErrorMessage {
     static func text(of error: any Error, _ text: [UInt8], isNameBytes: Bool) -> String {
         var reader = JSONReader(text)
         do throws(JSONValue.Malformed) { _ = try reader.parseDocument() } catch { return error.message }
-        if let offset = invalidBase64Offset(text, isNameBytes: isNameBytes) { return "illegal base64 data at input byte \(offset)" }
+        if let offset = invalidBase64Offset(text, isNameBytes: isNameBytes) {
+            return "illegal base64 data at input byte \(offset)"
+        }
         return switch error as? JSONDecodingError {
         case .unrecognizedEnumValue: "json: unknown enum value"
         case .malformedString: "json: expected a string; keys and values are base64"
@@ -30,7 +32,9 @@ enum JSONErrorMessage {
         while index < text.count {
             let byte = text[index]
             index += 1
-            if byte == UInt8(ascii: "{") || byte == UInt8(ascii: "["), let fieldName = name, !isNestedMessage(text[fieldName]) { index = end(of: text, from: index) }
+            if byte == UInt8(ascii: "{") || byte == UInt8(ascii: "["), let fieldName = name, !isNestedMessage(text[fieldName]) {
+                index = end(of: text, from: index)
+            }
             if byte == UInt8(ascii: ",") || byte == UInt8(ascii: "{") || byte == UInt8(ascii: "[") { name = nil }
             guard byte == UInt8(ascii: "\"") else { continue }
             let start = index
@@ -43,7 +47,9 @@ enum JSONErrorMessage {
             }
             name = nil
             guard isBytes(text[fieldName], isNameBytes) else { continue }
-            if let offset = text[token].firstIndex(where: { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }) { return offset - token.lowerBound }
+            if let offset = text[token].firstIndex(where: { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }) {
+                return offset - token.lowerBound
+            }
             if token.count % 4 != 0 { return token.count / 4 * 4 }
         }
         return nil
@@ -66,10 +72,13 @@ enum JSONErrorMessage {
     }
 
     /// Whether the field is a nested message that can contain bytes fields. The contents of unknown fields are skipped.
-    private static func isNestedMessage(_ field: ArraySlice<UInt8>) -> Bool { nestedMessageFields.contains { field.elementsEqual($0.utf8) } }
+    private static func isNestedMessage(_ field: ArraySlice<UInt8>) -> Bool {
+        nestedMessageFields.contains { field.elementsEqual($0.utf8) }
+    }
 
     private static let nestedMessageFields = [
-        "compare", "success", "failure", "request_range", "requestRange", "request_put", "requestPut", "request_delete_range", "requestDeleteRange",
+        "compare", "success", "failure", "request_range", "requestRange", "request_put", "requestPut", "request_delete_range",
+        "requestDeleteRange",
         "request_txn", "requestTxn", "create_request", "createRequest", "leader", "perm",
     ]
 

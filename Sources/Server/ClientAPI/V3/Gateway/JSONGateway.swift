@@ -73,7 +73,8 @@ final class JSONGateway {
     }
 
     private func stream(
-        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ body: ByteBuffer, _ caller: V3Caller,
+        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ body: ByteBuffer,
+        _ caller: V3Caller,
         on exchange: HTTPExchange
     ) {
         // The connection does this itself once the response has started, but an election may never have anything to report.
@@ -132,11 +133,13 @@ final class JSONGateway {
     /// Whether the client certificate identifies the request's author. A proxy presents its own certificate for all its clients,
     /// and a web page can make a browser present the user's.
     private static func isCertificateTrusted(_ request: HTTPRequest) -> Bool {
-        !request.commonName.isEmpty && request.bytes(of: .origin) == nil && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
+        !request.commonName.isEmpty && request.bytes(of: .origin) == nil
+            && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
     }
 
     private func upgradeToWebSocket(
-        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ socket: WebSocketUpgrade, _ request: HTTPRequest,
+        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ socket: WebSocketUpgrade,
+        _ request: HTTPRequest,
         on exchange: HTTPExchange
     ) {
         let caller = Self.caller(request, token: socket.token)
@@ -180,7 +183,8 @@ struct WebSocketUpgrade {
 
     func writeFields(_ fields: inout ByteBuffer) {
         let accept = Insecure.SHA1.hash(data: Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
-        fields.writeString("Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: \(Data(accept).base64EncodedString())\r\n")
+        fields.writeString(
+            "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: \(Data(accept).base64EncodedString())\r\n")
         if protocols.first == "Bearer" { fields.writeStaticString("Sec-WebSocket-Protocol: Bearer\r\n") }
     }
 }

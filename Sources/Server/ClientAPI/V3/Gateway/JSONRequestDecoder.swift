@@ -33,7 +33,9 @@ struct JSONRequestDecoder {
             return then(Self.parse(text, json, isStream: isStream, maxMessageBytes: maxMessageBytes))
         }
         guard let error = authenticate() else { return parseOffLoop(text, then: then) }
-        guard context.authorizer.needsCatchUp(for: caller) || error.mayBeStale && context.mayRejectOnStaleState else { return then(.failure(error)) }
+        guard context.authorizer.needsCatchUp(for: caller) || error.mayBeStale && context.mayRejectOnStaleState else {
+            return then(.failure(error))
+        }
         // Another member may have issued the token, or turned authentication off, a moment ago.
         context.authorizer.catchUp(for: caller) {
             guard exchange.isOpen else { return }

@@ -9,7 +9,9 @@ struct JSONTranscoder: Sendable {
     let decodeRequest: @Sendable (ByteBuffer) throws(V3Error) -> ByteBuffer
     let encodeResponse: @Sendable (ByteBuffer) -> ByteBuffer
 
-    static func of<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(_: Request.Type, _: Response.Type) -> JSONTranscoder {
+    static func of<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(_: Request.Type, _: Response.Type)
+        -> JSONTranscoder
+    {
         JSONTranscoder(
             decodeRequest: { text throws(V3Error) in
                 let bytes = text.readableBytesUInt8Span.array
@@ -22,7 +24,8 @@ struct JSONTranscoder: Sendable {
                         let plain = JSONObjects.withoutNeedlessEscapes(bytes, orLineBreaks: breaksLines)
                         if plain.count < bytes.count, let request = try? read(Request.self, plain) { return request.encoded }
                     }
-                    throw V3Error(.invalidArgument, JSONErrorMessage.text(of: error, bytes, isNameBytes: hasBytesName(Request.self)))
+                    throw V3Error(
+                        .invalidArgument, JSONErrorMessage.text(of: error, bytes, isNameBytes: hasBytesName(Request.self)))
                 }
             },
             encodeResponse: { message in
@@ -44,12 +47,16 @@ struct JSONTranscoder: Sendable {
         } catch {
             request = try Request(jsonUTF8Bytes: text, options: decodingOptions)
         }
-        guard JSONErrorMessage.invalidBase64Offset(text, isNameBytes: hasBytesName(Request.self)) == nil else { throw JSONDecodingError.malformedString }
+        guard JSONErrorMessage.invalidBase64Offset(text, isNameBytes: hasBytesName(Request.self)) == nil else {
+            throw JSONDecodingError.malformedString
+        }
         return request
     }
 
     /// The names of locks and elections are bytes; those of users and roles are strings.
-    private static func hasBytesName<Request: SwiftProtobuf.Message>(_: Request.Type) -> Bool { Request.protoMessageName.hasPrefix("v3") }
+    private static func hasBytesName<Request: SwiftProtobuf.Message>(_: Request.Type) -> Bool {
+        Request.protoMessageName.hasPrefix("v3")
+    }
 
     private static let decodingOptions = {
         var options = JSONDecodingOptions()

@@ -1,9 +1,9 @@
 import Auth
 import EtcdProto
 import FoundationEssentials
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `etcdserverpb.Auth`: users, roles and tokens.
 final class AuthService {
@@ -19,9 +19,13 @@ final class AuthService {
 
     // MARK: Enabling and disabling
 
-    func enable(_ request: Etcdserverpb_AuthEnableRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) { change(.enable, caller, completion) }
+    func enable(_ request: Etcdserverpb_AuthEnableRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        change(.enable, caller, completion)
+    }
 
-    func disable(_ request: Etcdserverpb_AuthDisableRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) { change(.disable, caller, completion) }
+    func disable(_ request: Etcdserverpb_AuthDisableRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        change(.disable, caller, completion)
+    }
 
     func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         readAuthStore(completion) { (access) throws(V3Error) in
@@ -42,7 +46,9 @@ final class AuthService {
         }
     }
 
-    private func logIn(_ user: AuthName, _ password: [UInt8], _ caller: V3Caller, attempts: Int, _ completion: @escaping UnaryCompletion) {
+    private func logIn(
+        _ user: AuthName, _ password: [UInt8], _ caller: V3Caller, attempts: Int, _ completion: @escaping UnaryCompletion
+    ) {
         guard !caller.isCancelled else { return }
         guard authorizer.backend.isV3AuthEnabled else { return logInAsV2Root(user, password, caller, completion) }
         let revision = authorizer.backend.v3AuthStore.revision
@@ -69,11 +75,14 @@ final class AuthService {
 
     /// Lets the v2 root administer the cluster with a v3 client while v3 authentication is off. Such clients send only tokens, so
     /// the token is the Basic credentials themselves: every member can verify it, and it is valid until the password changes.
-    private func logInAsV2Root(_ user: AuthName, _ password: [UInt8], _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    private func logInAsV2Root(_ user: AuthName, _ password: [UInt8], _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    {
         guard context.replica.isV2AuthEnabled else { return completion(.failure(.authenticationOff)) }
         context.gate.authenticator.passwords.check(password, of: user, from: caller.address) { [context] verdict in
             if verdict == .busy { return completion(.failure(.tooManyRequests)) }
-            guard verdict == .valid, context.replica.authStore.isRoot(user) else { return completion(.failure(.authenticationOff)) }
+            guard verdict == .valid, context.replica.authStore.isRoot(user) else {
+                return completion(.failure(.authenticationOff))
+            }
             var response = Etcdserverpb_AuthenticateResponse()
             response.token = "Basic " + Data(user + [UInt8(ascii: ":")] + password).base64EncodedString()
             completion(.success(response.encoded(context.header)))
@@ -89,13 +98,16 @@ final class AuthService {
         hash(request.password, caller, completion) { .addUser(name, password: $0) }
     }
 
-    func changePassword(_ request: Etcdserverpb_AuthUserChangePasswordRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func changePassword(
+        _ request: Etcdserverpb_AuthUserChangePasswordRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+    ) {
         hash(request.password, caller, completion) { .changePassword($0, of: AuthName(request.name.utf8)) }
     }
 
     /// Hashes a new password and proposes the change. Only callers that may change users get this far.
     private func hash(
-        _ password: String, _ caller: V3Caller, _ completion: @escaping UnaryCompletion, _ command: @escaping (AuthName) -> V3AuthCommand
+        _ password: String, _ caller: V3Caller, _ completion: @escaping UnaryCompletion,
+        _ command: @escaping (AuthName) -> V3AuthCommand
     ) {
         // An empty hash matches no password.
         if password.isEmpty { return change(command([]), caller, completion) }
@@ -130,11 +142,14 @@ final class AuthService {
         }
     }
 
-    func grantRole(_ request: Etcdserverpb_AuthUserGrantRoleRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func grantRole(_ request: Etcdserverpb_AuthUserGrantRoleRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    {
         change(.grantRole(AuthName(request.role.utf8), to: AuthName(request.user.utf8)), caller, completion)
     }
 
-    func revokeRole(_ request: Etcdserverpb_AuthUserRevokeRoleRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func revokeRole(
+        _ request: Etcdserverpb_AuthUserRevokeRoleRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+    ) {
         change(.revokeRole(AuthName(request.role.utf8), from: AuthName(request.name.utf8)), caller, completion)
     }
 
@@ -152,7 +167,9 @@ final class AuthService {
     func getRole(_ request: Etcdserverpb_AuthRoleGetRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         let name = AuthName(request.role.utf8)
         readAuthStore(completion) { (access) throws(V3Error) in
-            if !access.isRoot(caller.identity?.user), caller.identity.flatMap({ access.user($0.user) })?.roles.contains(name) != true {
+            if !access.isRoot(caller.identity?.user),
+                caller.identity.flatMap({ access.user($0.user) })?.roles.contains(name) != true
+            {
                 throw .permissionDenied
             }
             guard let role = access.role(name) else { throw .roleNotFound }
@@ -176,7 +193,9 @@ final class AuthService {
         }
     }
 
-    func grantRange(_ request: Etcdserverpb_AuthRoleGrantPermissionRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func grantRange(
+        _ request: Etcdserverpb_AuthRoleGrantPermissionRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+    ) {
         guard request.hasPerm, let kind = UInt8(exactly: request.perm.permType.rawValue).flatMap(RangePermission.Kind.init) else {
             return completion(.failure(.permissionNotGiven))
         }
@@ -184,7 +203,9 @@ final class AuthService {
         change(.grantRange(RangePermission(kind, range), to: AuthName(request.name.utf8)), caller, completion)
     }
 
-    func revokeRange(_ request: Etcdserverpb_AuthRoleRevokePermissionRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func revokeRange(
+        _ request: Etcdserverpb_AuthRoleRevokePermissionRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+    ) {
         let range = KeyRange(key: Array(request.key), rangeEnd: Array(request.rangeEnd))
         change(.revokeRange(range, from: AuthName(request.role.utf8)), caller, completion)
     }
@@ -233,7 +254,8 @@ extension V3Error {
         case .cannotRemoveRoot: self = .managementInvalid
         case .notEnabled: self = .authenticationOff
         case .oldRevision: self = .authRevisionOld
-        case .limitExceeded: self.init(.resourceExhausted, "etcdserver: too many users, roles or permissions, or a name is too long")
+        case .limitExceeded:
+            self.init(.resourceExhausted, "etcdserver: too many users, roles or permissions, or a name is too long")
         }
     }
 

@@ -1,7 +1,7 @@
 import HTTPTransport
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// Reads and encodes a large range in chunks, all at the revision of the first chunk.
 ///
@@ -45,7 +45,9 @@ final class ChunkedRange {
 
     private func readOrUseCache() {
         // The permission may have been revoked while waiting for ReadIndex or for memory.
-        guard context.authorizer.mayStillRead(caller, .range(originalRequest)) else { return completion(.failure(.permissionDenied)) }
+        guard context.authorizer.mayStillRead(caller, .range(originalRequest)) else {
+            return completion(.failure(.permissionDenied))
+        }
         guard var cached = context.kv.cachedResponse(to: originalRequest) else { return read(originalRequest) }
         guard cached.readableBytes <= Self.chunkBytes || reserveMemory(for: cached.readableBytes) else { return }
         cached.writeHeader(context.header)
@@ -84,7 +86,9 @@ final class ChunkedRange {
     }
 
     /// Extrapolates the size of the whole response, with 6 % headroom.
-    private static func estimateSize(_ bytes: Int, of sampleCount: Int64, among totalCount: Int64) -> Int { Int(Double(bytes) / Double(max(1, sampleCount)) * Double(totalCount) * 1.06) + 64 }
+    private static func estimateSize(_ bytes: Int, of sampleCount: Int64, among totalCount: Int64) -> Int {
+        Int(Double(bytes) / Double(max(1, sampleCount)) * Double(totalCount) * 1.06) + 64
+    }
 
     /// Restarts as a new request with a larger reservation, because the first chunks underestimated the size.
     private func restart(bytes: Int) {
@@ -98,7 +102,10 @@ final class ChunkedRange {
         if self.first == nil {
             // Most ranges are short.
             if keys <= found.keyValues.count, found.keyValues.count < Self.minCachedKeys {
-                return completion(context.makeResponse(.done(.range(found), revision: revision)) { (found: OperationResult, header) in found.encoded(header) })
+                return completion(
+                    context.makeResponse(.done(.range(found), revision: revision)) { (found: OperationResult, header) in
+                        found.encoded(header)
+                    })
             }
             // Estimate from the first chunk, assuming that the others are similar.
             let bytes = found.keyValues.reduce(0) { $0 + ProtobufSize.message($1.encodedBytes) }
@@ -110,7 +117,9 @@ final class ChunkedRange {
         sentKeys += Int64(found.keyValues.count)
         for state in found.keyValues { body.writeKeyValue(2, state) }
         guard body.readableBytes <= Int32.max else { return completion(.failure(.responseTooLarge)) }
-        if reservation?.grow(to: body.readableBytes) == false { return restart(bytes: Self.estimateSize(body.readableBytes, of: sentKeys, among: keys)) }
+        if reservation?.grow(to: body.readableBytes) == false {
+            return restart(bytes: Self.estimateSize(body.readableBytes, of: sentKeys, among: keys))
+        }
         if found.hasMore, let last = found.keyValues.last, sentKeys < keys {
             var next = originalRequest
             next.range.start = last.key + [0]

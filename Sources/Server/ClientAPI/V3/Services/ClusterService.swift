@@ -10,7 +10,9 @@ final class ClusterService {
 
     func list(_ request: Etcdserverpb_MemberListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         guard request.linearizable else { return completion(.success(memberListResponse())) }
-        let token = context.kv.waitForReadIndex { [self] reason in completion(reason.map { .failure(V3Error($0)) } ?? .success(memberListResponse())) }
+        let token = context.kv.waitForReadIndex { [self] reason in
+            completion(reason.map { .failure(V3Error($0)) } ?? .success(memberListResponse()))
+        }
         context.withdraw(token, onCancelOf: caller)
     }
 

@@ -1,5 +1,5 @@
-import ReplicaRuntime
 import MVCC
+import ReplicaRuntime
 
 /// The building blocks of locks and elections. Like etcd's `concurrency` package, they use ordinary KV operations, so other
 /// clients see the same keys. Confined to the replica's event loop.
@@ -18,7 +18,9 @@ final class Concurrency {
         return request
     }
 
-    func read(_ request: RangeRequest, _ caller: V3Caller, _ body: @escaping (Result<(KeyValue?, revision: Int64), V3Error>) -> Void) {
+    func read(
+        _ request: RangeRequest, _ caller: V3Caller, _ body: @escaping (Result<(KeyValue?, revision: Int64), V3Error>) -> Void
+    ) {
         context.read(.range(request), isSerializable: false, caller) { result in
             switch result {
             case .done(.range(let found), let revision): body(.success((found.keyValues.first, revision)))
@@ -31,7 +33,8 @@ final class Concurrency {
     }
 
     func change(
-        _ txn: Txn, _ caller: V3Caller, _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
+        _ txn: Txn, _ caller: V3Caller,
+        _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
         var bytes: Int?
         for case .put(let put) in txn.success { bytes = (bytes ?? 0) + put.key.count + put.value.count }
@@ -75,7 +78,8 @@ final class Concurrency {
         var put = PutRequest(key: key, value: value)
         put.lease = lease
         let txn = Txn(
-            compares: [Compare(KeyRange(key), .equal, .created(0))], success: [.put(put)], failure: [.range(RangeRequest(KeyRange(key)))])
+            compares: [Compare(KeyRange(key), .equal, .created(0))], success: [.put(put)],
+            failure: [.range(RangeRequest(KeyRange(key)))])
         change(txn, caller) { result in
             body(
                 result.map { succeeded, results, revision in
@@ -107,7 +111,9 @@ final class Concurrency {
         }
     }
 
-    func delete(_ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void) {
+    func delete(
+        _ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void
+    ) {
         let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
         change(Txn(compares: compares, success: [.delete(DeleteRequest(KeyRange(key)))]), caller) { result in
             body(result.map { $0.revision })
@@ -115,7 +121,9 @@ final class Concurrency {
     }
 
     /// The key for a lease under a lock or election name.
-    static func key(_ name: [UInt8], lease: Int64) -> [UInt8] { prefix(name) + Array(String(UInt64(bitPattern: lease), radix: 16).utf8) }
+    static func key(_ name: [UInt8], lease: Int64) -> [UInt8] {
+        prefix(name) + Array(String(UInt64(bitPattern: lease), radix: 16).utf8)
+    }
 
     static func prefix(_ name: [UInt8]) -> [UInt8] { name + [UInt8(ascii: "/")] }
 }
@@ -148,7 +156,9 @@ final class KeyWatch: MVCCWatchSink {
     private var stream: WatchStreamToken?
 
     /// - Parameter handler: Returns true to keep watching.
-    static func start(_ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: V3Caller, _ handler: @escaping (Update) -> Bool) {
+    static func start(
+        _ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: V3Caller, _ handler: @escaping (Update) -> Bool
+    ) {
         let watch = KeyWatch(context, range, caller, handler)
         let stream = context.kv.openWatches(watch)
         watch.stream = stream

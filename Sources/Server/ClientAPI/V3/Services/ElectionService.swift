@@ -1,7 +1,7 @@
 import EtcdProto
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `v3electionpb.Election`. The candidate whose key under the election name was created first is the leader, and that key holds
 /// the proclaimed value.
@@ -28,7 +28,9 @@ final class ElectionService {
         }
     }
 
-    private func runCampaign(_ name: [UInt8], _ value: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    private func runCampaign(
+        _ name: [UInt8], _ value: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+    ) {
         let key = Concurrency.key(name, lease: lease)
         concurrency.createIfAbsent(key, value: value, lease: lease, caller) { [self] result in
             switch result {
@@ -39,7 +41,8 @@ final class ElectionService {
                 if caller.isCancelled { return resign() }
                 caller.undoOnCancel = resign
                 let wait = { [self] in
-                    concurrency.waitForEarlier(below: Concurrency.prefix(name), createdUpTo: created - 1, caller) { [context] error in
+                    concurrency.waitForEarlier(below: Concurrency.prefix(name), createdUpTo: created - 1, caller) {
+                        [context] error in
                         if let error { return completion(.failure(error)) }
                         // As in etcd, the header has the revision at which the campaign started.
                         completion(.success(.leadership(name, key, created: created, lease: lease, context.header(revision))))
@@ -77,7 +80,8 @@ final class ElectionService {
     ) {
         var put = PutRequest(key: key, value: value)
         put.lease = lease
-        concurrency.change(Txn(compares: [Compare(KeyRange(key), .equal, .created(created))], success: [.put(put)]), caller) { result in
+        concurrency.change(Txn(compares: [Compare(KeyRange(key), .equal, .created(created))], success: [.put(put)]), caller) {
+            result in
             body(result.flatMap { $0.succeeded ? .success($0.revision) : .failure(Self.notLeader) })
         }
     }
@@ -90,7 +94,8 @@ final class ElectionService {
     }
 
     func leader(_ request: V3electionpb_LeaderRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        concurrency.read(Concurrency.range(below: Concurrency.prefix(Array(request.name)), order: .ascending), caller) { [context] result in
+        concurrency.read(Concurrency.range(below: Concurrency.prefix(Array(request.name)), order: .ascending), caller) {
+            [context] result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success((nil, _)): completion(.failure(Self.noLeader))
@@ -186,7 +191,10 @@ final class ObserveCall: RequestStream {
     }
 
     private func send(_ state: KeyValue, _ revision: Int64) {
-        guard responseStream.isWritable else { return unsent = (state, revision) }
+        guard responseStream.isWritable else {
+            unsent = (state, revision)
+            return
+        }
         unsent = nil
         responseStream.send(.leader(state, context.header(revision)))
         responseStream.flush()
@@ -195,7 +203,9 @@ final class ObserveCall: RequestStream {
 
 extension ByteBuffer {
     /// Encodes a `CampaignResponse`, with the leader key that proves leadership.
-    fileprivate static func leadership(_ name: [UInt8], _ key: [UInt8], created: Int64, lease: Int64, _ header: V3Header) -> ByteBuffer {
+    fileprivate static func leadership(_ name: [UInt8], _ key: [UInt8], created: Int64, lease: Int64, _ header: V3Header)
+        -> ByteBuffer
+    {
         var leader = ByteBuffer()
         leader.writeField(1, name)
         leader.writeField(2, key)

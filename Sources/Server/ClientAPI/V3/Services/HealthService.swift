@@ -23,7 +23,8 @@ final class HealthWatchCall: RequestStream {
 
     func receive(_ message: ByteBuffer) {
         do throws(V3Error) {
-            responseStream.send(HealthService.state(isKnown: try Grpc_Health_V1_HealthCheckRequest(decoding: message).service.isEmpty))
+            responseStream.send(
+                HealthService.state(isKnown: try Grpc_Health_V1_HealthCheckRequest(decoding: message).service.isEmpty))
             responseStream.flush()
         } catch {
             responseStream.finish(error)

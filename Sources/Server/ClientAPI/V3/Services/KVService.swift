@@ -1,6 +1,6 @@
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `etcdserverpb.KV`: ranges, puts, deletions, transactions and compaction.
 final class KVService {
@@ -47,7 +47,9 @@ final class KVService {
         do throws(V3Error) {
             let request = try TxnRequest(message, maxTxnOps: context.limits.maxTxnOps)
             try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
-            guard request.writes else { return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion) }
+            guard request.writes else {
+                return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion)
+            }
             try checkSize(message)
             try context.checkAlarms(adds: request.puts ? message.readableBytes : nil)
             change(.txn(request.txn), caller, completion)

@@ -1,7 +1,7 @@
 import EtcdProto
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `etcdserverpb.Lease`, except for keep-alives, which `KeepAliveCall` serves.
 final class LeaseService {
@@ -61,7 +61,8 @@ final class LeaseService {
         context.kv.timeToLive(lease: request.id, withKeys: request.keys) { [context] result in
             switch result {
             case .failure(let reason): completion(.failure(V3Error(reason)))
-            case .success(let time?) where !time.keys.allSatisfy({ context.authorizer.mayStillRead(caller.identity, KeyRange($0)) }):
+            case .success(let time?)
+            where !time.keys.allSatisfy({ context.authorizer.mayStillRead(caller.identity, KeyRange($0)) }):
                 completion(.failure(.permissionDenied))
             case .success(let time):
                 var buffer = ByteBuffer(header: context.header)

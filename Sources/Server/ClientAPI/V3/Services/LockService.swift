@@ -1,7 +1,7 @@
 import EtcdProto
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `v3lockpb.Lock`. As in etcd, the caller whose key under the lock name was created first holds the lock.
 final class LockService {

@@ -1,7 +1,7 @@
 import EtcdProto
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `etcdserverpb.Maintenance`, except for snapshots, which `SnapshotCall` serves.
 final class MaintenanceService {
@@ -19,13 +19,16 @@ final class MaintenanceService {
         (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
         message.isLearner = context.replica.members.first { $0.id == status.memberID }?.isLearner ?? false
         if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
-        message.errors += context.reportedAlarms.map { "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") " }
+        message.errors += context.reportedAlarms.map {
+            "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") "
+        }
         completion(.success(message.encoded(context.header)))
     }
 
     func alarm(_ request: Etcdserverpb_AlarmRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         // The method's rule covers the list of alarms. A change needs root.
-        MethodGuard(context: context, rule: request.action == .get ? .anyone : .root(.linearizable)).admit(caller) { [context] error in
+        MethodGuard(context: context, rule: request.action == .get ? .anyone : .root(.linearizable)).admit(caller) {
+            [context] error in
             if let error { return completion(.failure(error)) }
             let kind: MemberAlarm.Kind? =
                 switch request.alarm {
@@ -35,7 +38,8 @@ final class MaintenanceService {
                 }
             let found = context.cluster.alarms.filter { kind == nil || $0.kind == kind }
             if request.action == .get {
-                return completion(.success(Self.alarms(context.reportedAlarms.filter { kind == nil || $0.kind == kind }, context.header)))
+                return completion(
+                    .success(Self.alarms(context.reportedAlarms.filter { kind == nil || $0.kind == kind }, context.header)))
             }
             guard let kind else { return completion(.success(Self.alarms([], context.header))) }
             // A request without a member ID applies to the cluster; the alarm is stored with the first member.
@@ -44,8 +48,12 @@ final class MaintenanceService {
             if case .UNRECOGNIZED = request.action { return completion(.success(Self.alarms([], context.header))) }
             let isRaised = request.action == .activate
             // An alarm is stored with its member, which must therefore exist.
-            if isRaised, !context.replica.members.contains(where: { $0.id == member }) { return completion(.failure(.memberNotFound)) }
-            guard isRaised != found.contains(alarm) else { return completion(.success(Self.alarms(isRaised ? [alarm] : [], context.header))) }
+            if isRaised, !context.replica.members.contains(where: { $0.id == member }) {
+                return completion(.failure(.memberNotFound))
+            }
+            guard isRaised != found.contains(alarm) else {
+                return completion(.success(Self.alarms(isRaised ? [alarm] : [], context.header)))
+            }
             context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
                 completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
             }
@@ -81,7 +89,8 @@ final class MaintenanceService {
     }
 
     private func hash(
-        revision: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion, _ write: @escaping (MVCCHash, inout ByteBuffer) -> Void
+        revision: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion,
+        _ write: @escaping (MVCCHash, inout ByteBuffer) -> Void
     ) {
         context.cluster.hash(revision: revision) { [context] result in
             completion(

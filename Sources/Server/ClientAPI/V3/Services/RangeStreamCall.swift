@@ -1,6 +1,6 @@
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `KV.RangeStream`: streams a range in chunks, all at the revision of the first. A chunk is read only when the client has
 /// accepted the previous one, so a range of any size needs memory for only a few chunks.
@@ -45,7 +45,9 @@ final class RangeStreamCall: RequestStream {
     func responsesBecameWritable() { readNext() }
 
     private func readNext() {
-        if request != nil, first != nil, !isReading, !hasEnded, responseStream.isWritable { read(isSingleChunk: false, isSerializable: true) }
+        if request != nil, first != nil, !isReading, !hasEnded, responseStream.isWritable {
+            read(isSingleChunk: false, isSerializable: true)
+        }
     }
 
     private func read(isSingleChunk: Bool, isSerializable: Bool) {
@@ -54,7 +56,9 @@ final class RangeStreamCall: RequestStream {
         let remaining = request.limit == 0 ? Int64.max : request.limit - sentKeys
         if !isSingleChunk { (chunk.limit, chunk.maxChunkBytes) = (min(chunkKeys, remaining), Self.maxChunkBytes) }
         isReading = true
-        context.read(.range(chunk), isSerializable: isSerializable, caller) { [weak self] in self?.handleResult($0, isSingleChunk: isSingleChunk) }
+        context.read(.range(chunk), isSerializable: isSerializable, caller) { [weak self] in
+            self?.handleResult($0, isSingleChunk: isSingleChunk)
+        }
     }
 
     private func handleResult(_ result: MVCCResult<OperationResult>, isSingleChunk: Bool) {

@@ -1,6 +1,6 @@
+import MVCC
 import NIOCore
 import ReplicaRuntime
-import MVCC
 
 /// `etcdserverpb.Watch`: one stream with any number of watches. The replica delivers everything in order, and this type encodes
 /// it.
@@ -140,7 +140,9 @@ final class WatchCall: RequestStream {
             if !isRetry, error.mayBeStale, context.mayRejectOnStaleState { return false }
             return reject(error.goDescription)
         }
-        if case .before(let end) = watch.range.end, !key.lexicographicallyPrecedes(end) { return reject("mvcc: watcher range is empty") }
+        if case .before(let end) = watch.range.end, !key.lexicographicallyPrecedes(end) {
+            return reject("mvcc: watcher range is empty")
+        }
         if id == 0 {
             while numbers[nextID] != nil { nextID += 1 }
             id = nextID
@@ -152,7 +154,8 @@ final class WatchCall: RequestStream {
         lastNumber += 1
         watch.id = lastNumber
         numbers[id] = lastNumber
-        watches[lastNumber] = Watch(id: id, isFragmented: isFragmented, wantsPrevious: watch.wantsPrevious, range: watch.range, identity: caller.identity)
+        watches[lastNumber] = Watch(
+            id: id, isFragmented: isFragmented, wantsPrevious: watch.wantsPrevious, range: watch.range, identity: caller.identity)
         responseStream.chargeState(watches[lastNumber]?.allocatedBytes ?? 0)
         context.kv.add(watch, to: stream)
         return true
@@ -204,7 +207,8 @@ extension WatchCall: GuardedCall {
     /// Cancels the watches that their creators would no longer be allowed to create.
     func permissionsChanged() {
         guard let stream else { return }
-        for (number, watch) in watches where watch.reason.isEmpty && !context.authorizer.mayStillRead(watch.identity, watch.range) {
+        for (number, watch) in watches where watch.reason.isEmpty && !context.authorizer.mayStillRead(watch.identity, watch.range)
+        {
             watches[number]?.reason = V3Error.permissionDenied.goDescription
             context.kv.cancel(watch: number, of: stream)
         }

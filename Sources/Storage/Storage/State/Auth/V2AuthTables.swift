@@ -8,7 +8,9 @@ enum V2AuthTables {
     static let schema = 7
 
     static func write(_ access: V2AuthStore, into connection: Connection) throws(SQLiteError) {
-        for table in ["access", "users", "user_roles", "roles", "role_patterns"] { try connection.execute("DELETE FROM \(table)") }
+        for table in ["access", "users", "user_roles", "roles", "role_patterns"] {
+            try connection.execute("DELETE FROM \(table)")
+        }
         try connection.execute("INSERT INTO access VALUES (1, \(access.isEnabled ? 1 : 0))")
         let user = try connection.prepare("INSERT INTO users VALUES (?, ?, ?)")
         let grant = try connection.prepare("INSERT INTO user_roles VALUES (?, ?, ?)")

@@ -7,7 +7,9 @@ enum V3AuthTables {
     /// The number of the migration that creates the tables.
     static let schema = 11
 
-    private static let permissionNames: [(RangePermission.Kind, String)] = [(.read, "read"), (.write, "write"), (.readWrite, "readwrite")]
+    private static let permissionNames: [(RangePermission.Kind, String)] = [
+        (.read, "read"), (.write, "write"), (.readWrite, "readwrite"),
+    ]
 
     static func write(_ access: V3AuthStore, into connection: Connection) throws(SQLiteError) {
         for table in ["range_access", "range_users", "range_user_roles", "range_roles", "range_grants"] {
@@ -35,7 +37,9 @@ enum V3AuthTables {
             for (position, granted) in item.grants.enumerated() {
                 try grant.bind(1, text: item.name)
                 try grant.bind(2, Int64(position))
-                for (permissionType, text) in permissionNames where permissionType == granted.kind { try grant.bind(3, text: text) }
+                for (permissionType, text) in permissionNames where permissionType == granted.kind {
+                    try grant.bind(3, text: text)
+                }
                 try grant.bind(4, blob: granted.range.start)
                 try grant.bind(5, blob: granted.range.rangeEnd)
                 try grant.run()
@@ -58,10 +62,12 @@ enum V3AuthTables {
             users.append(V3User(name: name, password: row.optionalBytes(1), roles: granted[name] ?? []))
         }
         var grants: [AuthName: [RangePermission]] = [:]
-        try V2AuthTables.forEachRow(connection, "SELECT role, act, key, range_end FROM range_grants ORDER BY role, position") { row in
+        try V2AuthTables.forEachRow(connection, "SELECT role, act, key, range_end FROM range_grants ORDER BY role, position") {
+            row in
             // Any other value is corruption, which the state checksum detects.
             let permissionType = permissionNames.first { $0.1 == row.text(1) }?.0 ?? .read
-            grants[row.bytes(0), default: []].append(RangePermission(permissionType, KeyRange(key: row.bytes(2), rangeEnd: row.bytes(3))))
+            grants[row.bytes(0), default: []].append(
+                RangePermission(permissionType, KeyRange(key: row.bytes(2), rangeEnd: row.bytes(3))))
         }
         var roles: [V3Role] = []
         try V2AuthTables.forEachRow(connection, "SELECT name FROM range_roles") { row in

@@ -28,7 +28,8 @@ extension BufferedMVCCTable {
         let bucketEnd = index + 1 < countIndex.buckets.count ? countIndex.buckets[index + 1].start : nil
         let isPartial = bucket.start < start || end.map { end in bucketEnd.map { end < $0 } ?? true } ?? false
         if !isPartial, let keys = bucket.keys { return keys }
-        let subrange = KeyRange(max(bucket.start, start).bytes, [bucketEnd, end].compactMap { $0 }.min().map { .before($0.bytes) } ?? .open)
+        let subrange = KeyRange(
+            max(bucket.start, start).bytes, [bucketEnd, end].compactMap { $0 }.min().map { .before($0.bytes) } ?? .open)
         if isPartial { return try storedCount(subrange) + bufferedDelta(subrange) }
         bucketBudget -= 1
         let next = try mapErrors { () throws(SQLiteError) in try rows?.key(atOffset: countIndex.keysPerBucket, in: subrange) }
@@ -46,9 +47,10 @@ extension BufferedMVCCTable {
     /// The net change that the write buffers make to the count.
     private func bufferedDelta(_ range: KeyRange) throws(StorageError) -> Int64 {
         // The frozen buffer may be committed before this thread is notified.
-        let isFrozenFlushed = try frozen.map { (frozen) throws(StorageError) in
-            try mapErrors { () throws(SQLiteError) in try rows?.lastChange() ?? 0 } >= frozen.end - 1
-        } ?? true
+        let isFrozenFlushed =
+            try frozen.map { (frozen) throws(StorageError) in
+                try mapErrors { () throws(SQLiteError) in try rows?.lastChange() ?? 0 } >= frozen.end - 1
+            } ?? true
         let (frozenKeys, activeKeys) = touchedKeys()
         let start = KeyBytes(range.start)
         var count: Int64 = 0

@@ -42,7 +42,9 @@ extension BufferedMVCCTable {
         func matches(_ key: [UInt8]) -> Bool { request.ranges.contains { $0.contains(key) } }
 
         /// A newly created key has no previous state.
-        func wantsPrevious(revision: Int64, version: Int64) -> Bool { request.wantsPrevious && revision > request.compacted && version != 1 }
+        func wantsPrevious(revision: Int64, version: Int64) -> Bool {
+            request.wantsPrevious && revision > request.compacted && version != 1
+        }
 
         mutating func append(_ state: KeyValue, version: Int64, previous: KeyValue?) {
             let isDeletion = version == 0
@@ -66,7 +68,9 @@ extension BufferedMVCCTable {
                     guard let change = buffer[number], scan.admits(change.revision) else { break }
                     guard scan.matches(change.key.bytes) else { continue }
                     let wantsPrevious = scan.wantsPrevious(revision: change.revision, version: change.version)
-                    scan.append(change.state, version: change.version, previous: wantsPrevious ? try state(after: change.previous, change.key) : nil)
+                    scan.append(
+                        change.state, version: change.version,
+                        previous: wantsPrevious ? try state(after: change.previous, change.key) : nil)
                 }
             }
             return (scan.events, scan.next ?? request.last + 1)

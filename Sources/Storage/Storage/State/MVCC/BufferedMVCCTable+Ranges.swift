@@ -1,6 +1,6 @@
-import V2Store
 import MVCC
 import SQLite
+import V2Store
 
 extension BufferedMVCCTable {
     /// Iterates over the keys of a range at some revision, merging the write buffers with the state database.
@@ -28,7 +28,9 @@ extension BufferedMVCCTable {
             advanceBuffered()
         }
 
-        private mutating func advanceStored() throws(StorageError) { stored = try mapErrors { () throws(SQLiteError) in try cursor?.next() } }
+        private mutating func advanceStored() throws(StorageError) {
+            stored = try mapErrors { () throws(SQLiteError) in try cursor?.next() }
+        }
 
         private mutating func advanceBuffered() {
             let (one, other) = (touched.frozen.element(at: positions.frozen), touched.current.element(at: positions.current))
@@ -58,7 +60,9 @@ extension BufferedMVCCTable {
         func stop() { cursor?.stop() }
     }
 
-    package func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) throws(StorageError) -> [KeyValue] {
+    package func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) throws(StorageError)
+        -> [KeyValue]
+    {
         try reader.withSnapshot { () throws(StorageError) in
             let bound = try bound(at: revision)
             var iterator = try MergeIterator(self, range, upTo: bound, withValues: withValues)
@@ -97,7 +101,9 @@ extension BufferedMVCCTable {
 
     /// Counts at an old revision as far as the budget allows, resuming a partial count.
     private func countHistorical(_ range: KeyRange, at revision: Int64, upTo bound: Int64) throws(StorageError) -> Int64 {
-        let partial = partialCounts.firstIndex { $0.revision == revision && $0.range == range }.map { partialCounts.remove(at: $0) }
+        let partial = partialCounts.firstIndex { $0.revision == revision && $0.range == range }.map {
+            partialCounts.remove(at: $0)
+        }
         let rest = partial.map { KeyRange($0.next, range.end) } ?? range
         // Always make progress, however much of the budget the listing has used.
         let (count, next) = try count(rest, upTo: bound, maxKeys: max(keyBudget, PartialCount.minKeys))
@@ -127,7 +133,8 @@ extension BufferedMVCCTable {
         }
     }
 
-    private func count(_ range: KeyRange, upTo bound: Int64, maxKeys: Int) throws(StorageError) -> (count: Int64, next: [UInt8]?) {
+    private func count(_ range: KeyRange, upTo bound: Int64, maxKeys: Int) throws(StorageError) -> (count: Int64, next: [UInt8]?)
+    {
         var iterator = try MergeIterator(self, range, upTo: bound, withValues: false)
         defer { iterator.stop() }
         var count = 0

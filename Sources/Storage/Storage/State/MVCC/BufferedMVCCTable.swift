@@ -1,6 +1,6 @@
-import V2Store
 import MVCC
 import SQLite
+import V2Store
 
 /// The MVCC table: recent changes in write buffers, everything else in the state database.
 ///
@@ -143,9 +143,11 @@ package final class BufferedMVCCTable: MVCCTable {
         let sum = StateHash.sum(of: state.value)
         removeFromHash(of: before.cached)
         hash.add(
-            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease, valueSum: sum)
+            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+            valueSum: sum)
         let change = MVCCChange(
-            key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease, previous: before.cached.change,
+            key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease,
+            previous: before.cached.change,
             time: time, client: client, value: state.value, valueSum: sum, isNew: !before.cached.exists)
         append(change, over: before, CachedKey(state: state, valueSum: sum, change: active.end, bufferNumber: bufferNumber))
     }
@@ -155,7 +157,8 @@ package final class BufferedMVCCTable: MVCCTable {
         let before = try read(key)
         removeFromHash(of: before.cached)
         let change = MVCCChange(
-            key: key, revision: revision, created: 0, version: 0, lease: 0, previous: before.cached.change, time: time, client: client, value: [],
+            key: key, revision: revision, created: 0, version: 0, lease: 0, previous: before.cached.change, time: time,
+            client: client, value: [],
             valueSum: 0)
         append(change, over: before, CachedKey(state: nil, change: active.end, bufferNumber: bufferNumber))
     }
@@ -195,7 +198,13 @@ package final class BufferedMVCCTable: MVCCTable {
         keys.formUnion(stored)
         var found: [KeyBytes] = []
         // A key that is not cached has not changed since the last flush.
-        for key in keys { if let cached = findCached(KeyCache.Key(key)) { if cached.state?.lease == id { found.append(key) } } else { found.append(key) } }
+        for key in keys {
+            if let cached = findCached(KeyCache.Key(key)) {
+                if cached.state?.lease == id { found.append(key) }
+            } else {
+                found.append(key)
+            }
+        }
         return found.sorted().map(\.bytes)
     }
 
@@ -253,7 +262,9 @@ package final class BufferedMVCCTable: MVCCTable {
     func bufferedChange(_ change: Int64) -> MVCCChange? { active[change] ?? frozen?[change] }
 
     /// The keys changed in each write buffer.
-    func touchedKeys() -> (frozen: SortedKeys, current: SortedKeys) { (frozen?.touchedKeys() ?? SortedKeys(), active.touchedKeys()) }
+    func touchedKeys() -> (frozen: SortedKeys, current: SortedKeys) {
+        (frozen?.touchedKeys() ?? SortedKeys(), active.touchedKeys())
+    }
 
     // MARK: Cache
 

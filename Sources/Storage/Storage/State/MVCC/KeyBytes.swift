@@ -8,7 +8,9 @@ struct KeyBytes: Hashable, Comparable, Sendable {
 
     func hash(into hasher: inout Hasher) { bytes.withUnsafeBytes { hasher.combine(bytes: $0) } }
 
-    static func == (left: KeyBytes, right: KeyBytes) -> Bool { left.bytes.count == right.bytes.count && left.order(against: right) == 0 }
+    static func == (left: KeyBytes, right: KeyBytes) -> Bool {
+        left.bytes.count == right.bytes.count && left.order(against: right) == 0
+    }
 
     static func < (left: KeyBytes, right: KeyBytes) -> Bool { left.order(against: right) < 0 }
 

@@ -46,7 +46,10 @@ struct KeyCache: Sendable {
 
     mutating func set(_ value: consuming CachedKey, at key: Key) {
         let slot = slot(of: key)
-        guard slots[slot].index < 0 else { return values[Int(slots[slot].index)] = value }
+        guard slots[slot].index < 0 else {
+            values[Int(slots[slot].index)] = value
+            return
+        }
         slots[slot] = Slot(hash: key.hash, index: Int32(count))
         keys.append(key.bytes)
         values.append(value)

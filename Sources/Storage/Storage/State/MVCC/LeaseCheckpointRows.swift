@@ -1,6 +1,6 @@
+import Codec
 import MVCC
 import SQLite
-import Codec
 
 /// Writes the table `lease_checkpoints` and the column `state.lease_clock`, and keeps their part of the state checksum.
 final class LeaseCheckpointRows {

@@ -1,6 +1,6 @@
-import V2Store
 import MVCC
 import SQLite
+import V2Store
 
 /// Reads the committed MVCC tables.
 final class MVCCReader {
@@ -21,17 +21,20 @@ final class MVCCReader {
 
     init(_ connection: Connection) throws(SQLiteError) {
         self.connection = connection
-        selectNewest = try connection.prepare("SELECT change, revision, created, version, lease, sum, value FROM newest WHERE key = ?")
+        selectNewest = try connection.prepare(
+            "SELECT change, revision, created, version, lease, sum, value FROM newest WHERE key = ?")
         selectKeysAfter = try connection.prepare("SELECT key FROM newest WHERE key > ? ORDER BY key LIMIT ?")
         selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
         selectValue = try connection.prepare("SELECT value FROM revisions WHERE change = ?")
         selectPointers = try connection.prepare("SELECT previous, jump FROM revisions WHERE change = ?")
         selectChange = try connection.prepare("SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
-        selectLastUpTo = try connection.prepare("SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
+        selectLastUpTo = try connection.prepare(
+            "SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
         selectLeaseKeys = try connection.prepare("SELECT key FROM newest WHERE lease = ? AND lease <> 0 ORDER BY key")
         selectLastChange = try connection.prepare("SELECT change FROM state")
         selectChangesFrom = try connection.prepare(
-            "SELECT change, revision, key, created, version, lease, previous, length(value), value FROM revisions WHERE change >= ? ORDER BY change")
+            "SELECT change, revision, key, created, version, lease, previous, length(value), value FROM revisions WHERE change >= ? ORDER BY change"
+        )
     }
 
     /// The latest state of a live key, without its value if that is long.
@@ -46,10 +49,12 @@ final class MVCCReader {
         let value = row.bytes(first + 6)
         let sum = row.optionalInteger(first + 5)
         let state = KeyValue(
-            key: key, value: value, created: row.integer(first + 2), modified: row.integer(first + 1), version: row.integer(first + 3),
+            key: key, value: value, created: row.integer(first + 2), modified: row.integer(first + 1),
+            version: row.integer(first + 3),
             lease: row.integer(first + 4))
         return CachedKey(
-            state: state, hasValue: sum == nil, valueSum: sum.map { UInt64(bitPattern: $0) } ?? StateHash.sum(of: value), change: row.integer(first))
+            state: state, hasValue: sum == nil, valueSum: sum.map { UInt64(bitPattern: $0) } ?? StateHash.sum(of: value),
+            change: row.integer(first))
     }
 
     /// Up to `count` live keys after `key`, in order.
@@ -73,7 +78,8 @@ final class MVCCReader {
         try selectValue.bind(1, change)
         defer { selectValue.reset() }
         guard try selectValue.step() else {
-            throw SQLiteError(extendedCode: 11, message: "change \(change) is missing", file: connection.path, sql: "table revisions")
+            throw SQLiteError(
+                extendedCode: 11, message: "change \(change) is missing", file: connection.path, sql: "table revisions")
         }
         return selectValue.bytes(0)
     }
@@ -91,7 +97,8 @@ final class MVCCReader {
         defer { selectChange.reset() }
         guard try selectChange.step(), selectChange.integer(2) != 0 else { return nil }
         return KeyValue(
-            key: key, value: withValue ? selectChange.bytes(4) : [], created: selectChange.integer(1), modified: selectChange.integer(0),
+            key: key, value: withValue ? selectChange.bytes(4) : [], created: selectChange.integer(1),
+            modified: selectChange.integer(0),
             version: selectChange.integer(2), lease: selectChange.integer(3))
     }
 
@@ -179,7 +186,8 @@ final class MVCCReader {
         } else {
             let value =
                 withValues
-                ? "CASE WHEN sum IS NULL THEN value ELSE (SELECT long.value FROM revisions AS long WHERE long.change = newest.change) END" : "NULL"
+                ? "CASE WHEN sum IS NULL THEN value ELSE (SELECT long.value FROM revisions AS long WHERE long.change = newest.change) END"
+                : "NULL"
             let newest = "SELECT key, change, revision, created, version, lease, \(value) FROM newest WHERE \(condition)"
             let deleted = " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(condition)"
             statement = try connection.prepare(newest + (withDeleted ? deleted : "") + " ORDER BY key")
@@ -204,7 +212,9 @@ final class MVCCReader {
 
     /// The number of live keys in a range, scanning at most `max`.
     func count(_ range: KeyRange, upTo max: Int64 = .max) throws(SQLiteError) -> Int64 {
-        let statement = try statement(&countStatements, range) { "SELECT count(*) FROM (SELECT 1 FROM newest WHERE \($0) LIMIT ?3)" }
+        let statement = try statement(&countStatements, range) {
+            "SELECT count(*) FROM (SELECT 1 FROM newest WHERE \($0) LIMIT ?3)"
+        }
         try statement.bind(3, max)
         defer { statement.reset() }
         return try statement.step() ? statement.integer(0) : 0
@@ -212,14 +222,18 @@ final class MVCCReader {
 
     /// The key at a zero-based offset in the range; nil if the range has fewer keys.
     func key(atOffset count: Int64, in range: KeyRange) throws(SQLiteError) -> [UInt8]? {
-        let statement = try statement(&offsetStatements, range) { "SELECT key FROM newest WHERE \($0) ORDER BY key LIMIT 1 OFFSET ?3" }
+        let statement = try statement(&offsetStatements, range) {
+            "SELECT key FROM newest WHERE \($0) ORDER BY key LIMIT 1 OFFSET ?3"
+        }
         try statement.bind(3, count)
         defer { statement.reset() }
         return try statement.step() ? statement.bytes(0) : nil
     }
 
     /// A statement bound to `range`. It is prepared once for bounded ranges and once for open-ended ones.
-    private func statement(_ cache: inout [Bool: Statement], _ range: KeyRange, _ sql: (String) -> String) throws(SQLiteError) -> Statement {
+    private func statement(_ cache: inout [Bool: Statement], _ range: KeyRange, _ sql: (String) -> String) throws(SQLiteError)
+        -> Statement
+    {
         let (condition, end) = MVCCReader.condition(range)
         let statement: Statement
         if let cached = cache[end == nil] {
@@ -258,7 +272,8 @@ final class MVCCReader {
                 valueBytes: Int(clamping: rows.integer(7)))
             let shouldContinue = try body(row) {
                 KeyValue(
-                    key: key, value: rows.bytes(8), created: rows.integer(3), modified: rows.integer(1), version: rows.integer(4), lease: rows.integer(5))
+                    key: key, value: rows.bytes(8), created: rows.integer(3), modified: rows.integer(1), version: rows.integer(4),
+                    lease: rows.integer(5))
             }
             if !shouldContinue { return }
         }

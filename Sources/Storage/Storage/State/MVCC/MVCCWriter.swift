@@ -52,12 +52,15 @@ final class MVCCWriter {
         putLease = try connection.prepare("INSERT OR REPLACE INTO leases VALUES (?, ?)")
         deleteLease = try connection.prepare("DELETE FROM leases WHERE id = ?")
         selectChangesAfter = try connection.prepare(
-            "SELECT change, revision, version, previous, CASE version WHEN 0 THEN key END FROM revisions WHERE change > ? ORDER BY change LIMIT ?")
+            "SELECT change, revision, version, previous, CASE version WHEN 0 THEN key END FROM revisions WHERE change > ? ORDER BY change LIMIT ?"
+        )
         deleteChange = try connection.prepare("DELETE FROM revisions WHERE change = ?")
         deleteCompactedTombstone = try connection.prepare("DELETE FROM deleted WHERE key = ? AND change = ?")
         saveSwept = try connection.prepare("UPDATE state SET swept_revision = ?, swept_change = ?")
         let row = try connection.prepare("SELECT swept_revision, swept_change FROM state")
-        swept = try row.step() ? SweepProgress(revision: row.integer(0), change: row.integer(1)) : SweepProgress(revision: 0, change: 0)
+        swept =
+            try row.step()
+            ? SweepProgress(revision: row.integer(0), change: row.integer(1)) : SweepProgress(revision: 0, change: 0)
         row.reset()
         leases = try MVCCReader(connection).leases()
         checkpoints = try LeaseCheckpointRows(connection)
@@ -227,10 +230,15 @@ final class MVCCWriter {
     /// - Returns: The progress to pass to `didSweep` after the commit.
     func sweep(_ compacted: Int64, maxChanges: Int) throws(SQLiteError) -> SweepProgress {
         var rows: [(change: Int64, revision: Int64, version: Int64, previous: Int64, key: [UInt8])] = []
-        try selectChangesAfter.bind(1, swept.reached.compacted == compacted ? max(swept.reached.change, swept.change) : swept.change)
+        try selectChangesAfter.bind(
+            1, swept.reached.compacted == compacted ? max(swept.reached.change, swept.change) : swept.change)
         try selectChangesAfter.bind(2, Int64(maxChanges))
         while try selectChangesAfter.step() {
-            rows.append((selectChangesAfter.integer(0), selectChangesAfter.integer(1), selectChangesAfter.integer(2), selectChangesAfter.integer(3), selectChangesAfter.bytes(4)))
+            rows.append(
+                (
+                    selectChangesAfter.integer(0), selectChangesAfter.integer(1), selectChangesAfter.integer(2),
+                    selectChangesAfter.integer(3), selectChangesAfter.bytes(4)
+                ))
         }
         var next = swept
         for row in rows where row.revision <= compacted {

@@ -40,7 +40,9 @@ struct RangeCountIndex {
         // A bucket that has grown too large is recounted and split.
         buckets[index].keys = exists && keys >= 4 * keysPerBucket ? nil : keys + (exists ? 1 : -1)
         // Drop empty buckets, which would accumulate where keys keep changing, as with keys named by timestamp.
-        if buckets[index].keys == 0, index > 0, buckets[index - 1].keys != nil { bytes -= Self.bytes(of: buckets.remove(at: index)) }
+        if buckets[index].keys == 0, index > 0, buckets[index - 1].keys != nil {
+            bytes -= Self.bytes(of: buckets.remove(at: index))
+        }
     }
 
     /// Adds a boundary at `key`, unless its bucket is already counted.

@@ -51,7 +51,9 @@ struct SortedKeys: Sendable {
     func contains(_ key: KeyBytes) -> Bool { element(at: start(at: key))?.key == key }
 
     /// Nil at the end.
-    func element(at position: Position) -> Element? { position.chunk < chunks.count ? chunks[position.chunk][position.offset] : nil }
+    func element(at position: Position) -> Element? {
+        position.chunk < chunks.count ? chunks[position.chunk][position.offset] : nil
+    }
 
     func advance(_ position: inout Position) {
         position.offset += 1

@@ -1,6 +1,6 @@
 import Auth
-import V2Store
 import Codec
+import V2Store
 
 /// A cached node, and the number of the write buffer that last changed it; 0 if it was only read.
 struct CachedNode: Sendable {
@@ -217,7 +217,8 @@ package final class BufferedNodeTable: NodeTable {
     package func earliestExpiration() throws(StorageError) -> Int64? {
         var earliest = try reader.earliestExpiration(from: expiredBefore)
         for buffer in [active, frozen].compactMap({ $0 }) {
-            for (path, bufferedExpiration) in buffer.expiring where bufferedExpiration >= expiredBefore && bufferedExpiration < earliest ?? .max {
+            for (path, bufferedExpiration) in buffer.expiring
+            where bufferedExpiration >= expiredBefore && bufferedExpiration < earliest ?? .max {
                 if let expiration = try node(at: path)?.expiration { earliest = min(earliest ?? expiration, expiration) }
             }
         }
@@ -230,7 +231,8 @@ package final class BufferedNodeTable: NodeTable {
         let end = min(time, try reader.expiration(number: count, from: expiredBefore) ?? time)
         var expirations: [Int64] = []
         for buffer in [active, frozen].compactMap({ $0 }) {
-            for (_, bufferedExpiration) in buffer.expiring where bufferedExpiration >= expiredBefore && bufferedExpiration <= end { expirations.append(bufferedExpiration) }
+            for (_, bufferedExpiration) in buffer.expiring where bufferedExpiration >= expiredBefore && bufferedExpiration <= end
+            { expirations.append(bufferedExpiration) }
         }
         guard expirations.count > count else { return end }
         expirations.sort()
@@ -323,7 +325,11 @@ package final class BufferedNodeTable: NodeTable {
     }
 
     private func isUntouched(_ path: TreePath) -> Bool {
-        if let cached = findCached(path), cached.bufferNumber == bufferNumber || frozen != nil && cached.bufferNumber == bufferNumber - 1 { return false }
+        if let cached = findCached(path),
+            cached.bufferNumber == bufferNumber || frozen != nil && cached.bufferNumber == bufferNumber - 1
+        {
+            return false
+        }
         return !isCleared(path)
     }
 }

@@ -21,7 +21,9 @@ package struct HistoryWindow: Sendable {
 
     /// The size limit under a quota, where 0 means no quota. Events keep the values of deleted keys, and only newer events evict
     /// them. A history that could fill the quota would leave a store that rejects writes with no way to free space.
-    package static func byteLimit(quota: UInt64) -> Int { quota == 0 ? defaultMaxBytes : min(defaultMaxBytes, Int(clamping: quota / 4)) }
+    package static func byteLimit(quota: UInt64) -> Int {
+        quota == 0 ? defaultMaxBytes : min(defaultMaxBytes, Int(clamping: quota / 4))
+    }
 
     /// - Parameter next: The index of the next event.
     init(maxEvents: Int, maxBytes: Int = defaultMaxBytes, next: UInt64) {
@@ -58,7 +60,9 @@ extension Event {
 
 extension StateReader {
     /// The window over the stored events, for a v2 store at `keysIndex`.
-    package func history(maxEvents: Int, maxBytes: Int = HistoryWindow.defaultMaxBytes, keysIndex: UInt64) throws(StorageError) -> HistoryWindow {
+    package func history(maxEvents: Int, maxBytes: Int = HistoryWindow.defaultMaxBytes, keysIndex: UInt64) throws(StorageError)
+        -> HistoryWindow
+    {
         var sizes: [Int] = []
         var bytes = 0
         // Read from the newest event backwards, to skip those that will not be retained.
@@ -67,7 +71,8 @@ extension StateReader {
             bytes += size
             return sizes.count < maxEvents && bytes <= maxBytes
         }
-        var window = HistoryWindow(maxEvents: maxEvents, maxBytes: maxBytes, next: keysIndex + 1 - min(UInt64(sizes.count), keysIndex))
+        var window = HistoryWindow(
+            maxEvents: maxEvents, maxBytes: maxBytes, next: keysIndex + 1 - min(UInt64(sizes.count), keysIndex))
         for size in sizes.reversed() { window.append(size) }
         return window
     }

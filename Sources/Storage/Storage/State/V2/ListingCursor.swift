@@ -1,5 +1,5 @@
-import V2Store
 import SQLite
+import V2Store
 
 /// Streams a directory listing directly from the state database, in the order of `KeyTree.get`: each directory before its
 /// contents, and siblings in byte order of their names. Hidden nodes and their descendants are skipped.

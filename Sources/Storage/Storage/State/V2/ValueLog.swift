@@ -1,5 +1,5 @@
-import V2Store
 import SQLite
+import V2Store
 
 /// Stores each long v2 value once, in the `change_values` table, keyed by the index of the change that wrote it.
 ///
@@ -92,7 +92,9 @@ struct ValueLog {
     }
 
     /// Call before writing a node's row, or with nil before deleting it. Returns its `value_index`; nil if the value is inline.
-    mutating func put(_ node: TreeNode?, parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>, _ references: References) throws(SQLiteError) -> Int64? {
+    mutating func put(_ node: TreeNode?, parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>, _ references: References)
+        throws(SQLiteError) -> Int64?
+    {
         let new = node.flatMap { ValueLog.isLong($0.value) ? $0.modified : nil }
         if let old = try index(parent: parent, name: name), old != new, !references.hasPrevious(old) { try remove(old) }
         guard let node else { return nil }
