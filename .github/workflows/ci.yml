@@ -1,0 +1,27 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    container:
+      image: swift:6.3-bookworm
+      # Some end-to-end tests mount small file systems and create network namespaces.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - name: Install the tools that the micromamba action needs
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl
+      # tools/test-sqlite-versions needs micromamba, which provides the SQLite libraries.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run
