@@ -12,7 +12,7 @@ final class APIServer: Sendable {
     let port: Int
     let peerPort: Int
     private let group: MultiThreadedEventLoopGroup
-    private typealias State = NIOLoopBound<(replica: FakeReplica, door: ClientRouter, listeners: [Listener])>
+    private typealias State = NIOLoopBound<(replica: FakeReplica, router: ClientRouter, listeners: [Listener])>
 
     private let state: State
 
@@ -32,7 +32,7 @@ final class APIServer: Sendable {
             ]
             let listeners = responders.map { Listener(responder: $0, limits: limits, loop: loop) }
             router.listener = listeners.first
-            let state = State((replica: replica, door: router, listeners: listeners), eventLoop: loop)
+            let state = State((replica: replica, router: router, listeners: listeners), eventLoop: loop)
             let ports = listeners.map { $0.bind(.tcp(host: "127.0.0.1", port: 0)).map { $0 ?? 0 } }
             return EventLoopFuture.whenAllSucceed(ports, on: loop).map { (state, $0) }
         }.wait()
@@ -55,7 +55,7 @@ final class APIServer: Sendable {
     /// Runs `body` with the router, for a server created with `isReady: false`.
     func withRouter(_ body: @escaping @Sendable (ClientRouter, FakeReplica) -> Void) throws {
         let state = state
-        try state.eventLoop.submit { body(state.value.door, state.value.replica) }.wait()
+        try state.eventLoop.submit { body(state.value.router, state.value.replica) }.wait()
     }
 
     /// Waits up to ten seconds for `condition` to hold for the client port's listener.

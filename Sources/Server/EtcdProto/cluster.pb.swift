@@ -34,7 +34,7 @@ package nonisolated struct Etcdserverpb_Member: Sendable {
 
   package var clientUrls: [String] = []
 
-  /// Hears everything, has no vote.
+  /// Receives the log, but does not vote.
   package var isLearner: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -241,7 +241,7 @@ package nonisolated struct Etcdfiles_ConfChange: Sendable {
   package init() {}
 }
 
-/// What stands in member/snap/*.snap around the v2 store.
+/// The envelope of the v2 store in member/snap/*.snap.
 package nonisolated struct Etcdfiles_SnapshotFile: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for

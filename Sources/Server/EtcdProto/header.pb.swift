@@ -20,7 +20,7 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// Begins every answer.
+/// The header of every response.
 package nonisolated struct Etcdserverpb_ResponseHeader: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -30,7 +30,7 @@ package nonisolated struct Etcdserverpb_ResponseHeader: Sendable {
 
   package var memberID: UInt64 = 0
 
-  /// Of the store when the answer was made; 0 where the store was not asked.
+  /// The store's revision at the time of the response; 0 if the store was not involved.
   package var revision: Int64 = 0
 
   package var raftTerm: UInt64 = 0

@@ -45,7 +45,7 @@ package nonisolated struct Etcdserverpb_RangeRequest: Sendable {
 
   package var sortTarget: Etcdserverpb_RangeRequest.SortTarget = .key
 
-  /// What this member has, without asking whether it is the newest.
+  /// Read this member's state, which may be stale.
   package var serializable: Bool = false
 
   package var keysOnly: Bool = false
@@ -166,7 +166,7 @@ package nonisolated struct Etcdserverpb_RangeResponse: Sendable {
 
   package var kvs: [Mvccpb_KeyValue] = []
 
-  /// The limit has cut something off.
+  /// The limit has truncated the result.
   package var more: Bool = false
 
   /// Keys in the range, whatever limit and bounds have taken away.
@@ -211,7 +211,7 @@ package nonisolated struct Etcdserverpb_PutRequest: Sendable {
 
   package var lease: Int64 = 0
 
-  /// Answer with what was there before.
+  /// Return the previous state.
   package var prevKv: Bool = false
 
   /// Keep the value, or the lease, of the key; it has to exist.
@@ -607,7 +607,7 @@ package nonisolated struct Etcdserverpb_CompactionRequest: Sendable {
 
   package var revision: Int64 = 0
 
-  /// Answer only when the old states are gone from the file.
+  /// Respond only when the compacted rows are deleted from the file.
   package var physical: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

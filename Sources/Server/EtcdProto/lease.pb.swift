@@ -170,7 +170,7 @@ package nonisolated struct Etcdserverpb_LeaseTimeToLiveResponse: Sendable {
 
   package var id: Int64 = 0
 
-  /// What remains; -1: there is no such lease.
+  /// The remaining time; -1: there is no such lease.
   package var ttl: Int64 = 0
 
   package var grantedTtl: Int64 = 0

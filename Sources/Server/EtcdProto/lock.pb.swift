@@ -54,7 +54,7 @@ package nonisolated struct V3lockpb_LockResponse: Sendable {
   /// Clears the value of `header`. Subsequent reads from it will return its default value.
   package mutating func clearHeader() {self._header = nil}
 
-  /// Stands in the store as long as the lock is held.
+  /// Exists as long as the lock is held.
   package var key: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -51,7 +51,7 @@ package nonisolated struct Mvccpb_KeyValue: Sendable {
   package init() {}
 }
 
-/// What a watcher hears of one change.
+/// The event that a watcher receives for one change.
 package nonisolated struct Mvccpb_Event: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for

@@ -80,7 +80,7 @@ package nonisolated struct Etcdserverpb_WatchCreateRequest: Sendable {
   /// The first one wanted; 0: what comes from now on.
   package var startRevision: Int64 = 0
 
-  /// Say now and then how far the watcher is when nothing happens.
+  /// Send periodic progress notifications while there are no events.
   package var progressNotify: Bool = false
 
   package var filters: [Etcdserverpb_WatchCreateRequest.FilterType] = []
@@ -95,7 +95,7 @@ package nonisolated struct Etcdserverpb_WatchCreateRequest: Sendable {
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
-  /// What is not wanted.
+  /// The event types to omit.
   package nonisolated enum FilterType: SwiftProtobuf.Enum, Swift.CaseIterable {
     package typealias RawValue = Int
     case noput // = 0
@@ -145,7 +145,7 @@ package nonisolated struct Etcdserverpb_WatchCancelRequest: Sendable {
   package init() {}
 }
 
-/// Asks how far the whole stream is.
+/// Requests a progress notification for the whole stream.
 package nonisolated struct Etcdserverpb_WatchProgressRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
