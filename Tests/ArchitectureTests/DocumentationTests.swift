@@ -1,0 +1,129 @@
+import Foundation
+import Testing
+
+@Suite("Documentation")
+struct DocumentationTests {
+    private static let documents =
+        SourceTree.names(in: ".").filter { $0.hasSuffix(".md") }
+        + ["docs", "migrations", "Tests", "tools"].flatMap { SourceTree.files(in: $0, ending: ".md") }
+
+    @Test("Every relative link in a Markdown file leads to a file or directory")
+    func relativeLinksResolve() throws {
+        #expect(Self.documents.contains("docs/architecture/overview.md"))
+        for file in try Self.documents.map(SearchableFile.init) {
+            for link in file.relativeLinks {
+                #expect(exists(file.directory + link), "\(file.path) links to \(link)")
+            }
+        }
+    }
+
+    @Test("Every Markdown file that a source, test or script cites exists")
+    func citedDocumentsExist() throws {
+        let paths = ["Package.swift", "Containerfile"] + code(in: ["Sources", "Tests", "tools", "migrations", ".ci", ".github"])
+        for file in try paths.map(SearchableFile.init) {
+            for cited in file.citedDocuments {
+                #expect(exists(cited) || exists(file.directory + cited), "\(file.path) cites \(cited)")
+            }
+        }
+    }
+
+    @Test("Sources, tools and documents use no retired word")
+    func retiredWordsAreAbsent() throws {
+        let retired = ["whoever", "somebody", "anew", "in vain", "cellar", "corridor", "desk", "door", "hindrance"]
+        let words = retired + retired.map { $0.prefix(1).uppercased() + $0.dropFirst() }
+        for file in try (code(in: ["Sources", "tools"]) + Self.documents).map(SearchableFile.init) {
+            for word in words where file.contains(word: word) { Issue.record("\(file.path) uses \"\(word)\"") }
+        }
+    }
+
+    @Test("No line of a doc comment begins with What, Who, Whose or Why")
+    func docCommentsAreStatements() throws {
+        let openings = ["What", "Who", "Whose", "Why"].map { "/// " + $0 }
+        for file in try code(in: ["Sources", "tools"]).map(SearchableFile.init) {
+            for opening in openings where file.contains(word: opening) { Issue.record("\(file.path) has \"\(opening)\"") }
+        }
+    }
+
+    @Test("The search finds whole words, plurals and parts of identifiers")
+    func wordSearchRespectsBoundaries() {
+        let file = SearchableFile(path: "sample", bytes: Array("desks, a backdoor, a ReadCellar, a corridorless".utf8))
+        #expect(["desk", "door", "Cellar", "corridor"].filter(file.contains(word:)) == ["desk", "Cellar"])
+    }
+
+    @Test("The search finds relative links and cited files, but not URLs")
+    func linkSearchSkipsURLs() {
+        let text = "[a](README.md#top) [b](https://example.com/docs/testing.md) [c](#top) [d](tools) hash.md5 *.md"
+        let file = SearchableFile(path: "sample", bytes: Array(text.utf8))
+        #expect(file.relativeLinks == ["README.md", "tools"])
+        #expect(file.citedDocuments == ["README.md"])
+    }
+
+    /// All files except documents and archives.
+    private func code(in directories: [String]) -> [String] {
+        directories.flatMap { SourceTree.files(in: $0, ending: "") }.filter { !$0.hasSuffix(".md") && !$0.hasSuffix(".gz") }
+    }
+
+    private func exists(_ path: String) -> Bool { FileManager.default.fileExists(atPath: SourceTree.root.path + "/" + path) }
+}
+
+/// A file that is searched with `strstr`, because `Regex` and `String` are too slow for the whole tree in a debug build.
+private struct SearchableFile {
+    let path: String
+    /// Ends with a NUL byte.
+    private let bytes: [UInt8]
+
+    init(path: String, bytes: [UInt8]) {
+        self.path = path
+        self.bytes = bytes + [0]
+    }
+
+    init(_ path: String) throws {
+        self.init(path: path, bytes: [UInt8](try Data(contentsOf: SourceTree.root.appending(path: path))))
+    }
+
+    /// Relative to the root; empty or ending in a slash.
+    var directory: String { path.split(separator: "/").dropLast().map { $0 + "/" }.joined() }
+
+    /// The targets of Markdown links, without fragments.
+    var relativeLinks: [String] {
+        offsets(of: "](").map { offset in
+            String(decoding: bytes[(offset + 2)...].prefix { $0 != 0 && !")# \n".utf8.contains($0) }, as: UTF8.self)
+        }.filter { !$0.isEmpty && !$0.contains(":") }
+    }
+
+    /// The paths with the Markdown extension, except in URLs.
+    var citedDocuments: [String] {
+        offsets(of: ".md").compactMap { offset in
+            var start = offset
+            while start > 0, isAlphanumeric(bytes[start - 1]) || "_-./".utf8.contains(bytes[start - 1]) { start -= 1 }
+            guard start < offset, !isAlphanumeric(bytes[offset + 3]) else { return nil }
+            let cited = String(decoding: bytes[start..<offset + 3], as: UTF8.self)
+            return cited.hasPrefix("//") ? nil : cited
+        }
+    }
+
+    /// Also matches the plural, and a capitalised word inside a camel-case identifier.
+    func contains(word: String) -> Bool {
+        offsets(of: word).contains { offset in
+            var end = offset + word.utf8.count
+            if bytes[end] == UInt8(ascii: "s") { end += 1 }
+            let startsWord = offset == 0 || !isLowercase(bytes[offset]) || !isAlphanumeric(bytes[offset - 1])
+            return startsWord && !isLowercase(bytes[end])
+        }
+    }
+
+    private func offsets(of needle: String) -> [Int] {
+        bytes.withUnsafeBytes { buffer in
+            guard let start = buffer.baseAddress?.assumingMemoryBound(to: CChar.self) else { return [] }
+            var offsets: [Int] = []
+            while let match = strstr(start + (offsets.last.map { $0 + 1 } ?? 0), needle) {
+                offsets.append(UnsafePointer(match) - start)
+            }
+            return offsets
+        }
+    }
+
+    private func isLowercase(_ byte: UInt8) -> Bool { byte >= UInt8(ascii: "a") && byte <= UInt8(ascii: "z") }
+
+    private func isAlphanumeric(_ byte: UInt8) -> Bool { isalnum(Int32(byte)) != 0 }
+}
