@@ -49,7 +49,7 @@ package struct ReplicaMachine: Sendable {
     ///   - members: The applied member list.
     ///   - applied: The last position that the state machine has applied.
     ///   - incarnation: Higher than in all earlier runs of this member, for example the start time in milliseconds. The low 40
-    ///     bits are used.
+    ///     bits are used. A run counts up from it at each installed snapshot and each exhausted forward counter.
     ///   - unapplied: The membership entries that follow `applied` in the log.
     ///   - isDiverged: Whether an earlier run found that the state differs from the majority's.
     package init(

@@ -16,6 +16,9 @@ package struct ReplicaSettings: Sendable {
     /// The window of forwarded but unacknowledged proposals. Further proposals wait.
     package var forwardWindowBytes = 8 << 20
     package var forwardWindowMessages = 256
+    /// The number of forwards in one term after which the sender starts a new incarnation; at least 1. The default is the most
+    /// that the counter holds.
+    package var maxForwardsPerIncarnation = ForwardStream.maxCount
     /// The initial and maximum retransmission timeouts for an unacknowledged forward.
     package var forwardRetryMilliseconds: UInt64 = 200
     package var maxForwardRetryMilliseconds: UInt64 = 2000

@@ -31,6 +31,8 @@ package struct SimulationSettings: Sendable {
     package var logFrames = 256
     package var entriesBetweenCompactions: UInt64 = 200
     package var entriesKept: UInt64 = 50
+    /// A small value for `ReplicaSettings.maxForwardsPerIncarnation`, so that a run reaches it. Nil keeps the default.
+    package var maxForwardsPerIncarnation: UInt64?
     /// The time between two faults.
     package var faultPause: ClosedRange<UInt64> = 500_000...20_000_000
     package var faults: [FaultKind] = []
@@ -109,6 +111,7 @@ package struct SimulationSettings: Sendable {
             safetyPhase = 300_000_000
         }
         if random.happens(15) { snapshotTime = 5_000_000...20_000_000 }
+        if random.happens(25) { maxForwardsPerIncarnation = random.pick([2, 10, 100]) }
     }
 }
 

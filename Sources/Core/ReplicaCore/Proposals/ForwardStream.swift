@@ -6,6 +6,9 @@ import Raft
 /// A number consists of the sender's incarnation (40 bits, higher than all its earlier ones) and a counter from 1 (24 bits). The
 /// leader accepts the next number of the same incarnation, or the first number of a later one. Delayed messages from an earlier
 /// incarnation are therefore ignored, and the first message of a new one is not mistaken for a duplicate.
+///
+/// When the counter is exhausted, the sender starts the next incarnation, but only after every message is acknowledged. Otherwise
+/// the first message of the new incarnation could overtake a lost one, which the leader would then take for a duplicate.
 struct ForwardStream: Sendable {
     private(set) var term: Term = 0
     private var incarnation: UInt64
@@ -19,7 +22,7 @@ struct ForwardStream: Sendable {
     private let settings: ReplicaSettings
 
     static let countBits: UInt64 = 24
-    private static let maxCount: UInt64 = 1 << countBits - 1
+    static let maxCount: UInt64 = 1 << countBits - 1
     private static let maxIncarnation: UInt64 = 1 << 40 - 1
 
     init(incarnation: UInt64, settings: ReplicaSettings) {
@@ -45,21 +48,23 @@ struct ForwardStream: Sendable {
         clearInflight()
     }
 
-    /// Nil while the window is full or the counter is exhausted.
-    var nextNumber: UInt64? {
-        guard
-            inflightMessages == 0
-                || (inflightMessages < settings.forwardWindowMessages && inflightBytes < settings.forwardWindowBytes),
-            count < ForwardStream.maxCount
-        else { return nil }
-        return lastNumber + 1
+    private var isExhausted: Bool { count >= min(settings.maxForwardsPerIncarnation, ForwardStream.maxCount) }
+
+    /// False while the window is full, or while the counter is exhausted and a message is unacknowledged.
+    var maySend: Bool {
+        if isExhausted { return acknowledged == lastNumber }
+        return inflightMessages == 0
+            || (inflightMessages < settings.forwardWindowMessages && inflightBytes < settings.forwardWindowBytes)
     }
 
-    mutating func recordSent(bytes: Int, at now: UInt64) {
+    /// Records a new message and returns its number.
+    mutating func recordSent(bytes: Int, at now: UInt64) -> UInt64 {
+        if isExhausted { startIncarnation(after: lastNumber) }
         count += 1
         inflightMessages += 1
         inflightBytes += bytes
         retryAt = max(retryAt ?? now + retryTimeout, now + transmitMilliseconds)
+        return lastNumber
     }
 
     mutating func acknowledge(_ number: UInt64, at now: UInt64) {
@@ -87,10 +92,10 @@ struct ForwardStream: Sendable {
     /// The leader responds to an incarnation that looks outdated with the last number of the later one.
     func isFromLaterIncarnation(_ number: UInt64) -> Bool { number >> ForwardStream.countBits > incarnation }
 
+    /// Keeps `acknowledged`, so that batches that are acknowledged but not yet applied do not count as in flight again.
     mutating func startIncarnation(after number: UInt64) {
         incarnation = min(number >> ForwardStream.countBits, ForwardStream.maxIncarnation - 1) + 1
         count = 0
-        acknowledged = 0
         clearInflight()
     }
 

@@ -47,12 +47,12 @@ struct SentProposals: Sendable {
     /// Directs further messages to the leader of `term`.
     mutating func enterTerm(_ term: Term) { stream.enterTerm(term) }
 
-    /// False while the window is full.
-    var mayAdd: Bool { stream.nextNumber != nil }
+    /// False while further batches must wait for an acknowledgement.
+    var mayAdd: Bool { stream.maySend }
 
     /// Adds a batch and returns the number to send it with.
     mutating func add(_ payloads: [EntryPayload], at now: UInt64) -> UInt64 {
-        var batch = Batch(term: stream.term, number: stream.lastNumber + 1, payloads: payloads)
+        var batch = Batch(term: stream.term, number: 0, payloads: payloads)
         for payload in payloads {
             batch.bytes += payload.size
             if payload.request == 0 {
@@ -62,8 +62,8 @@ struct SentProposals: Sendable {
             }
         }
         bytes += batch.bytes
+        batch.number = stream.recordSent(bytes: batch.bytes, at: now)
         batches.append(batch)
-        stream.recordSent(bytes: batch.bytes, at: now)
         return batch.number
     }
 
@@ -78,11 +78,11 @@ struct SentProposals: Sendable {
         guard stream.term == term else { return }
         if stream.isFromLaterIncarnation(number) {
             // An earlier incarnation had a higher number because the clock went back. The leader has accepted nothing from this
-            // one, so renumber the batches.
+            // one, so renumber the unacknowledged batches.
             stream.startIncarnation(after: number)
-            for slot in 0..<batches.count where batches[slot].term == term {
-                batches[slot].number = stream.lastNumber + 1
-                stream.recordSent(bytes: batches[slot].bytes, at: now)
+            for slot in 0..<batches.count where stream.isUnacknowledged(batches[slot]) {
+                let bytes = batches[slot].bytes
+                batches[slot].number = stream.recordSent(bytes: bytes, at: now)
             }
             return stream.retrySoon(at: now)
         }

@@ -106,14 +106,21 @@ extension World {
             log: stores.termRuns, configuration: MembershipRules.configuration(of: stores.stateMachine.members),
             changes: try log.configurationChanges(applied: stores.stateMachine.applied.index),
             applied: stores.stateMachine.applied.index, now: now, seed: seed)
+        var replicaSettings = ReplicaSettings()
+        var firstIncarnation = UInt64(incarnation)
+        if let limit = settings.maxForwardsPerIncarnation {
+            replicaSettings.maxForwardsPerIncarnation = limit
+            // A process now uses many incarnations, and the next one must start above them, as it does with a real clock.
+            firstIncarnation <<= 20
+        }
         return ReplicaMachine(
             core: core,
             policy: LogCompactionPolicy(
                 entriesPerCompaction: settings.entriesBetweenCompactions, retainedEntries: settings.entriesKept,
                 compactedIndex: log.compactionPoint.position.index, durable: stores.stateWriter.durable.index),
-            members: stores.stateMachine.members, applied: stores.stateMachine.applied, incarnation: UInt64(incarnation),
+            members: stores.stateMachine.members, applied: stores.stateMachine.applied, incarnation: firstIncarnation,
             unapplied: try log.membershipEntries(after: stores.stateMachine.applied.index),
-            isDiverged: hosts[hostIndex(of: log.identity.member)].isDiverged)
+            isDiverged: hosts[hostIndex(of: log.identity.member)].isDiverged, settings: replicaSettings)
     }
 
     /// Runs one step of a process. If its storage fails, the process ends, as the real server does.
