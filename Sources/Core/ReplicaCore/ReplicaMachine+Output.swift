@@ -65,7 +65,7 @@ extension ReplicaMachine {
         entries.reserveCapacity(batch.entries.count)
         for (offset, header) in batch.entries.enumerated() {
             let payload = source.payload(of: header.position.index, offset)
-            if payload.kind == EntryKind.membership.rawValue {
+            if payload.kind == EntryKind.membership.rawValue, !MembershipCodec.isVoid(payload) {
                 changes.recordAppend(header.position.index)
                 alarms.recordAppend(payload, at: header.position.index)
             }

@@ -52,9 +52,9 @@ extension ReplicaMachine {
         while !forwards.waiting.isEmpty, core.role == .leader {
             let payloads = forwards.dequeueBatch()
             guard let first = payloads.first else { continue }
-            if first.isMembership {
-                enqueueChange(first, isLocal: true)
-            } else if !append(payloads, isLocal: true, into: &effects) {
+            if first.isMembership, changes.freeSlots > 0 {
+                changes.add(first, isLocal: true)
+            } else if !append(first.isMembership ? [MembershipCodec.voided(first)] : payloads, isLocal: true, into: &effects) {
                 // The append was rejected, for example during a leadership transfer. The proposals wait for this leader or the
                 // next.
                 return forwards.requeue(payloads)
@@ -63,10 +63,6 @@ extension ReplicaMachine {
     }
 
     // MARK: Membership changes
-
-    private mutating func enqueueChange(_ payload: EntryPayload, isLocal: Bool) {
-        changes.add(changes.isFull ? MembershipCodec.voided(payload) : payload, isLocal: isLocal)
-    }
 
     private mutating func proposeChanges(into effects: inout ReplicaEffects) {
         while core.role == .leader, let next = changes.next(applied: applied.index) {
@@ -167,10 +163,12 @@ extension ReplicaMachine {
             let applicable = payloads.filter {
                 canApply($0) && ($0.kind != EntryKind.keys.rawValue || CommandCodec.isProposable($0))
             }
-            let normal = applicable.filter { !$0.isMembership }
+            let membership = applicable.filter(\.isMembership)
+            let queued = membership.prefix(changes.freeSlots)
+            let direct = applicable.filter { !$0.isMembership } + membership.dropFirst(queued.count).map(MembershipCodec.voided)
             // Without an acknowledgement, the sender resends the message to this leader or the next.
-            if !normal.isEmpty, !append(normal, isLocal: false, into: &effects) { return }
-            for payload in applicable where payload.isMembership { enqueueChange(payload, isLocal: false) }
+            if !direct.isEmpty, !append(direct, isLocal: false, into: &effects) { return }
+            for payload in queued { changes.add(payload, isLocal: false) }
             inbox.accept(number, from: from)
         }
         effects.send.append(.forwarded(from: core.id, to: from, term: term, number: acknowledged))

@@ -6,6 +6,9 @@ import Raft
 /// Raft puts a change into effect when it is appended, but its validity depends on the membership at the time it is applied. The
 /// leader therefore validates a change only after applying every membership entry in its log, when the membership is the one that
 /// the change will see. An invalid change is logged as void, so that the client gets its response when the entry is applied.
+///
+/// A change that does not fit into the queue is logged as void at once. Void entries change nothing, so the queue does not wait
+/// for them; a stream of them would otherwise block it.
 struct ConfChangeQueue: Sendable {
     struct Waiting: Sendable {
         var payload: EntryPayload
@@ -14,7 +17,7 @@ struct ConfChangeQueue: Sendable {
     }
 
     private(set) var waiting = Queue<Waiting>()
-    /// The log contains no membership entry after this index.
+    /// The log contains no membership entry after this index, except void ones.
     private var lastInLog: Index
     private let maxWaiting: Int
 
@@ -27,7 +30,7 @@ struct ConfChangeQueue: Sendable {
     mutating func recordTruncation(from index: Index) { if lastInLog >= index { lastInLog = index.previous } }
     mutating func recordSnapshot(_ index: Index) { lastInLog = index }
 
-    var isFull: Bool { waiting.count >= maxWaiting }
+    var freeSlots: Int { max(0, maxWaiting - waiting.count) }
 
     mutating func add(_ payload: EntryPayload, isLocal: Bool) { waiting.append(Waiting(payload: payload, isLocal: isLocal)) }
 
