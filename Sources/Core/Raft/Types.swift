@@ -37,7 +37,8 @@ package struct MemberID: Hashable, Comparable, Sendable, CustomStringConvertible
 
     /// Nil when `hex` is not 1 to 16 hexadecimal digits.
     package init?(hex: String) {
-        guard !hex.isEmpty, hex.utf8.count <= 16, let value = UInt64(hex, radix: 16) else { return nil }
+        // `UInt64.init` also accepts a sign.
+        guard hex.first?.isHexDigit == true, hex.utf8.count <= 16, let value = UInt64(hex, radix: 16) else { return nil }
         self.value = value
     }
 }
