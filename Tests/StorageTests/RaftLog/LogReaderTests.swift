@@ -75,6 +75,22 @@ struct LogReaderTests {
         let error = try #require(throws: StorageError.self) { try reader.entries(from: 5, count: 7, bytes: 1 << 20) }
         #expect(error.description.contains("index 8"), "\(error)")
     }
+
+    @Test(
+        "A modified compaction point is reported as corruption, not returned",
+        arguments: ["term = 7", "checksum = checksum / 2", "row_checksum = NULL"])
+    func modifiedCompactionPointIsCorruption(assignment: String) throws {
+        let store = try LogStore(path)
+        try store.write(nil, Logs.entries(1...20))
+        _ = try store.compactStep(upTo: 10)
+        try store.close()
+        let connection = try Connection(path, as: .durableWriter)
+        try connection.execute("UPDATE snapshots SET \(assignment)")
+        connection.close()
+        let reader = try LogReader(path)
+        let error = try #require(throws: StorageError.self) { try reader.link(at: 10) }
+        #expect(error.description.contains("table snapshots, index 10"), "\(error)")
+    }
 }
 
 @Suite("Queries that initialize the Raft core")

@@ -6,6 +6,7 @@ import SQLite
 /// snapshot, and returns nil for an entry that is already compacted or not yet written. Confined to one thread.
 package final class LogReader {
     private let connection: Connection
+    private let hasRowChecksums: Bool
     private let selectCompactionPoint: Statement
     private let selectLink: Statement
     private let selectEntries: Statement
@@ -14,10 +15,11 @@ package final class LogReader {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
         do { try Migrator.requireKnown(connection, Schema.log) } catch { throw StorageError(error) }
         self.connection = connection
+        let isChecked = try mapErrors { () throws(SQLiteError) in try Migrator.version(of: connection) } >= RowChecksum.schema
+        hasRowChecksums = isChecked
         (selectCompactionPoint, selectLink, selectEntries) = try mapErrors { () throws(SQLiteError) in
             (
-                try connection.prepare(
-                    RowChecksum.compactionPointSQL(isChecked: Migrator.version(of: connection) >= RowChecksum.schema)),
+                try connection.prepare(RowChecksum.compactionPointSQL(isChecked: isChecked)),
                 try connection.prepare("SELECT \"index\", term, checksum FROM log WHERE \"index\" = ?"),
                 try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
             )
@@ -52,18 +54,16 @@ package final class LogReader {
 
     /// The position and chain checksum of an entry or of the compaction point.
     package func link(at index: Index) throws(StorageError) -> ChainLink? {
-        try mapErrors { () throws(SQLiteError) in
-            try connection.execute("BEGIN")
-            defer { connection.rollBack() }
-            return try storedLink(index)
-        }
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        defer { connection.rollBack() }
+        return try storedLink(index)
     }
 
     private func visit(from first: Index, _ body: (LogEntry) -> Bool) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        defer { connection.rollBack() }
+        guard first > 0, var link = try storedLink(first.previous) else { return }
         do throws(SQLiteError) {
-            try connection.execute("BEGIN")
-            defer { connection.rollBack() }
-            guard first > 0, var link = try storedLink(first.previous) else { return }
             try selectEntries.bind(1, Int64(clamping: first.value))
             defer { selectEntries.reset() }
             while try selectEntries.step() {
@@ -81,12 +81,22 @@ package final class LogReader {
         } catch { throw StorageError(error) }
     }
 
-    private func storedLink(_ index: Index) throws(SQLiteError) -> ChainLink? {
-        if index == 0 { return try selectCompactionPoint.firstLink() == nil ? .origin : nil }
-        try selectLink.bind(1, Int64(clamping: index.value))
-        if let link = try selectLink.firstLink() { return link }
-        guard let link = try selectCompactionPoint.firstLink(), link.position.index == index else { return nil }
+    private func storedLink(_ index: Index) throws(StorageError) -> ChainLink? {
+        if index == 0 { return try compactionPoint() == nil ? .origin : nil }
+        let entryLink = try mapErrors { () throws(SQLiteError) -> ChainLink? in
+            try selectLink.bind(1, Int64(clamping: index.value))
+            return try selectLink.firstLink()
+        }
+        if let entryLink { return entryLink }
+        guard let link = try compactionPoint(), link.position.index == index else { return nil }
         return link
+    }
+
+    /// The verified compaction point, or nil if the log was never compacted.
+    private func compactionPoint() throws(StorageError) -> ChainLink? {
+        defer { selectCompactionPoint.reset() }
+        guard try mapErrors({ () throws(SQLiteError) in try selectCompactionPoint.step() }) else { return nil }
+        return try RowChecksum.compactionPoint(selectCompactionPoint, isChecked: hasRowChecksums, file: connection.path)
     }
 }
 
