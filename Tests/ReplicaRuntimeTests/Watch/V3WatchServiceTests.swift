@@ -72,11 +72,47 @@ struct V3WatchServiceTests {
         #expect(calls.prefix(3) == ["created 2", "2: 2", "progress 2"])
         try await host.stop()
     }
+
+    @Test("Previous values are no longer loaded after a compaction cancels the last watcher that wanted them")
+    func previousValuesAreNotLoadedAfterLastWatcherIsCompacted() async throws {
+        let host = try await TestReplica(directory.file("data"))
+        let key = Array("k".utf8)
+        let put = MVCCCommand.operation(.put(PutRequest(key: key, value: [1])))
+        _ = await host.change(put)
+        // The witness does not ask for previous values, but shares the events that the apply thread produces.
+        let (sink, witness) = (PausableSink(), PausableSink())
+        let stream = try await host.onLoop { host.service.openWatches(sink) }
+        try await host.onLoop {
+            var watch = MVCCWatch(id: 1, range: KeyRange(key))
+            host.service.add(watch, to: host.service.openWatches(witness))
+            watch.wantsPrevious = true
+            host.service.add(watch, to: stream)
+        }
+        // This read follows the history queries through the apply thread, so both watchers are synced when it completes.
+        await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
+            host.loop.execute {
+                host.service.read(.range(RangeRequest(KeyRange(key))), isSerializable: true) { _ in continuation.resume() }
+            }
+        }
+        try await host.onLoop { sink.acceptsEvents = false }
+        for _ in 3...4 { _ = await host.change(put) }
+        _ = await host.change(.compact(revision: 4))
+        try await host.onLoop {
+            sink.acceptsEvents = true
+            host.service.resume(stream)
+        }
+        try await eventually { try await host.onLoop { sink.calls.last } == "cancelled 1" }
+        _ = await host.change(put)
+        try await eventually { try await host.onLoop { witness.calls.last } == "1: 5" }
+        #expect(try await host.onLoop { witness.revisionsWithPrevious } == [3, 4])
+        try await host.stop()
+    }
 }
 
 /// `@unchecked Sendable`: confined to the replica's loop.
 private final class PausableSink: MVCCWatchSink, @unchecked Sendable {
     var calls: [String] = []
+    var revisionsWithPrevious: [Int64] = []
     var acceptsEvents = true
     var onFirstEvents: (() -> Void)?
     var resume: () -> Void = {}
@@ -85,6 +121,7 @@ private final class PausableSink: MVCCWatchSink, @unchecked Sendable {
 
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
         calls.append("\(watch): \(events.map { "\($0.event.state.modified)" }.joined(separator: " "))")
+        revisionsWithPrevious += events.filter { $0.event.previous != nil }.map(\.event.state.modified)
         onFirstEvents?()
         onFirstEvents = nil
     }

@@ -160,8 +160,11 @@ extension ReplicaService: KVBackend {
     }
 
     func requestHistory(_ stream: UInt64) {
-        guard let query = v3Watches.nextHistoryQuery(of: stream, into: &deferred.callbacks) else { return }
-        threads?.applyWorker.submit(.changes(query))
+        // Building the query cancels the watchers whose next revision has been compacted.
+        withWatchRemoval {
+            guard let query = v3Watches.nextHistoryQuery(of: stream, into: &deferred.callbacks) else { return }
+            threads?.applyWorker.submit(.changes(query))
+        }
     }
 
     func runV3WatchCallback(_ callback: DeferredCallback) {
