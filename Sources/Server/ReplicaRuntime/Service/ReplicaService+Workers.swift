@@ -146,7 +146,7 @@ extension ReplicaService {
         pipeline.updateStateDisk(isFull: diskState.isStateDatabaseFull)
         if isFull, file == .state {
             // The flush that a backup needs would never complete.
-            deferCallbacks(backupScheduler.failBackups(.diskFull))
+            deferCallbacks(backupScheduler.failBackups(diskState.stallReason ?? .diskFull))
         }
         if stall == .diskFull { backupScheduler.cancelSnapshot() }
         if isFull, isNew {
