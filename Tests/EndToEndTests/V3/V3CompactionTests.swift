@@ -35,7 +35,7 @@ struct V3CompactionTests {
         #expect(states.count == 100 && states.allSatisfy { $0.value == "60" && $0.modified == revision })
         #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(revision - 1)"]) == nil)
         let rows = { (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }
-        #expect(eventually(within: 30) { rows().contains("100") && !rows().contains("6000") }, "\(rows())")
+        #expect(eventually(within: 30) { rows() == "100\n" }, "\(rows())")
         server.kill()
         let last = try Program.etcliteutl("check", testDir("data"))
         #expect(last.succeeded, "\(last.text)")
@@ -80,7 +80,7 @@ struct V3CompactionTests {
         // A new read of the compacted revision fails immediately.
         #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(old)"]) == nil)
         let rows = { (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }
-        #expect(eventually(within: 30) { rows().hasPrefix("20000") }, "\(rows())")
+        #expect(eventually(within: 30) { rows() == "20000\n" }, "\(rows())")
     }
 
     @Test("After a compaction and a restart, a waiter acquires the lock when the holder's lease expires")
