@@ -114,10 +114,24 @@ final class Concurrency {
     func delete(
         _ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void
     ) {
-        let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
-        change(Txn(compares: compares, success: [.delete(DeleteRequest(KeyRange(key)))]), caller) { result in
+        change(Self.deletion(key, createdAt: revision), caller) { result in
             body(result.map { $0.revision })
         }
+    }
+
+    /// Deletes the key of a call that was cancelled or has failed.
+    ///
+    /// A key that an earlier call created is deleted only if an older key precedes it. Otherwise it holds the lock or the
+    /// leadership, and the client of the earlier call may rely on that.
+    func withdraw(_ key: [UInt8], below prefix: [UInt8], createdAt revision: Int64, isNew: Bool, _ caller: V3Caller) {
+        if isNew { return delete(key, createdAt: revision, caller) { _ in } }
+        let isOldest = Compare(KeyRange(prefix, .end(ofPrefix: prefix)), .greater, .created(revision - 1))
+        change(Txn(compares: [isOldest], failure: [.txn(Self.deletion(key, createdAt: revision))]), caller) { _ in }
+    }
+
+    private static func deletion(_ key: [UInt8], createdAt revision: Int64?) -> Txn {
+        let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
+        return Txn(compares: compares, success: [.delete(DeleteRequest(KeyRange(key)))])
     }
 
     /// The key for a lease under a lock or election name.

@@ -32,17 +32,19 @@ final class ElectionService {
         _ name: [UInt8], _ value: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
     ) {
         let key = Concurrency.key(name, lease: lease)
+        let prefix = Concurrency.prefix(name)
         concurrency.createIfAbsent(key, value: value, lease: lease, caller) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success((let found, let revision)):
                 let created = found?.created ?? revision
-                let resign = { [self] in concurrency.delete(key, createdAt: created, caller) { _ in } }
-                if caller.isCancelled { return resign() }
-                caller.undoOnCancel = resign
+                let withdraw = { [self] in
+                    concurrency.withdraw(key, below: prefix, createdAt: created, isNew: found == nil, caller)
+                }
+                if caller.isCancelled { return withdraw() }
+                caller.undoOnCancel = withdraw
                 let wait = { [self] in
-                    concurrency.waitForEarlier(below: Concurrency.prefix(name), createdUpTo: created - 1, caller) {
-                        [context] error in
+                    concurrency.waitForEarlier(below: prefix, createdUpTo: created - 1, caller) { [context] error in
                         if let error { return completion(.failure(error)) }
                         // As in etcd, the header has the revision at which the campaign started.
                         completion(.success(.leadership(name, key, created: created, lease: lease, context.header(revision))))
@@ -51,7 +53,7 @@ final class ElectionService {
                 guard let found, found.value != value else { return wait() }
                 proclaim(key, value, created: created, lease: lease, caller) { result in
                     guard case .failure(let error) = result else { return wait() }
-                    resign()
+                    withdraw()
                     completion(.failure(error))
                 }
             }

@@ -29,17 +29,20 @@ final class LockService {
     private func acquire(_ name: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         let key = Concurrency.key(name, lease: lease)
         let prefix = Concurrency.prefix(name)
-        caller.undoOnCancel = { [self] in release(key, caller) }
         concurrency.createIfAbsent(key, value: [], lease: lease, caller) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success((let found, let revision)):
                 let created = found?.created ?? revision
+                let withdraw = { [self] in
+                    concurrency.withdraw(key, below: prefix, createdAt: created, isNew: found == nil, caller)
+                }
                 // The caller may have cancelled while its key was being committed.
-                if caller.isCancelled { return release(key, caller) }
+                if caller.isCancelled { return withdraw() }
+                caller.undoOnCancel = withdraw
                 concurrency.waitForEarlier(below: prefix, createdUpTo: created - 1, caller) { [self] error in
                     if let error {
-                        release(key, caller)
+                        withdraw()
                         return completion(.failure(error))
                     }
                     confirmOwnership(key, caller, completion)
@@ -61,8 +64,6 @@ final class LockService {
             }
         }
     }
-
-    private func release(_ key: [UInt8], _ caller: V3Caller) { concurrency.delete(key, caller) { _ in } }
 
     func unlock(_ request: V3lockpb_UnlockRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         if request.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }

@@ -1,0 +1,70 @@
+import EtcdProto
+import Foundation
+import MVCC
+import NIOCore
+import NIOPosix
+import ReplicaRuntime
+import Testing
+
+@testable import ClientAPI
+
+@Suite("Cancelled Lock and Campaign calls")
+struct LockCancellationTests {
+    private static let methods = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]
+
+    private let replica = FakeReplica()
+    private let services: V3Services
+
+    init() {
+        let loop = MultiThreadedEventLoopGroup.currentEventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
+        services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        for lease: Int64 in [1, 2] { _ = replica.store.apply(.grant(lease: lease, seconds: 600)) }
+    }
+
+    /// The leases that have a key under the name.
+    private var queue: [Int64] {
+        replica.store.store.table.states(in: KeyRange(Array("l/".utf8), .open), at: nil, limit: .none, withValues: false).map(
+            \.lease)
+    }
+
+    private func call(_ method: String, lease: Int64, _ caller: V3Caller = V3Caller(address: [])) throws {
+        guard case .unary(let serve)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
+        // `CampaignRequest` has the same field numbers for the name and the lease.
+        var request = V3lockpb_LockRequest()
+        (request.name, request.lease) = (Data("l".utf8), lease)
+        serve(request.encoded, caller) { _ in caller.clearCancelHandlers() }
+    }
+
+    private func callAndCancelDuringCommit(_ method: String, lease: Int64) throws {
+        let caller = V3Caller(address: [])
+        replica.store.onApply = { _ in caller.cancel() }
+        defer { replica.store.onApply = nil }
+        try call(method, lease: lease, caller)
+        #expect(caller.isCancelled)
+    }
+
+    @Test("The holder keeps its key when it repeats its call and cancels it", arguments: methods)
+    func cancelledRepeatKeepsHolderKey(method: String) throws {
+        try call(method, lease: 1)
+        try call(method, lease: 2)
+        try callAndCancelDuringCommit(method, lease: 1)
+        #expect(queue == [1, 2])
+    }
+
+    @Test("A waiter loses its key when it repeats its call and cancels it", arguments: methods)
+    func cancelledRepeatRemovesWaiterKey(method: String) throws {
+        try call(method, lease: 1)
+        try call(method, lease: 2)
+        let caller = V3Caller(address: [])
+        try call(method, lease: 2, caller)
+        #expect(queue == [1, 2])
+        caller.cancel()
+        #expect(queue == [1])
+    }
+
+    @Test("A first call that is cancelled during its commit leaves no key", arguments: methods)
+    func cancelledFirstCallLeavesNoKey(method: String) throws {
+        try callAndCancelDuringCommit(method, lease: 1)
+        #expect(queue.isEmpty)
+    }
+}
