@@ -95,6 +95,12 @@ struct EtcdFormatTests {
         }
     }
 
+    @Test("An unpaired surrogate in a v2 snapshot becomes U+FFFD, and the escape after it is kept")
+    func unpairedSurrogateKeepsNextEscape() throws {
+        let found = try V2StoreSnapshot(Array(#"{"Root":{"Children":{"a":{"Value":"\ud83d\u0041","Children":null}}}}"#.utf8))
+        #expect(found.nodes.first?.node.value == Array("\u{fffd}A".utf8))
+    }
+
     @Test(
         "Go timestamps are parsed with their time zone",
         arguments: [

@@ -69,8 +69,15 @@ struct JSONPullParser {
             if 0xd800..<0xdc00 ~= unit, offset + 1 < text.count, text[offset] == UInt8(ascii: "\\"),
                 text[offset + 1] == UInt8(ascii: "u")
             {
+                let nextEscape = offset
                 offset += 2
-                unit = 0x10000 + (unit - 0xd800) << 10 + (try readCodeUnit() & 0x3ff)
+                let low = try readCodeUnit()
+                if 0xdc00..<0xe000 ~= low {
+                    unit = 0x10000 + (unit - 0xd800) << 10 + (low & 0x3ff)
+                } else {
+                    // As in Go, the unpaired surrogate becomes U+FFFD and the next escape is decoded separately.
+                    offset = nextEscape
+                }
             }
             bytes.append(contentsOf: String(Character(Unicode.Scalar(unit) ?? "\u{fffd}")).utf8)
         default: bytes.append(byte)

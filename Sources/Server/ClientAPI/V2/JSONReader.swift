@@ -109,9 +109,15 @@ struct JSONReader {
             if code & 0xfc00 == 0xd800, index + 1 < text.count, text[index] == UInt8(ascii: "\\"),
                 text[index + 1] == UInt8(ascii: "u")
             {
+                let nextEscape = index
                 index += 2
                 let low = try fourDigits()
-                code = low & 0xfc00 == 0xdc00 ? 0x10000 + (code & 0x3ff) << 10 + low & 0x3ff : 0xfffd
+                if low & 0xfc00 == 0xdc00 {
+                    code = 0x10000 + (code & 0x3ff) << 10 + low & 0x3ff
+                } else {
+                    // As in Go, the unpaired surrogate becomes U+FFFD and the next escape is decoded separately.
+                    index = nextEscape
+                }
             }
             let scalar = Unicode.Scalar(code) ?? "\u{fffd}"
             bytes.append(contentsOf: Array(String(Character(scalar)).utf8))
