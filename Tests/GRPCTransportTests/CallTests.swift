@@ -190,6 +190,18 @@ struct CallTests {
         #expect(!client.channel.isActive)
     }
 
+    @Test("A second GOAWAY does not report a stream that was ignored while draining")
+    func secondGoAwayKeepsLastStream() throws {
+        let client = try TestClient()
+        try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
+        client.server.drain()
+        try client.call("/t/Echo", "x", stream: 3)
+        // DATA on stream 0 is a connection error.
+        try client.send(0, 0, 0, [])
+        let payloads = try client.frames().filter { $0.type == 7 }.map(\.payload)
+        #expect(payloads == [[0, 0, 0, 1, 0, 0, 0, 0], [0, 0, 0, 1, 0, 0, 0, 1]])
+    }
+
     @Test("A message that arrives before onMessage is set is delivered when it is set")
     func earlyMessageIsDeliveredWhenHandlerIsSet() throws {
         let client = try TestClient()

@@ -18,9 +18,10 @@ extension GRPCConnection {
             guard isEndOfStream, call.input == .open else { return reset(call, .protocolError) }
             return endInput(of: call)
         }
-        // After GOAWAY the client knows that later streams were not processed, and retries them elsewhere.
         lastStream = stream
+        // After GOAWAY the client knows that later streams were not processed, and retries them elsewhere.
         if isDraining { return }
+        lastProcessedStream = stream
         guard !requestHeaders.isMalformed else { return writeReset(stream, .protocolError) }
         guard liveCallCount < server.limits.maxCalls else { return writeReset(stream, .refusedStream) }
         if let (http, status, text) = rejection(of: requestHeaders) { return reject(stream, isEndOfStream, http, status, text) }

@@ -215,7 +215,7 @@ extension GRPCConnection {
     func writeGoAway(_ error: FrameErrorCode, _ text: StaticString) {
         write { out in
             out.writeFrameHeader(8 + text.utf8CodeUnitCount, FrameType.goAway)
-            out.writeMultipleIntegers(lastStream, error.rawValue)
+            out.writeMultipleIntegers(lastProcessedStream, error.rawValue)
             out.writeStaticString(text)
         }
     }

@@ -33,7 +33,10 @@ final class GRPCConnection: ChannelDuplexHandler {
     var calls: [UInt32: GRPCCall] = [:]
     /// The most recent call, cached because the next DATA frame is usually for it.
     var latestCall: GRPCCall?
+    /// The highest stream that the client has opened, including those that are ignored while draining.
     var lastStream: UInt32 = 0
+    /// The last stream that GOAWAY reports. It must not increase after the first GOAWAY (RFC 9113 §6.8).
+    var lastProcessedStream: UInt32 = 0
     /// Includes cancelled calls that the responder still holds.
     var liveCallCount = 0
     /// Indexed by the raw value of `CallClass`.
