@@ -141,7 +141,11 @@ let targets: [Target] = [
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + nioTLS),
     tests(
-        "PeerTransportTests", ["TestSupport", "TestCertificates", "PeerTransport", "HTTPTransport", "TLS", "Raft", "Codec"] + nio),
+        "PeerTransportTests",
+        [
+            "TestSupport", "TestCertificates", "PeerTransport", "HTTPTransport", "TLS", "Raft", "Codec",
+            .product(name: "NIOEmbedded", package: "swift-nio"),
+        ] + nio),
     tests(
         "ClientAPITests",
         [

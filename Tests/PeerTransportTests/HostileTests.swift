@@ -1,6 +1,7 @@
 import Codec
 import HTTPTransport
 import NIOCore
+import NIOEmbedded
 import Raft
 import TestSupport
 import Testing
@@ -178,6 +179,25 @@ struct HostileTests {
         let prefaceOnly = try server.client()
         prefaceOnly.send(Handshake.preface + [40, 0, 0, 0, 1])
         #expect(try silent.isClosed() && half.isClosed() && prefaceOnly.isClosed())
+    }
+
+    @Test("A handshake that arrives one byte per second times out")
+    func slowHandshakeTimesOut() throws {
+        var limits = PeerLimits()
+        limits.handshakeTimeoutSeconds = 3
+        let server = try TestMember(2, limits: limits)
+        let isHandshaking: [Bool] = try server.onLoop { state in
+            let connection = AcceptedConnection(links: state.links)
+            let channel = EmbeddedChannel(handler: connection)
+            defer { _ = try? channel.finish() }
+            // The length field of a frame of 200 bytes.
+            return [200, 0, 0, 0].map { (byte: UInt8) in
+                _ = try? channel.writeInbound(ByteBuffer(bytes: [byte]))
+                connection.checkDeadline()
+                return connection.isHandshaking
+            }
+        }
+        #expect(isHandshaking == [true, true, true, false])
     }
 
     @Test("A peer connects at once despite a flood of idle connections")

@@ -26,7 +26,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
     private var parts = PartAssembler()
     private var context: ChannelHandlerContext?
     private var isReadDeferred = false
-    /// Whole seconds since the last received byte.
+    /// Whole seconds since the last received byte. Bytes of the handshake do not reset it, because its timeout is a total.
     private(set) var silentSeconds = 0
 
     init(links: PeerLinks) { self.links = links }
@@ -51,7 +51,8 @@ final class AcceptedConnection: ChannelDuplexHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch phase {
         case .closing, .ended: return
-        case .handshaking, .messages, .snapshot: silentSeconds = 0
+        case .handshaking: break
+        case .messages, .snapshot: silentSeconds = 0
         }
         let buffer = unwrapInboundIn(data)
         if case .messages = phase { links.recordBytesReceived(buffer.readableBytes, from: member) }
@@ -112,6 +113,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
             return closeAfterSending()
         }
         member = handshake.from
+        silentSeconds = 0
         switch handshake.purpose {
         case .messages:
             phase = .messages
