@@ -62,7 +62,7 @@ package enum SecretFile {
         return certificates
     }
 
-    /// Writes a file with mode 0600 under a temporary name and renames it when it is complete.
+    /// Writes a file with mode 0600 under a temporary name and renames it when it is complete. Syncs the file and its directory.
     static func write(_ text: String, to path: String) throws(TLSError) {
         let temporaryPath = path + ".new"
         unlink(temporaryPath)
@@ -79,9 +79,22 @@ package enum SecretFile {
             }
             rest = rest.dropFirst(count)
         }
-        fsync(descriptor)
-        close(descriptor)
+        try syncAndClose(descriptor, temporaryPath)
         guard rename(temporaryPath, path) == 0 else { throw TLSError("rename \(temporaryPath): \(errorText(errno))") }
+        let directory = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
+        let directoryDescriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard directoryDescriptor >= 0 else { throw TLSError("open \(directory): \(errorText(errno))") }
+        try syncAndClose(directoryDescriptor, directory)
+    }
+
+    /// Closes the descriptor even if the sync fails.
+    private static func syncAndClose(_ descriptor: Int32, _ path: String) throws(TLSError) {
+        guard fsync(descriptor) == 0 else {
+            let failure = TLSError("sync \(path): \(errorText(errno))")
+            close(descriptor)
+            throw failure
+        }
+        guard close(descriptor) == 0 else { throw TLSError("close \(path): \(errorText(errno))") }
     }
 
     /// Creates the directory and its parents with mode 0700.
