@@ -100,6 +100,13 @@ struct ClusterDiscoveryTests {
         #expect(try cluster(Self.targets("http", Self.three), own: url).text == expected)
     }
 
+    @Test("A target with an invalid host name is reported as a startup error")
+    func invalidSRVHostIsStartupError() throws {
+        let found = try SRVCluster(Self.targets("http", ["a b"]), name: "me", own: []) { _ in ["10.0.0.1"] }
+        let reason = #"parse "http://a b:2380": invalid character or port in host name"#
+        #expect(throws: SRVCluster.failure(reason)) { try found.parse() }
+    }
+
     @Test("An unresolvable target is skipped, a scheme mismatch is an error, and ports must match")
     func srvTargetsAreValidated() throws {
         let found = try cluster(

@@ -46,6 +46,11 @@ struct ConfigFileTests {
         #expect(outcome(#"{"name": "j", "heartbeat-interval": 7}"#).configuration.heartbeatMilliseconds == 7)
     }
 
+    @Test("A duration may be a hexadecimal number of nanoseconds")
+    func hexadecimalDurationIsRead() {
+        #expect(outcome("grpc-keepalive-timeout: 0x77359400").configuration.keepAliveTimeoutSeconds == 2)
+    }
+
     @Test("An empty file keeps the defaults", arguments: ["", "---\n", "# only words\n", "~\n"])
     func emptyFileKeepsDefaults(text: String) {
         #expect(outcome(text).configuration == LaunchResult([]).configuration)

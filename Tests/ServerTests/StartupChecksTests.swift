@@ -146,6 +146,11 @@ struct StartupChecksTests {
                 "cannot listen on TLS for 127.0.0.1:22380: KeyFile and CertFile are not presented"
             ),
             (["--auto-compaction-retention=foo"], #"error parsing CompactionRetention: time: invalid duration "foo""#),
+            (["--auto-compaction-retention=0x10"], #"error parsing CompactionRetention: time: invalid duration "0x10""#),
+            (
+                ["--auto-compaction-mode=revision", "--auto-compaction-retention=0x10"],
+                #"error parsing CompactionRetention: strconv.ParseInt: parsing "0x10": invalid syntax"#
+            ),
         ])
     func laterChecksFailWithCriticalLine(arguments: [String], text: String) {
         let outcome = LaunchResult(arguments)
@@ -203,6 +208,25 @@ struct StartupChecksTests {
             as [([String], UInt64)])
     func quotaFlagSetsQuotaUnlessNegative(flags: [String], bytes: UInt64) {
         #expect(LaunchResult(flags).configuration.quotaBytes == bytes)
+    }
+
+    @Test("The quota accepts Go's integer syntax", arguments: ["0x1000000", "0100000000", "0o100000000", "+0x1000000"])
+    func quotaAcceptsGoIntegerSyntax(text: String) {
+        #expect(LaunchResult(["--quota-backend-bytes=\(text)"]).configuration.quotaBytes == 16_777_216)
+    }
+
+    @Test("A version that is not three numbers is rejected", arguments: ["3.x.5.24", "3.5.24.", "+3.5.24", "3.5", "3..24"])
+    func malformedEtcdVersionIsRejected(text: String) {
+        let expected = LaunchResult.verifying("--etcd-version must be like 3.5.24 (set to \"\(text)\")")
+        #expect(LaunchResult(["--etcd-version=\(text)"]).lines.last == expected)
+    }
+
+    @Test("Only unsupported feature gates are described as having no effect")
+    func onlyUnsupportedGatesCauseWarning() {
+        let notices = LaunchResult(["--feature-gates=LeaseCheckpoint=true,Other=true"]).notices
+        let expected = "W | etcdmain: --feature-gates: Other=true has no effect in this version of etclite"
+        #expect(notices.filter { $0.contains("no effect") } == [expected])
+        #expect(HelpText.flags.contains("InitialCorruptCheck"))
     }
 
     @Test("Tuning flags without effect are accepted with a warning")

@@ -53,6 +53,11 @@ struct SRVCluster {
         self.notices = notices
     }
 
+    /// - Throws: If a target does not form a valid URL.
+    func parse() throws(StartupError) -> InitialCluster {
+        do { return try InitialCluster(parsing: text) } catch { throw .fatal(error.text) }
+    }
+
     static func failure(_ reason: String) -> StartupError { .fatal("error setting up initial cluster: \(reason)") }
 }
 
@@ -76,7 +81,7 @@ extension ServerConfiguration {
             }
         }
         for notice in cluster.notices { Logger(label: notice.label).log(level: notice.level, "\(notice.text)") }
-        let found = try InitialCluster(parsing: cluster.text)
+        let found = try cluster.parse()
         guard !isMember || found.members.contains(where: { $0.name == name }) else {
             throw SRVCluster.failure("cannot find local etcd member \(Quoted.go(name)) in SRV records")
         }

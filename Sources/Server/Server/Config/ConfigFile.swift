@@ -154,10 +154,10 @@ enum ConfigFile {
             return text
         case .duration:
             // The file has integer nanoseconds, whereas a flag needs a unit.
-            guard jsonType(node) == "number", OptionValue.validationError(text, .signed) == nil else {
+            guard jsonType(node) == "number", let nanoseconds = OptionValue.signed(text) else {
                 throw wrongType(node, target)
             }
-            return text + "ns"
+            return "\(nanoseconds)ns"
         case .choice(let choices):
             // Accept unquoted values too: YAML reads `proxy: off` as a boolean.
             guard text.isEmpty || choices.contains(text) else { throw badChoice(option, text) }

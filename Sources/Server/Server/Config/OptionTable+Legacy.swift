@@ -52,7 +52,10 @@ extension OptionTable {
         inert("experimental-warning-unary-request-duration", .duration, "300ms"),
         inert("experimental-snapshot-catchup-entries", .unsigned(.uint), "5000"),
         inert("backend-bbolt-freelist-type", .text, "map"),
-        inert("feature-gates", .text, ""),
+        Option(
+            "feature-gates", .text, "", in: .experimental,
+            "Comma-separated Name=true or Name=false pairs. InitialCorruptCheck, LeaseCheckpoint and LeaseCheckpointPersist act like their --experimental flags; other gates have no effect."
+        ),
     ]
 
     static let legacy: [Option] = [

@@ -46,6 +46,13 @@ enum OptionValue {
         }
     }
 
+    /// Go's `strconv.ParseInt` with base 0.
+    static func signed(_ text: String) -> Int64? {
+        let isNegative = text.hasPrefix("-")
+        guard let magnitude = unsigned(isNegative || text.hasPrefix("+") ? String(text.dropFirst()) : text) else { return nil }
+        return Int64(exactly: isNegative ? -Int128(magnitude) : Int128(magnitude))
+    }
+
     enum Number: Equatable {
         case value(UInt64)
         case malformed, tooLarge

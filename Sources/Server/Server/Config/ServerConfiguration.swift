@@ -190,7 +190,7 @@ extension ServerConfiguration {
         strictReconfigCheck = settings.boolean("strict-reconfig-check")
         maxConcurrentStreams = Int(clamping: settings.unsigned("max-concurrent-streams"))
         // As in etcd, a negative quota disables it.
-        quotaBytes = UInt64(settings.text("quota-backend-bytes")) ?? 0
+        quotaBytes = UInt64(clamping: settings.signed("quota-backend-bytes"))
         strictAlarms = settings.boolean("strict-alarms")
         initialCorruptCheck =
             settings.boolean("experimental-initial-corrupt-check")

@@ -34,6 +34,8 @@ struct Settings: Sendable {
 
     func unsigned(_ name: String) -> UInt64 { OptionValue.unsigned(text(name)) ?? 0 }
 
+    func signed(_ name: String) -> Int64 { OptionValue.signed(text(name)) ?? 0 }
+
     func urls(_ name: String) -> [EndpointURL] { (try? EndpointURL.list(text(name))) ?? [] }
 
     /// The options with a non-default value, in table order.

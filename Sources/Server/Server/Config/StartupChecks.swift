@@ -36,8 +36,8 @@ enum StartupChecks {
             throw .verification("unknown auto-compaction-mode \(Quoted.go(mode))")
         }
         let version = settings.text("etcd-version")
-        guard version.split(separator: ".", omittingEmptySubsequences: false).map({ UInt16($0) }).count(where: { $0 != nil }) == 3
-        else {
+        let parts = version.split(separator: ".", omittingEmptySubsequences: false)
+        guard parts.count == 3, parts.allSatisfy({ $0.allSatisfy(\.isNumber) && UInt16($0) != nil }) else {
             throw .verification("--etcd-version must be like 3.5.24 (set to \(Quoted.go(version)))")
         }
         try verifyLimits(settings)
@@ -154,8 +154,6 @@ enum StartupChecks {
             switch option.support {
             case .supported, .retired:
                 break
-            case .inert where option.name == "feature-gates" && hasOnlySupportedGates(settings):
-                break
             case .inert:
                 notices.append(
                     StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect in this version of etclite"))
@@ -165,6 +163,7 @@ enum StartupChecks {
                 if !isBootstrapping { notices.append(ignoredOptionWarning(option, memberDirectory)) }
             }
         }
+        notices += unsupportedGateWarnings(settings)
         for name in ["peers", "peers-file"] where isBootstrapping && settings.isGiven(name) {
             for other in ["initial-cluster", "discovery", "discovery-srv"] where settings.isGiven(other) {
                 throw .verification("Set only one of flags -\(name) and -\(other)")
@@ -183,11 +182,10 @@ enum StartupChecks {
         return notices
     }
 
-    private static func hasOnlySupportedGates(_ settings: Settings) -> Bool {
-        Blanks.items(settings.text("feature-gates")).allSatisfy { gate in
-            ["InitialCorruptCheck=", "CompactHashCheck=", "LeaseCheckpoint=", "LeaseCheckpointPersist="].contains {
-                gate.hasPrefix($0)
-            }
+    private static func unsupportedGateWarnings(_ settings: Settings) -> [StartupLogEvent] {
+        let supported = ["InitialCorruptCheck=", "CompactHashCheck=", "LeaseCheckpoint=", "LeaseCheckpointPersist="]
+        return Blanks.items(settings.text("feature-gates")).filter { gate in !supported.contains { gate.hasPrefix($0) } }.map {
+            StartupLogEvent(.warning, "etcdmain", "--feature-gates: \($0) has no effect in this version of etclite")
         }
     }
 
@@ -201,7 +199,8 @@ enum StartupChecks {
 
     private static func verifyCompaction(_ settings: Settings) throws(StartupError) {
         let retention = settings.text("auto-compaction-retention")
-        let isNumber = OptionValue.validationError(retention, .signed) == nil
+        // As in etcd, this number is decimal, unlike those of integer flags.
+        let isNumber = Int64(retention) != nil
         if settings.text("auto-compaction-mode") == "revision" {
             guard isNumber || retention.isEmpty else {
                 throw .fatal(
