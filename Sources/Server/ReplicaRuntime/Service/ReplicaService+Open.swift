@@ -98,12 +98,14 @@ extension ReplicaService {
     /// - Parameters:
     ///   - logEvent: Receives events for the server log, on any thread.
     ///   - fail: Called on a fatal storage error or corruption. Must end the process.
+    ///   - onStart: Called on the loop just before the replica starts, and therefore before `onRemoved` and `onPublished`.
     ///   - onRemoved: Called on the loop when the cluster has removed this member. Must end the process.
     ///   - onPublished: Called on the loop when this member has caught up and its name and URLs are applied, so that it can serve
     ///     clients.
     package static func open(
         _ directory: DataDirectory, _ configuration: ReplicaConfiguration, on loop: any EventLoop,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never,
+        onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in },
         onRemoved: @escaping @Sendable () -> Void = {}, onPublished: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
         try FileReplacement.resumeLog(in: directory)
@@ -197,7 +199,10 @@ extension ReplicaService {
             loop: loop, configuration: configuration, directory: directory, opened: opened, logEvent: logEvent, fail: fail,
             removed: onRemoved)
         let box = UnsafeTransfer(opened)
-        loop.execute { service.start(box.value, published: onPublished) }
+        loop.execute {
+            onStart(service)
+            service.start(box.value, published: onPublished)
+        }
         return service
     }
 }

@@ -33,6 +33,7 @@ final class ServerLifecycle: @unchecked Sendable {
     /// The gRPC server, which shares the client port with HTTP. Accessed on the event loop.
     private var grpcServer: GRPCServer?
     private var peerListener: Listener?
+    /// Accessed on the event loop.
     private var replica: ReplicaService?
     var proxy: ProxyHandler?
     /// The maximum number of concurrent client connections.
@@ -261,9 +262,9 @@ final class ServerLifecycle: @unchecked Sendable {
         let service = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             try ReplicaService.open(
                 directory, settings, on: loop, logEvent: { log.write($0) }, fail: { ServerLifecycle.die($0.description) },
-                onRemoved: { self.exitAfterRemoval() }, onPublished: { self.serve(handlers.value.clients) })
+                onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
+                onPublished: { self.serve(handlers.value.clients) })
         }
-        replica = service
         // Serve peers from here on. Clients are served once the member is published.
         try loop.submit {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
@@ -315,11 +316,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Starts serving clients. Called on the event loop once the member is published.
     private func serve(_ clients: ClientRouter) {
-        // The event loop can get here before the main thread has stored the result of `open`. Retry on the next tick.
-        guard let replica else {
-            let bound = NIOLoopBound(clients, eventLoop: loop)
-            return loop.execute { self.serve(bound.value) }
-        }
+        guard let replica else { preconditionFailure("the member was published before its replica started") }
         clients.startServing(replica)
         embed.info("ready to serve client requests")
         for url in configuration.listenClientURLs {
