@@ -98,7 +98,7 @@ let targets: [Target] = [
             "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport",
             "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual", logging,
         ]
-            + nio + [.product(name: "Yams", package: "Yams")]),
+            + nio + [.product(name: "Yams", package: "Yams"), .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.
     module("CLI/ProcessStart"),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),

@@ -44,7 +44,7 @@ private enum Boundaries {
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
         "ClientAPI": network.union(system).union([
             "Crypto", "CryptoExtras", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
-        ]), "Server": network.union(system).union(["Yams", "Foundation", "Dispatch"]), "ProcessStart": system,
+        ]), "Server": network.union(system).union(["Yams", "Crypto", "Foundation", "Dispatch"]), "ProcessStart": system,
         "Ctl": network.union(system).union(["Foundation"]), "etclite": system.union(["Foundation"]),
         "etclitectl": system.union(["Foundation"]),
     ]

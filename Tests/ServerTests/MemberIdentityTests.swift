@@ -5,22 +5,6 @@ import Testing
 @Suite("Member and cluster IDs are derived from URLs and names")
 struct MemberIdentityTests {
     @Test(
-        "SHA-1 matches the FIPS 180-4 examples, including block boundaries",
-        arguments: [
-            ("", "da39a3ee5e6b4b0d3255bfef95601890afd80709"),
-            ("abc", "a9993e364706816aba3e25717850c26c9cd0d89d"),
-            (
-                "abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq",
-                "84983e441c3bd26ebaae4aa1f95129e5e54670f1"
-            ),
-            (String(repeating: "a", count: 1_000_000), "34aa973cd4c4daa4f61eeb2bdbad27316534016f"),
-        ])
-    func sha1MatchesFIPSVectors(message: String, digest: String) {
-        let hex = SHA1.digest(Array(message.utf8)).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-        #expect(hex == digest)
-    }
-
-    @Test(
         "Member IDs match etcd's",
         arguments: [
             (["http://192.168.56.101:2380"], "etcd-cluster-1", "11796896800e7f4d"),

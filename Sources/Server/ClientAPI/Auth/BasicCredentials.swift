@@ -1,3 +1,5 @@
+import FoundationEssentials
+
 /// The user name and password of HTTP Basic authentication (RFC 7617).
 struct BasicCredentials: Equatable {
     var user: [UInt8]
@@ -16,33 +18,10 @@ struct BasicCredentials: Equatable {
 
     /// Decodes padded base64 (RFC 4648 §4); returns nil for anything else.
     private static func decode(_ text: ArraySlice<UInt8>) -> [UInt8]? {
-        guard text.count % 4 == 0 else { return nil }
-        let padding = text.reversed().prefix { $0 == UInt8(ascii: "=") }.count
-        guard padding <= 2 else { return nil }
-        var bytes: [UInt8] = []
-        bytes.reserveCapacity(text.count / 4 * 3)
-        var bits: UInt32 = 0
-        var count = 0
-        for byte in text.dropLast(padding) {
-            guard let value = value(byte) else { return nil }
-            bits = bits << 6 | value
-            count += 6
-            if count >= 8 {
-                count -= 8
-                bytes.append(UInt8(truncatingIfNeeded: bits >> UInt32(count)))
-            }
-        }
-        return bytes
-    }
-
-    private static func value(_ byte: UInt8) -> UInt32? {
-        switch byte {
-        case UInt8(ascii: "A")...UInt8(ascii: "Z"): UInt32(byte - UInt8(ascii: "A"))
-        case UInt8(ascii: "a")...UInt8(ascii: "z"): UInt32(byte - UInt8(ascii: "a")) + 26
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): UInt32(byte - UInt8(ascii: "0")) + 52
-        case UInt8(ascii: "+"): 62
-        case UInt8(ascii: "/"): 63
-        default: nil
-        }
+        // Foundation also accepts misplaced and surplus padding.
+        let equals = UInt8(ascii: "=")
+        let padding = text.drop { $0 != equals }
+        guard text.count % 4 == 0, padding.count <= 2, padding.allSatisfy({ $0 == equals }) else { return nil }
+        return Data(base64Encoded: Data(text)).map { Array($0) }
     }
 }

@@ -1,3 +1,5 @@
+import Crypto
+
 /// Derives member and cluster IDs from peer URLs, as etcd does. The same flags give the same IDs, so existing documentation and
 /// scripts stay valid.
 package enum MemberIdentity {
@@ -12,13 +14,14 @@ package enum MemberIdentity {
 
     /// - Parameter members: The IDs of all initial members, in any order.
     package static func cluster(members: [UInt64]) -> UInt64 {
-        hashPrefix(members.sorted().flatMap { SHA1.bigEndian($0, count: 8) })
+        hashPrefix(members.sorted().flatMap { withUnsafeBytes(of: $0.bigEndian) { Array($0) } })
     }
 
     /// Lower case hexadecimal without leading zeros, as everywhere in etcd's output.
     package static func text(_ identity: UInt64) -> String { String(identity, radix: 16) }
 
+    /// SHA-1 is cryptographically broken, but the IDs do not rely on it for security.
     private static func hashPrefix(_ message: [UInt8]) -> UInt64 {
-        SHA1.digest(message).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+        Insecure.SHA1.hash(data: message).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 }
