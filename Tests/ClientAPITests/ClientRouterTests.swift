@@ -197,14 +197,20 @@ struct ClientRouterTests {
     }
 
     /// Finds what Prometheus would reject: a sample without a type or outside its group, a decreasing bucket, or a non-numeric
-    /// value.
+    /// value. Also finds a type without a help sentence.
     private static func formatErrors(aboutMetrics page: String) -> [String] {
         var formatErrors: [String] = []
         var (name, kind) = (Substring(), Substring())
         var buckets: [Substring: Double] = [:]
+        var described = Substring()
         for line in page.split(separator: "\n") {
+            if let help = line.wholeMatch(of: /# HELP ([a-z_]+) [A-Z][^\\]+\./) {
+                described = help.1
+                continue
+            }
             if let type = line.wholeMatch(of: /# TYPE ([a-z_]+) (counter|gauge|histogram)/) {
                 (name, kind) = (type.1, type.2)
+                if described != name { formatErrors.append("no help: \(line)") }
                 buckets = [:]
                 continue
             }

@@ -55,34 +55,31 @@ final class ProxyMetrics {
 
     func write(into page: inout ByteBuffer) {
         let methods = methods.sorted { $0.key < $1.key }
-        page.writeString("# TYPE etcd_proxy_requests_total counter\n")
+        page.writeMetricHeader("etcd_proxy_requests_total", .counter, help: "Number of requests that the proxy has received.")
         for (name, method) in methods { page.writeString("etcd_proxy_requests_total{method=\"\(name)\"} \(method.requests)\n") }
-        page.writeString("# TYPE etcd_proxy_handled_total counter\n")
+        page.writeMetricHeader(
+            "etcd_proxy_handled_total", .counter,
+            help: "Number of forwarded requests to which a member responded, by status code.")
         for (name, method) in methods {
             for (code, count) in method.handled.sorted(by: { $0.key < $1.key }) {
                 page.writeString("etcd_proxy_handled_total{code=\"\(code)\",method=\"\(name)\"} \(count)\n")
             }
         }
-        page.writeString("# TYPE etcd_proxy_dropped_total counter\n")
+        page.writeMetricHeader(
+            "etcd_proxy_dropped_total", .counter, help: "Number of requests that got no response from a member, by reason.")
         for (name, method) in methods {
             for reason in DropReason.allCases {
                 guard let count = method.dropped[reason] else { continue }
                 page.writeString("etcd_proxy_dropped_total{method=\"\(name)\",proxying_error=\"\(reason.rawValue)\"} \(count)\n")
             }
         }
-        page.writeString("# TYPE etcd_proxy_handling_duration_seconds histogram\n")
-        for (name, method) in methods { Self.writeDurations(of: method, name, into: &page) }
-    }
-
-    private static func writeDurations(of method: Method, _ name: String, into page: inout ByteBuffer) {
-        let metric = "etcd_proxy_handling_duration_seconds"
-        var total: UInt64 = 0
-        for (index, count) in method.durations.enumerated() {
-            total &+= count
-            let bound = index < bounds.count ? "\(Double(bounds[index]) / 1e9)" : "+Inf"
-            page.writeString("\(metric)_bucket{method=\"\(name)\",le=\"\(bound)\"} \(total)\n")
+        page.writeMetricHeader(
+            "etcd_proxy_handling_duration_seconds", .histogram,
+            help: "Time until the response headers of a forwarded request arrive, in seconds.")
+        let bounds = Self.bounds.map { "\(Double($0) / 1e9)" }
+        for (name, method) in methods {
+            page.writeHistogram(
+                "etcd_proxy_handling_duration_seconds", "method=\"\(name)\"", bounds, method.durations, method.nanoseconds)
         }
-        page.writeString("\(metric)_sum{method=\"\(name)\"} \(Double(method.nanoseconds) / 1e9)\n")
-        page.writeString("\(metric)_count{method=\"\(name)\"} \(total)\n")
     }
 }

@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 import ReplicaRuntime
 
@@ -8,31 +9,57 @@ extension PrometheusHandler {
         let localLabel = "Local=\"\(String(replica.status.memberID, radix: 16))\",Remote="
         let peers = replica.peers.map { (id: String($0.id, radix: 16), figures: $0) }
         guard !peers.isEmpty else { return }
-        func write(_ name: String, _ kind: MetricKind, by label: String, _ value: (PeerRecord) -> UInt64) {
-            page.writeType(name, kind)
+        func write(_ name: String, _ kind: MetricKind, by label: String, help: String, _ value: (PeerRecord) -> UInt64) {
+            page.writeMetricHeader(name, kind, help: help)
             for peer in peers { page.writeString("\(name){\(label)\"\(peer.id)\"} \(value(peer.figures))\n") }
         }
-        func write(_ name: String, by label: String, _ histogram: (PeerRecord) -> DurationMetrics) {
-            page.writeType(name, .histogram)
+        func write(_ name: String, by label: String, help: String, _ histogram: (PeerRecord) -> DurationMetrics) {
+            page.writeMetricHeader(name, .histogram, help: help)
             for peer in peers {
                 let durations = histogram(peer.figures)
                 page.writeHistogram(name, "\(label)\"\(peer.id)\"", durations.bounds, durations.counts, durations.sumNanoseconds)
             }
         }
-        write("etcd_network_known_peers", .gauge, by: localLabel) { _ in 1 }
-        write("etcd_network_active_peers", .gauge, by: localLabel) { $0.isConnected ? 1 : 0 }
-        write("etcd_network_disconnected_peers_total", .counter, by: localLabel, \.disconnects)
-        write("etcd_network_peer_sent_bytes_total", .counter, by: "To=", \.bytesSent)
-        write("etcd_network_peer_received_bytes_total", .counter, by: "From=", \.bytesReceived)
-        write("etcd_network_peer_sent_failures_total", .counter, by: "To=", \.sendFailures)
-        write("etcd_network_peer_round_trip_time_seconds", by: "To=", \.roundTrips)
-        write("etcd_network_snapshot_send_inflights_total", .gauge, by: "To=", \.snapshots.sending)
-        write("etcd_network_snapshot_send_success", .counter, by: "To=", \.snapshots.sent)
-        write("etcd_network_snapshot_send_failures", .counter, by: "To=", \.snapshots.sendFailures)
-        write("etcd_network_snapshot_send_total_duration_seconds", by: "To=", \.snapshots.sendDurations)
-        write("etcd_network_snapshot_receive_inflights_total", .gauge, by: "From=", \.snapshots.receiving)
-        write("etcd_network_snapshot_receive_success", .counter, by: "From=", \.snapshots.received)
-        write("etcd_network_snapshot_receive_failures", .counter, by: "From=", \.snapshots.receiveFailures)
-        write("etcd_network_snapshot_receive_total_duration_seconds", by: "From=", \.snapshots.receiveDurations)
+        write("etcd_network_known_peers", .gauge, by: localLabel, help: "Always 1, for each peer of this member.") { _ in 1 }
+        write(
+            "etcd_network_active_peers", .gauge, by: localLabel, help: "Whether the peer is connected (1) or not (0)."
+        ) { $0.isConnected ? 1 : 0 }
+        write(
+            "etcd_network_disconnected_peers_total", .counter, by: localLabel,
+            help: "Number of times that the connection to the peer was lost.", \.disconnects)
+        write("etcd_network_peer_sent_bytes_total", .counter, by: "To=", help: "Bytes sent to the peer.", \.bytesSent)
+        write(
+            "etcd_network_peer_received_bytes_total", .counter, by: "From=", help: "Bytes received from the peer.",
+            \.bytesReceived)
+        write(
+            "etcd_network_peer_sent_failures_total", .counter, by: "To=",
+            help: "Number of messages that could not be sent to the peer.", \.sendFailures)
+        write(
+            "etcd_network_peer_round_trip_time_seconds", by: "To=", help: "Round-trip time to the peer, in seconds.", \.roundTrips
+        )
+        write(
+            "etcd_network_snapshot_send_inflights_total", .gauge, by: "To=",
+            help: "Number of snapshots that are being sent to the peer.", \.snapshots.sending)
+        write(
+            "etcd_network_snapshot_send_success", .counter, by: "To=", help: "Number of snapshots sent to the peer.",
+            \.snapshots.sent)
+        write(
+            "etcd_network_snapshot_send_failures", .counter, by: "To=",
+            help: "Number of snapshot transfers to the peer that failed.", \.snapshots.sendFailures)
+        write(
+            "etcd_network_snapshot_send_total_duration_seconds", by: "To=",
+            help: "Time to send a snapshot to the peer, in seconds.", \.snapshots.sendDurations)
+        write(
+            "etcd_network_snapshot_receive_inflights_total", .gauge, by: "From=",
+            help: "Number of snapshots that are being received from the peer.", \.snapshots.receiving)
+        write(
+            "etcd_network_snapshot_receive_success", .counter, by: "From=", help: "Number of snapshots received from the peer.",
+            \.snapshots.received)
+        write(
+            "etcd_network_snapshot_receive_failures", .counter, by: "From=",
+            help: "Number of snapshot transfers from the peer that failed.", \.snapshots.receiveFailures)
+        write(
+            "etcd_network_snapshot_receive_total_duration_seconds", by: "From=",
+            help: "Time to receive and verify a snapshot from the peer, in seconds.", \.snapshots.receiveDurations)
     }
 }

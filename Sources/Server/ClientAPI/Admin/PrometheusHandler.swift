@@ -90,60 +90,106 @@ final class PrometheusHandler {
         let status = replica?.status ?? ReplicaStatus()
         let counters = replica?.counters ?? ReplicaCounters()
         let isLearner = replica?.members.first { $0.id == status.memberID }?.isLearner ?? false
-        page.writeMetric("etcd_server_has_leader", .gauge, status.leader == 0 ? 0 : 1)
-        page.writeMetric("etcd_server_is_leader", .gauge, status.isLeader ? 1 : 0)
-        page.writeMetric("etcd_server_is_learner", .gauge, isLearner ? 1 : 0)
-        page.writeMetric("etcd_server_id", .gauge, [("server_id", String(status.memberID, radix: 16), "1")])
-        page.writeMetric("etcd_server_leader_changes_seen_total", .counter, counters.leaderChanges)
-        page.writeMetric("etcd_server_proposals_committed_total", .gauge, status.commitIndex)
-        page.writeMetric("etcd_server_proposals_applied_total", .gauge, status.appliedIndex)
-        page.writeMetric("etcd_server_proposals_pending", .gauge, counters.proposalsPending)
-        page.writeMetric("etcd_server_proposals_failed_total", .counter, counters.proposalsFailed)
+        page.writeMetric(
+            "etcd_server_has_leader", .gauge, status.leader == 0 ? 0 : 1,
+            help: "Whether this member knows a leader (1) or not (0).")
+        page.writeMetric(
+            "etcd_server_is_leader", .gauge, status.isLeader ? 1 : 0, help: "Whether this member is the leader (1) or not (0).")
+        page.writeMetric(
+            "etcd_server_is_learner", .gauge, isLearner ? 1 : 0, help: "Whether this member is a learner (1) or not (0).")
+        page.writeMetric(
+            "etcd_server_id", .gauge, [("server_id", String(status.memberID, radix: 16), "1")],
+            help: "Always 1, with the hexadecimal ID of this member as a label.")
+        page.writeMetric(
+            "etcd_server_leader_changes_seen_total", .counter, counters.leaderChanges,
+            help: "Number of leader changes that this member has observed.")
+        page.writeMetric(
+            "etcd_server_proposals_committed_total", .gauge, status.commitIndex,
+            help: "Index of the last log entry known to be committed.")
+        page.writeMetric(
+            "etcd_server_proposals_applied_total", .gauge, status.appliedIndex, help: "Index of the last applied log entry.")
+        page.writeMetric(
+            "etcd_server_proposals_pending", .gauge, counters.proposalsPending,
+            help: "Number of proposals that are waiting for their result.")
+        page.writeMetric(
+            "etcd_server_proposals_failed_total", .counter, counters.proposalsFailed,
+            help: "Number of proposals that were refused, dropped or timed out.")
         // A ReadIndex request can fail only by timing out without a quorum, so both metrics have the same value.
-        page.writeMetric("etcd_server_slow_read_indexes_total", .counter, counters.readsFailed)
-        page.writeMetric("etcd_server_read_indexes_failed_total", .counter, counters.readsFailed)
-        page.writeMetric("etcd_server_heartbeat_send_failures_total", .counter, counters.lateHeartbeats)
-        page.writeMetric("etcd_server_slow_apply_total", .counter, counters.slowApplies)
-        page.writeMetric("etcd_server_snapshot_apply_in_progress_total", .gauge, counters.isInstalling ? 1 : 0)
-        page.writeMetric("etcd_server_health_success", .counter, health.successes)
-        page.writeMetric("etcd_server_health_failures", .counter, health.failures)
-        page.writeMetric("etcd_server_version", .gauge, [("server_version", configuration.serverVersion, "1")])
+        page.writeMetric(
+            "etcd_server_slow_read_indexes_total", .counter, counters.readsFailed,
+            help: "Number of linearizable reads whose ReadIndex request timed out.")
+        page.writeMetric(
+            "etcd_server_read_indexes_failed_total", .counter, counters.readsFailed,
+            help: "Number of linearizable reads whose ReadIndex request timed out.")
+        page.writeMetric(
+            "etcd_server_heartbeat_send_failures_total", .counter, counters.lateHeartbeats,
+            help: "Number of heartbeat rounds that started more than one heartbeat interval late.")
+        page.writeMetric(
+            "etcd_server_slow_apply_total", .counter, counters.slowApplies,
+            help: "Number of entries in batches that took over 100 ms per entry to apply.")
+        page.writeMetric(
+            "etcd_server_snapshot_apply_in_progress_total", .gauge, counters.isInstalling ? 1 : 0,
+            help: "Whether a snapshot is being installed (1) or not (0).")
+        page.writeMetric("etcd_server_health_success", .counter, health.successes, help: "Number of health checks that passed.")
+        page.writeMetric("etcd_server_health_failures", .counter, health.failures, help: "Number of health checks that failed.")
+        page.writeMetric(
+            "etcd_server_version", .gauge, [("server_version", configuration.serverVersion, "1")],
+            help: "Always 1, with the etcd version reported to clients as a label.")
         if !status.clusterVersion.isEmpty {
-            page.writeMetric("etcd_cluster_version", .gauge, [("cluster_version", status.clusterVersion, "1")])
+            page.writeMetric(
+                "etcd_cluster_version", .gauge, [("cluster_version", status.clusterVersion, "1")],
+                help: "Always 1, with the cluster version as a label.")
         }
-        page.writeMetric("etclite_version", .gauge, [("version", configuration.productVersion, "1")])
+        page.writeMetric(
+            "etclite_version", .gauge, [("version", configuration.productVersion, "1")],
+            help: "Always 1, with the etclite version as a label.")
     }
 
     private func writeDisk(into page: inout ByteBuffer) {
         let counters = replica?.counters ?? ReplicaCounters()
-        for (name, labels, histogram) in [
-            ("etcd_disk_wal_fsync_duration_seconds", "", counters.logCommits),
-            ("etcd_disk_backend_commit_duration_seconds", "", counters.stateCommits),
-            ("etcd_disk_backend_snapshot_duration_seconds", "", counters.copies),
-            ("etcd_server_apply_duration_seconds", "version=\"v2\"", counters.applies),
-        ] {
-            page.writeType(name, .histogram)
+        func write(_ name: String, labels: String = "", _ histogram: DurationMetrics, help: String) {
+            page.writeMetricHeader(name, .histogram, help: help)
             page.writeHistogram(name, labels, histogram.bounds, histogram.counts, histogram.sumNanoseconds)
         }
-        page.writeMetric("etcd_disk_wal_write_bytes_total", .counter, counters.logBytesWritten)
-        page.writeMetric("etcd_mvcc_db_total_size_in_bytes", .gauge, counters.stateBytes)
+        write(
+            "etcd_disk_wal_fsync_duration_seconds", counters.logCommits,
+            help: "Duration of a commit of the Raft log including its fsync, in seconds.")
+        write(
+            "etcd_disk_backend_commit_duration_seconds", counters.stateCommits,
+            help: "Duration of a commit of the state database, in seconds.")
+        write(
+            "etcd_disk_backend_snapshot_duration_seconds", counters.copies,
+            help: "Time to copy the state database for a backup or snapshot, in seconds.")
+        write(
+            "etcd_server_apply_duration_seconds", labels: "version=\"v2\"", counters.applies,
+            help: "Time to apply a log entry, averaged over its batch, in seconds.")
+        page.writeMetric(
+            "etcd_disk_wal_write_bytes_total", .counter, counters.logBytesWritten, help: "Payload bytes written to the Raft log.")
+        page.writeMetric(
+            "etcd_mvcc_db_total_size_in_bytes", .gauge, counters.stateBytes,
+            help: "Size of the state database including free pages, in bytes.")
         let pinned = counters.pinnedWALBytes
         page.writeMetric(
-            "etclite_wal_pinned_bytes", .gauge, [("file", "log.db", "\(pinned.log)"), ("file", "tree.db", "\(pinned.tree)")])
+            "etclite_wal_pinned_bytes", .gauge, [("file", "log.db", "\(pinned.log)"), ("file", "tree.db", "\(pinned.tree)")],
+            help: "Size of a SQLite WAL while a long read keeps it from restarting, in bytes.")
     }
 
     private func writeRequests(into page: inout ByteBuffer) {
         let methods = RequestMetrics.Method.allCases.map { ($0.name, requests.byMethod[$0.rawValue]) }
             .filter { $0.1.received > 0 }
         page.writeMetric(
-            "etcd_http_received_total", .counter, methods.map { ("method", $0.0, String($0.1.received)) })
-        page.writeType("etcd_http_failed_total", .counter)
+            "etcd_http_received_total", .counter, methods.map { ("method", $0.0, String($0.1.received)) },
+            help: "Number of v2 key requests received, excluding watches.")
+        page.writeMetricHeader(
+            "etcd_http_failed_total", .counter, help: "Number of v2 key requests that failed, excluding watches.")
         for (name, metrics) in methods {
             for failure in metrics.failed {
                 page.writeString("etcd_http_failed_total{code=\"\(failure.code)\",method=\"\(name)\"} \(failure.count)\n")
             }
         }
-        page.writeType("etcd_http_successful_duration_seconds", .histogram)
+        page.writeMetricHeader(
+            "etcd_http_successful_duration_seconds", .histogram,
+            help: "Duration of successful v2 key requests other than watches, in seconds.")
         for (name, figures) in methods {
             page.writeHistogram(
                 "etcd_http_successful_duration_seconds", "method=\"\(name)\"", Self.requestBounds, figures.durations,
@@ -153,11 +199,20 @@ final class PrometheusHandler {
 
     private func writeConnections(into page: inout ByteBuffer) {
         guard let listener else { return }
-        page.writeMetric("etclite_client_connections", .gauge, UInt64(listener.connectionCount))
-        page.writeMetric("etclite_client_connections_max", .gauge, UInt64(listener.limits.maxConnections))
-        page.writeMetric("etclite_client_connections_refused_total", .counter, listener.refusedConnectionsTotal)
-        page.writeMetric("etclite_client_connections_evicted_total", .counter, listener.evictedConnectionsTotal)
-        page.writeMetric("etclite_client_buffered_bytes", .gauge, UInt64(max(0, bufferedBytes())))
+        page.writeMetric(
+            "etclite_client_connections", .gauge, UInt64(listener.connectionCount), help: "Number of open client connections.")
+        page.writeMetric(
+            "etclite_client_connections_max", .gauge, UInt64(listener.limits.maxConnections),
+            help: "Maximum number of concurrent client connections.")
+        page.writeMetric(
+            "etclite_client_connections_refused_total", .counter, listener.refusedConnectionsTotal,
+            help: "Number of client connections refused at the connection limit.")
+        page.writeMetric(
+            "etclite_client_connections_evicted_total", .counter, listener.evictedConnectionsTotal,
+            help: "Number of connections closed to stay within the memory budget.")
+        page.writeMetric(
+            "etclite_client_buffered_bytes", .gauge, UInt64(max(0, bufferedBytes())),
+            help: "Memory charged to the budget for client connections, in bytes.")
     }
 
     /// Omitted when TLS is off.
@@ -165,7 +220,7 @@ final class PrometheusHandler {
         let certificates = configuration.certificates()
         guard !certificates.isEmpty else { return }
         let now = ProcessMetrics.secondsNow()
-        page.writeType("etclite_tls_days_until_expiry", .gauge)
+        page.writeMetricHeader("etclite_tls_days_until_expiry", .gauge, help: "Time until a certificate in use expires, in days.")
         for certificate in certificates {
             for (kind, expires) in [("certificate", certificate.certificateExpires), ("authority", certificate.authorityExpires)]
             {
@@ -174,19 +229,27 @@ final class PrometheusHandler {
                 page.writeString("etclite_tls_days_until_expiry{port=\"\(certificate.port)\",kind=\"\(kind)\"} \(days)\n")
             }
         }
-        page.writeMetric("etclite_tls_renewals_total", .counter, certificates.map { ("port", $0.port, String($0.renewals)) })
         page.writeMetric(
-            "etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.failures)) })
+            "etclite_tls_renewals_total", .counter, certificates.map { ("port", $0.port, String($0.renewals)) },
+            help: "Number of successful reloads of the TLS files.")
+        page.writeMetric(
+            "etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.failures)) },
+            help: "Number of reloads that found invalid TLS files.")
         if let listener {
-            page.writeMetric("etclite_client_handshakes_rejected_total", .counter, listener.rejectedHandshakesTotal)
-            page.writeMetric("etclite_client_handshakes_in_progress", .gauge, UInt64(listener.handshakesInProgress))
+            page.writeMetric(
+                "etclite_client_handshakes_rejected_total", .counter, listener.rejectedHandshakesTotal,
+                help: "Number of client connections rejected in the TLS handshake.")
+            page.writeMetric(
+                "etclite_client_handshakes_in_progress", .gauge, UInt64(listener.handshakesInProgress),
+                help: "Number of TLS handshakes with clients in progress.")
         }
     }
 
     private func writeStore(into page: inout ByteBuffer) {
         let store = replica?.storeStatistics ?? StoreStatistics()
         page.writeMetric(
-            "etcd_debugging_store_reads_total", .counter, [("action", "get", String(store.gets.success))])
+            "etcd_debugging_store_reads_total", .counter, [("action", "get", String(store.gets.success))],
+            help: "Number of successful v2 reads on this member.")
         page.writeMetric(
             "etcd_debugging_store_writes_total", .counter,
             [
@@ -195,51 +258,81 @@ final class PrometheusHandler {
                 ("action", "compareAndSwap", String(store.compareAndSwaps.success)),
                 ("action", "delete", String(store.deletes.success)),
                 ("action", "compareAndDelete", String(store.compareAndDeletes.success)),
-            ])
-        page.writeMetric("etcd_debugging_store_expires_total", .counter, store.expires)
-        page.writeMetric("etcd_debugging_store_watch_requests_total", .counter, replica?.counters.watchRequests ?? 0)
-        page.writeMetric("etcd_debugging_store_watchers", .gauge, store.watchers)
+            ], help: "Number of successful v2 writes.")
+        page.writeMetric(
+            "etcd_debugging_store_expires_total", .counter, store.expires, help: "Number of v2 keys that have expired.")
+        page.writeMetric(
+            "etcd_debugging_store_watch_requests_total", .counter, replica?.counters.watchRequests ?? 0,
+            help: "Number of v2 watch requests received.")
+        page.writeMetric("etcd_debugging_store_watchers", .gauge, store.watchers, help: "Number of open v2 watches.")
     }
 
     /// Metrics of the v3 API.
     private func writeMVCC(keys: UInt64?, into page: inout ByteBuffer) {
         guard let services else { return }
         let (context, now) = (services.context, services.context.kv.revisions)
-        page.writeMetric("etcd_debugging_mvcc_current_revision", .gauge, UInt64(clamping: now.current))
-        page.writeMetric("etcd_debugging_mvcc_compact_revision", .gauge, UInt64(clamping: now.compacted))
-        page.writeMetric("etcd_mvcc_db_total_size_in_use_in_bytes", .gauge, context.cluster.storeBytes.inUse)
-        page.writeMetric("etcd_server_quota_backend_bytes", .gauge, context.cluster.maxStoreBytes)
-        if let keys { page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys) }
+        page.writeMetric(
+            "etcd_debugging_mvcc_current_revision", .gauge, UInt64(clamping: now.current),
+            help: "Current revision of the v3 store.")
+        page.writeMetric(
+            "etcd_debugging_mvcc_compact_revision", .gauge, UInt64(clamping: now.compacted),
+            help: "Revision up to which the v3 history is compacted.")
+        page.writeMetric(
+            "etcd_mvcc_db_total_size_in_use_in_bytes", .gauge, context.cluster.storeBytes.inUse,
+            help: "Size of the state database excluding free pages, in bytes.")
+        page.writeMetric(
+            "etcd_server_quota_backend_bytes", .gauge, context.cluster.maxStoreBytes,
+            help: "Size limit of the state database, set by the quota or else by the disk, in bytes.")
+        if let keys { page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys, help: "Number of keys in the v3 store.") }
         let counters = replica?.counters.mvcc ?? MVCCMetrics()
-        page.writeMetric("etcd_mvcc_range_total", .counter, counters.ranges - min(counters.ranges, ownCountRequests))
-        page.writeMetric("etcd_mvcc_put_total", .counter, counters.puts)
-        page.writeMetric("etcd_mvcc_delete_total", .counter, counters.deletions)
-        page.writeMetric("etcd_mvcc_txn_total", .counter, counters.transactions)
-        page.writeMetric("etcd_debugging_mvcc_watch_stream_total", .gauge, counters.watchStreams)
-        page.writeMetric("etcd_debugging_mvcc_watcher_total", .gauge, counters.watches)
-        page.writeMetric("etcd_debugging_mvcc_slow_watcher_total", .gauge, counters.unsyncedWatches)
-        page.writeMetric("etcd_debugging_lease_granted_total", .counter, counters.leasesGranted)
-        page.writeMetric("etcd_debugging_lease_renewed_total", .counter, counters.leasesRenewed)
-        page.writeMetric("etcd_debugging_lease_revoked_total", .counter, counters.leasesRevoked)
-        page.writeMetric("etcd_debugging_server_lease_expired_total", .counter, counters.leasesExpired)
+        page.writeMetric(
+            "etcd_mvcc_range_total", .counter, counters.ranges - min(counters.ranges, ownCountRequests),
+            help: "Number of v3 range operations, including those in transactions.")
+        page.writeMetric(
+            "etcd_mvcc_put_total", .counter, counters.puts, help: "Number of v3 put operations, including those in transactions.")
+        page.writeMetric(
+            "etcd_mvcc_delete_total", .counter, counters.deletions,
+            help: "Number of v3 delete operations, including those in transactions.")
+        page.writeMetric(
+            "etcd_mvcc_txn_total", .counter, counters.transactions,
+            help: "Number of v3 transactions with more than one operation.")
+        page.writeMetric(
+            "etcd_debugging_mvcc_watch_stream_total", .gauge, counters.watchStreams, help: "Number of open v3 watch streams.")
+        page.writeMetric("etcd_debugging_mvcc_watcher_total", .gauge, counters.watches, help: "Number of open v3 watches.")
+        page.writeMetric(
+            "etcd_debugging_mvcc_slow_watcher_total", .gauge, counters.unsyncedWatches,
+            help: "Number of v3 watches that are behind the current revision.")
+        page.writeMetric(
+            "etcd_debugging_lease_granted_total", .counter, counters.leasesGranted, help: "Number of leases granted.")
+        page.writeMetric(
+            "etcd_debugging_lease_renewed_total", .counter, counters.leasesRenewed,
+            help: "Number of lease renewals that this member handled as the leader.")
+        page.writeMetric(
+            "etcd_debugging_lease_revoked_total", .counter, counters.leasesRevoked,
+            help: "Number of leases revoked, explicitly or by expiry.")
+        page.writeMetric(
+            "etcd_debugging_server_lease_expired_total", .counter, counters.leasesExpired,
+            help: "Number of leases that this member found expired as the leader.")
         let bytes = messageBytes()
-        page.writeMetric("etcd_network_client_grpc_received_bytes_total", .counter, bytes.received)
-        page.writeMetric("etcd_network_client_grpc_sent_bytes_total", .counter, bytes.sent)
+        page.writeMetric(
+            "etcd_network_client_grpc_received_bytes_total", .counter, bytes.received,
+            help: "Size of all gRPC messages received from clients, in bytes.")
+        page.writeMetric(
+            "etcd_network_client_grpc_sent_bytes_total", .counter, bytes.sent,
+            help: "Size of all gRPC messages sent to clients, in bytes.")
         page.writeCallMetrics(services.metrics)
     }
 
     private func writeProcess(into page: inout ByteBuffer) {
         let process = ProcessMetrics()
-        page.writeMetric("process_resident_memory_bytes", .gauge, process.residentBytes)
-        page.writeMetric("process_virtual_memory_bytes", .gauge, process.virtualBytes)
-        page.writeMetric("process_open_fds", .gauge, process.openDescriptors)
-        page.writeMetric("process_max_fds", .gauge, process.descriptorLimit)
-        page.writeMetric("os_fd_used", .gauge, process.openDescriptors)
-        page.writeMetric("os_fd_limit", .gauge, process.descriptorLimit)
-        page.writeType("process_cpu_seconds_total", .counter)
-        page.writeString("process_cpu_seconds_total \(Double(process.cpuMicroseconds) / 1e6)\n")
+        ProcessMetricsWriter.write(process, into: &page)
+        page.writeMetric(
+            "os_fd_used", .gauge, process.openDescriptors, help: "Number of file descriptors that the process has open.")
+        page.writeMetric(
+            "os_fd_limit", .gauge, process.descriptorLimit, help: "Maximum number of file descriptors that the process may open.")
         guard let replica else { return }
-        page.writeType("process_start_time_seconds", .gauge)
+        page.writeMetricHeader(
+            "process_start_time_seconds", .gauge, help: "Time at which the member started, in seconds since 1970-01-01 UTC.")
         page.writeString("process_start_time_seconds \(Double(replica.status.startTime) / 1e9)\n")
     }
 }

@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 
 /// The call counts, status codes and latencies of one v3 method (`grpc_server_*` in `/metrics`). Confined to the replica's event
@@ -43,9 +44,9 @@ final class CallMetrics {
 extension ByteBuffer {
     mutating func writeCallMetrics(_ metrics: [CallMetrics]) {
         let called = metrics.filter { $0.started > 0 }.sorted { $0.labels < $1.labels }
-        writeType("grpc_server_started_total", .counter)
+        writeMetricHeader("grpc_server_started_total", .counter, help: "Number of v3 calls started.")
         for method in called { writeString("grpc_server_started_total{\(method.labels)} \(method.started)\n") }
-        writeType("grpc_server_handled_total", .counter)
+        writeMetricHeader("grpc_server_handled_total", .counter, help: "Number of v3 calls finished, by status code.")
         for method in called {
             for (code, count) in method.handled.enumerated() where count > 0 {
                 let name = GRPCCode(rawValue: UInt8(code))?.goName ?? ""
@@ -54,7 +55,7 @@ extension ByteBuffer {
         }
         let timed = called.filter { !$0.durations.isEmpty }
         if timed.isEmpty { return }
-        writeType("grpc_server_handling_seconds", .histogram)
+        writeMetricHeader("grpc_server_handling_seconds", .histogram, help: "Duration of unary v3 calls, in seconds.")
         let bounds = CallMetrics.bounds.map { "\(Double($0) / 1000)" }
         for method in timed {
             writeHistogram("grpc_server_handling_seconds", method.labels, bounds, method.durations, method.nanoseconds)

@@ -1,27 +1,35 @@
 import NIOCore
 
 /// A metric type of the Prometheus text format, version 0.0.4.
-enum MetricKind: String {
+package enum MetricKind: String {
     case counter, gauge, histogram
 }
 
 extension ByteBuffer {
-    mutating func writeType(_ name: String, _ kind: MetricKind) { writeString("# TYPE \(name) \(kind.rawValue)\n") }
+    /// Writes the `HELP` and `TYPE` lines that precede the samples of a metric.
+    ///
+    /// - Parameter help: One sentence that names the unit. It is not escaped, so it must have no backslash or newline.
+    package mutating func writeMetricHeader(_ name: String, _ kind: MetricKind, help: String) {
+        writeString("# HELP \(name) \(help)\n# TYPE \(name) \(kind.rawValue)\n")
+    }
 
-    mutating func writeMetric(_ name: String, _ kind: MetricKind, _ value: UInt64) {
-        writeType(name, kind)
+    package mutating func writeMetric(_ name: String, _ kind: MetricKind, _ value: UInt64, help: String) {
+        writeMetricHeader(name, kind, help: help)
         writeString("\(name) \(value)\n")
     }
 
     /// Writes one line per label value. Label values are not escaped, so they must not come from clients.
-    mutating func writeMetric(_ name: String, _ kind: MetricKind, _ lines: [(label: String, is: String, value: String)]) {
-        writeType(name, kind)
+    package mutating func writeMetric(
+        _ name: String, _ kind: MetricKind, _ lines: [(label: String, is: String, value: String)], help: String
+    ) {
+        writeMetricHeader(name, kind, help: help)
         for line in lines { writeString("\(name){\(line.label)=\"\(line.is)\"} \(line.value)\n") }
     }
 
     /// - Parameter counts: The non-cumulative count of each bucket, plus one for values above the last bound.
-    mutating func writeHistogram(_ name: String, _ labels: String, _ bounds: [String], _ counts: [UInt64], _ nanoseconds: UInt64)
-    {
+    package mutating func writeHistogram(
+        _ name: String, _ labels: String, _ bounds: [String], _ counts: [UInt64], _ nanoseconds: UInt64
+    ) {
         let comma = labels.isEmpty ? "" : ","
         let braces = labels.isEmpty ? "" : "{\(labels)}"
         var total: UInt64 = 0
