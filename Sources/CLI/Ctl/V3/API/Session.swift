@@ -32,6 +32,7 @@ extension V3 {
         /// Creates a key under `name/`, and waits until all keys created there before it are deleted.
         ///
         /// - Returns: The key, and the header of the last response.
+        /// - Throws: `CommandError` if the key was deleted during the wait.
         func acquire(_ name: String, value: [UInt8] = []) async throws -> (key: [UInt8], header: Message) {
             let prefix = Array("\(name)/".utf8)
             let key = prefix + Array(GoFormat.hex(UInt64(bitPattern: lease)).utf8)
@@ -55,12 +56,16 @@ extension V3 {
                 request["sort_order"] = .int(2)
                 request["limit"] = .int(1)
                 let earlier = try await gateway.call(.range, request)
-                guard let predecessor = earlier.messages("kvs").first else { return (key, earlier.header) }
+                guard let predecessor = earlier.messages("kvs").first else { break }
                 var watch = Watch(gateway: gateway, range: KeyRange(key: predecessor.bytes("key")), revision: earlier.revision)
                 try await watch.run { message in
                     !message.bool("canceled") && !message.messages("events").contains { $0.int("type") == 1 }
                 }
             }
+            // The lease may have ended during the wait, and `keepAlive` notices that only at the next renewal.
+            let own = try await gateway.call(.range, ["key": .bytes(key)])
+            guard own.messages("kvs").first?.int("create_revision") == created else { throw CommandError(v3: "session expired") }
+            return (key, own.header)
         }
     }
 
