@@ -159,7 +159,7 @@ let targets: [Target] = [
     tests(
         "SimulationTests",
         ["Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
-    tests("EtcdFormatsTests", ["EtcdFormats", "EtcdProto", "V2Store", "MVCC"], exclude: ["etcd-3.4.tar.gz"]),
+    tests("EtcdFormatsTests", ["EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Codec"], exclude: ["etcd-3.4.tar.gz"]),
     tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Codec"]),
     tests("CtlTests", ["TestCertificates", "Ctl", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(

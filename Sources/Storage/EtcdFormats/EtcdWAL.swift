@@ -63,8 +63,8 @@ package struct EtcdWAL {
                 throw .corrupt(file: path, location: "an entry", reason: "it cannot be decoded")
             }
             lastIndex = entry.index
-            guard entry.index > index else { return }
-            // A new leader may have overwritten the entry at this index.
+            // An entry replaces all earlier records at or after its index, even if the snapshot includes the entry itself.
+            guard entry.index > index else { return entries.removeAll() }
             let offset = entry.index - index - 1
             guard offset <= UInt64(entries.count) else {
                 throw .corrupt(
@@ -80,8 +80,11 @@ package struct EtcdWAL {
             }
             commit = state.index
         case .snapshot:
+            guard let mark = try? Etcdfiles_SnapshotMark(serializedBytes: record.data) else { return }
             // Without preceding entries, the snapshot came from the leader.
-            if let mark = try? Etcdfiles_SnapshotMark(serializedBytes: record.data) { lastIndex = max(lastIndex, mark.index) }
+            lastIndex = max(lastIndex, mark.index)
+            // Terms never decrease within a log, so entries of an older term belong to a log that the snapshot replaced.
+            if mark.index == index, let first = entries.first, first.term < mark.term { entries.removeAll() }
         default: break
         }
     }
