@@ -69,6 +69,17 @@ struct ProcessStartTests {
         #expect(run.termination == .exit(2) && run.text.contains("no space left"), "\(run.termination) \(run.text)")
     }
 
+    @Test("etclitectl reports a full output device, for text and for raw bytes")
+    func clientReportsFullOutputDevice() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        for command in ["set /a 1", "put a 1"] {
+            let line = "\"$0\" --endpoints http://127.0.0.1:\(server.port) \(command) > /dev/full"
+            let run = try Run("sh", ["-c", line, Program.client])
+            #expect(run.termination == .exit(1) && run.text.contains("no space left"), "\(run.termination) \(run.text)")
+        }
+    }
+
     @Test("A member cannot be added twice under equivalent forms of its URL")
     func equivalentPeerURLIsRejectedAsDuplicate() throws {
         let testDir = try TestDirectory()

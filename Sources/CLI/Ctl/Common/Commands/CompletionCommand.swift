@@ -34,7 +34,7 @@ enum CompletionCommand {
                 ProgramManual.Section(
                     "Exit status",
                     [
-                        "0: success. 1: invalid arguments. 2: connection failure. 3: unknown command. 4: server error. 5: the cluster is not healthy."
+                        "0: success. 1: invalid arguments, or the output cannot be written. 2: connection failure. 3: unknown command. 4: server error. 5: the cluster is not healthy."
                     ]),
             ], seeAlso: ["etclite (8)", "etcliteutl (1)"])
     }

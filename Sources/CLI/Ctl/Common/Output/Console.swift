@@ -33,18 +33,28 @@ struct Console: Sendable {
     /// nothing.
     static func standard(style: OutputStyle) -> Console {
         Console(
-            out: { write($0, to: STDOUT_FILENO) },
+            out: { writeOutput(Array($0.utf8)) },
             err: { write($0, to: STDERR_FILENO) },
             readInput: readAll,
             readPassword: readLineWithoutEcho,
             style: style,
-            rawOut: { write($0, to: STDOUT_FILENO) },
+            rawOut: { writeOutput($0) },
             readInputLine: readLineOfBytes)
     }
 
-    private static func write(_ text: String, to descriptor: Int32) { write(Array(text.utf8), to: descriptor) }
+    /// Writes to stdout. Exits with status 1 on failure, so that output truncated by a full disk does not look complete.
+    private static func writeOutput(_ bytes: [UInt8]) {
+        let code = write(bytes, to: STDOUT_FILENO)
+        guard code != 0 else { return }
+        write("Error: cannot write to standard output: \(String(cString: strerror(code)).lowercased())\n", to: STDERR_FILENO)
+        _exit(1)
+    }
 
-    private static func write(_ bytes: [UInt8], to descriptor: Int32) {
+    /// Writes an error message or a prompt, and ignores a failure.
+    private static func write(_ text: String, to descriptor: Int32) { _ = write(Array(text.utf8), to: descriptor) }
+
+    /// Returns 0 on success, or `errno`.
+    private static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
         var rest = bytes[...]
         while !rest.isEmpty {
             let written = rest.withUnsafeBytes { systemWrite(descriptor, $0.baseAddress, $0.count) }
@@ -59,9 +69,10 @@ struct Console: Sendable {
                 var ready = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
                 _ = poll(&ready, 1, -1)
             } else if errno != EINTR {
-                return
+                return errno
             }
         }
+        return 0
     }
 
     private static func readAll() -> [UInt8] {
