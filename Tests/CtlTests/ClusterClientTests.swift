@@ -180,6 +180,34 @@ struct ClusterClientTests {
         }
     }
 
+    @Test("Credentials follow a redirect only until it leaves the cluster's endpoints", arguments: [true, false])
+    func credentialsFollowRedirectsOnlyWithinCluster(isOtherAnEndpoint: Bool) async throws {
+        @Sendable func redirect(to location: String) -> StubServer.StubResponse {
+            .bytes("HTTP/1.1 307 X\r\nLocation: \(location)\r\nContent-Length: 0\r\n\r\n")
+        }
+        let home = Address()
+        try await StubServer.run(respond: { _, _ in redirect(to: home.text + "/end") }) { other in
+            let otherURL = other.url
+            try await StubServer.run(respond: { request, _ in
+                switch request.line {
+                case "GET /end": nodeResponse()
+                case "GET /next": redirect(to: otherURL + "/away")
+                default: redirect(to: home.text + "/next")
+                }
+            }) { server in
+                home.text = server.url
+                let endpoints = isOtherAnEndpoint ? "\(server.url),\(otherURL)" : server.url
+                #expect(await etcdctl(["--no-sync", "--endpoints", endpoints, "-u", "a:b", "get", "/k"]) == Outcome(out: "v\n"))
+                let hasCredentials = (server.requests + other.requests).map { $0.authorization != nil }
+                if isOtherAnEndpoint {
+                    #expect(!hasCredentials.contains(false))
+                } else {
+                    #expect(hasCredentials == [true, true, false, false])
+                }
+            }
+        }
+    }
+
     @Test("An unresponsive server hits the request timeout or the total timeout")
     func unresponsiveServerHitsRequestOrTotalTimeout() async throws {
         try await StubServer.run(respond: { _, _ in .noResponse }) { server in

@@ -81,8 +81,14 @@ struct ClusterClient: Sendable {
             .notRetried(ClusterError.Attempt(text: text, isConnectionError: false))
         }
         var url = endpoint.with(target: request.target(below: endpoint.target))
+        var authorization = authorization
         for _ in 0...Self.maxRedirects {
-            let response = try await send(request, to: url, endpoint: endpoint, before: deadline)
+            // Credentials go only to the cluster's endpoints. They stay dropped if another host redirects back, because that host
+            // would choose the path of an authenticated request.
+            if !endpoints.contains(where: { $0.address == url.address && $0.isEncrypted == url.isEncrypted }) {
+                authorization = nil
+            }
+            let response = try await send(request, to: url, endpoint: endpoint, authorization: authorization, before: deadline)
             guard response.status / 100 == 3 else { return response }
             guard let location = response.headers["Location"] else { throw failure("location header not set") }
             do {
@@ -95,7 +101,8 @@ struct ClusterClient: Sendable {
     }
 
     private func send(
-        _ request: ClusterRequest, to url: HTTPURL, endpoint: HTTPURL, before deadline: ContinuousClock.Instant?
+        _ request: ClusterRequest, to url: HTTPURL, endpoint: HTTPURL, authorization: String?,
+        before deadline: ContinuousClock.Instant?
     ) async throws -> HTTPClientResponse {
         let body = request.bodyText
         if options.isDebug {
