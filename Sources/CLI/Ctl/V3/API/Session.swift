@@ -12,11 +12,14 @@ extension V3 {
             self.seconds = max(response.int("TTL"), 1)
         }
 
+        /// Returns a third of a positive TTL. The TTL comes from the server, so it is clamped to etcd's maximum.
+        static func renewalInterval(seconds: Int64) -> Duration { .milliseconds(min(seconds, 9_000_000_000) * 1000 / 3) }
+
         /// Renews the lease periodically. Returns only if the lease expires.
         func keepAlive() async throws {
             var lastRenewal = ContinuousClock.now
             while true {
-                try await Task.sleep(for: .milliseconds(seconds * 1000 / 3))
+                try await Task.sleep(for: Self.renewalInterval(seconds: seconds))
                 do {
                     guard try await gateway.call(.leaseKeepAlive, ["ID": .int(lease)]).int("TTL") > 0 else { return }
                     lastRenewal = .now
@@ -51,7 +54,7 @@ extension V3 {
             while true {
                 // Watch only the immediate predecessor, so that each release wakes a single waiter.
                 var request = KeyRange.prefix(prefix).fields
-                request["max_create_revision"] = .int(created - 1)
+                request["max_create_revision"] = .int(max(created, 0) - 1)
                 request["sort_target"] = .int(2)
                 request["sort_order"] = .int(2)
                 request["limit"] = .int(1)

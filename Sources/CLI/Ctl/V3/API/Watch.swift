@@ -29,13 +29,13 @@ extension V3 {
                             return false
                         }
                         guard !message.bool("created") else {
-                            if revision == 0 { revision = message.revision + 1 }
+                            if revision == 0 { revision = Self.revision(after: message.revision) }
                             return true
                         }
                         isFinished = try await !consume(message)
                         // Advance only after `consume` returns, so that unconsumed events are delivered again.
                         if let last = message.messages("events").last?.message("kv") {
-                            revision = max(revision, last.int("mod_revision") + 1)
+                            revision = max(revision, Self.revision(after: last.int("mod_revision")))
                         } else {
                             wantsProgress = false
                         }
@@ -48,6 +48,9 @@ extension V3 {
                 if !isFinished { try await Task.sleep(for: Self.retryDelay) }
             }
         }
+
+        /// Returns the next revision, clamped because the number comes from the server.
+        static func revision(after revision: Int64) -> Int64 { min(revision, .max - 1) + 1 }
 
         /// Returns the reason why the server cancelled the watch.
         static func reason(ofCancellation message: Message) -> String {

@@ -82,7 +82,7 @@ extension V3 {
                     lease: response, simple: Lines("lease \(GoFormat.lease(id)) keepalived with TTL(\(seconds))"),
                     fields: Lines("\"ID\" : \(id)", "\"TTL\" : \(seconds)"), json: ["\"ID\":\(id)", "\"TTL\":\(seconds)"])
                 if invocation.flags.bool("once") { return }
-                try await Task.sleep(for: .milliseconds(seconds * 1000 / 3))
+                try await Task.sleep(for: Session.renewalInterval(seconds: seconds))
             }
         }
 

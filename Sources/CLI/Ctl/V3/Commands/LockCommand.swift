@@ -124,8 +124,9 @@ extension V3 {
                 request["sort_order"] = .int(1)
                 request["limit"] = .int(1)
                 let response = try await gateway.call(.range, request)
+                let next = Watch.revision(after: response.revision)
                 guard let leader = response.messages("kvs").first else {
-                    var arrival = Watch(gateway: gateway, range: .prefix(prefix), revision: response.revision + 1)
+                    var arrival = Watch(gateway: gateway, range: .prefix(prefix), revision: next)
                     try await arrival.run { message in
                         !message.messages("events").contains { $0.int("type") == 0 } && !message.bool("canceled")
                     }
@@ -134,7 +135,7 @@ extension V3 {
                 try invocation.printer.print(range: [
                     "header": .message(response.header), "kvs": .list([.message(leader)]), "count": response["count"] ?? .int(0),
                 ])
-                var watch = Watch(gateway: gateway, range: KeyRange(key: leader.bytes("key")), revision: response.revision + 1)
+                var watch = Watch(gateway: gateway, range: KeyRange(key: leader.bytes("key")), revision: next)
                 try await watch.run { message in
                     for event in message.messages("events") {
                         guard event.int("type") == 0 else { return false }

@@ -48,7 +48,7 @@ extension V3 {
 
             func run() async throws {
                 let revision = try await copy()
-                var watch = Watch(gateway: source, range: .prefix(prefix), revision: revision + 1)
+                var watch = Watch(gateway: source, range: .prefix(prefix), revision: Watch.revision(after: revision))
                 try await watch.run { message in
                     guard !message.bool("canceled") else { throw CommandError(v3: Watch.reason(ofCancellation: message)) }
                     try await apply(message.messages("events"))

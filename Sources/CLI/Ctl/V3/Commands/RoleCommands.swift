@@ -94,9 +94,11 @@ extension V3.Printer {
             },
             fields: {
                 var lines = V3.Lines()
+                let names: [Int64: String] = [0: "READ", 1: "WRITE", 2: "READWRITE"]
                 for permission in permissions {
+                    let type = permission.int("permType")
                     // Two spaces, as in etcdctl.
-                    lines.add("\"PermType\" :  \(["READ", "WRITE", "READWRITE"][Int(clamping: permission.int("permType")) % 3])")
+                    lines.add("\"PermType\" :  \(names[type] ?? String(type))")
                     lines.add("\"Key\" : \(GoFormat.quoted(permission.bytes("key")))")
                     lines.add("\"RangeEnd\" : \(GoFormat.quoted(permission.bytes("range_end")))")
                 }

@@ -101,6 +101,10 @@ extension V3 {
                             status: CommandError.interrupted)
                     }
                     self.file = nil
+                } else {
+                    throw CommandError(
+                        v3: "the server sent only \(buffered.count) bytes, which is too short for a snapshot",
+                        status: CommandError.interrupted)
                 }
             }
         }

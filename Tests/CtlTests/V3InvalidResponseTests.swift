@@ -1,0 +1,49 @@
+import Foundation
+import Testing
+
+@testable import Ctl
+
+@Suite("v3 commands with a misbehaving server")
+struct V3InvalidResponseTests {
+    /// Runs a command against a server that sends the responses in order, and then repeats the last one.
+    private func run(_ words: [String], responses: [String]) async throws -> Outcome {
+        try await StubServer.run { _, number in
+            .json(200, responses[min(number, responses.count) - 1] + "\n")
+        } _: { server in
+            await etcdctl3(["--endpoints", server.url] + words)
+        }
+    }
+
+    @Test(arguments: [-1, 3])
+    func unknownPermissionTypeIsPrintedAsNumber(type: Int) async throws {
+        let outcome = try await run(["role", "get", "r", "-w", "fields"], responses: [#"{"perm":[{"permType":\#(type)}]}"#])
+        #expect(outcome.status == 0 && outcome.out.contains("\"PermType\" :  \(type)\n"), "\(outcome)")
+    }
+
+    @Test
+    func watchSurvivesLargestRevision() async throws {
+        let frames = [
+            #"{"result":{"header":{"revision":"\#(Int64.max)"},"created":true}}"#,
+            #"{"result":{"events":[{"kv":{"key":"aw==","value":"dg==","mod_revision":"\#(Int64.max)"}}]}}"#,
+            #"{"result":{"canceled":true}}"#,
+        ]
+        let outcome = try await run(["watch", "k"], responses: [frames.joined(separator: "\n")])
+        #expect(outcome.out == "PUT\nk\nv\n" && outcome.status == 5, "\(outcome)")
+    }
+
+    @Test
+    func lockSurvivesLargestTTLAndSmallestRevision() async throws {
+        let responses = [
+            #"{"ID":"1","TTL":"\#(Int64.max)"}"#, #"{"header":{"revision":"\#(Int64.min)"},"succeeded":true}"#, "{}",
+        ]
+        #expect(try await run(["lock", "l"], responses: responses) == Outcome(err: "Error: session expired\n", status: 1))
+    }
+
+    @Test(arguments: [0, 32])
+    func snapshotWithoutDataIsRejected(bytes: Int) async throws {
+        let path = FileManager.default.temporaryDirectory.path + "/etclite-snapshot-\(UUID().uuidString)"
+        let frame = #"{"result":{"blob":"\#(Data(count: bytes).base64EncodedString())"}}"#
+        let message = "Error: the server sent only \(bytes) bytes, which is too short for a snapshot\n"
+        #expect(try await run(["snapshot", "save", path], responses: [frame]) == Outcome(err: message, status: 5))
+    }
+}
