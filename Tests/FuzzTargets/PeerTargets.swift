@@ -145,7 +145,7 @@ private enum PeerSeeds {
         let outcomes: [RequestOutcome] = [Command.Operation.set, .set, .create].map { operation in
             switch tree.apply(Command(operation, TreePath("/a")), at: 1, watched: WatchedPaths()) {
             case .success(let event): .event(event)
-            case .failure(let refusal): .rejected(refusal, index: 2)
+            case .failure(let error): .rejected(error, index: 2)
             }
         }
         let others: [PeerMessage] = [

@@ -155,7 +155,7 @@ struct SnapshotTests {
             let client = try offer(2000, to: two)
             // One write, so that the last frame arrives before the file I/O thread has done anything.
             client.send(frames.reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) })
-            #expect(try SnapshotReply.parse(client.frame())?.refusal == reason, "\(reason)")
+            #expect(try SnapshotReply.parse(client.frame())?.rejection == reason, "\(reason)")
             #expect(try client.isClosed())
             client.hangUp()
             #expect(try two.eventually { $0.links.receiver == nil })

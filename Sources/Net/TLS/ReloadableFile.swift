@@ -14,7 +14,7 @@ struct ReloadableFile<Value: Sendable>: Sendable {
     /// read.
     private var stamps: [SecretFile.Stamp?]
     /// The last load error, the stamps at that time, and whether the error has been reported.
-    private var lastFailure: (reason: String, stamps: [SecretFile.Stamp?], isTold: Bool)?
+    private var lastFailure: (reason: String, stamps: [SecretFile.Stamp?], isReported: Bool)?
 
     init(_ files: [String], _ read: () throws(TLSError) -> Value) throws(TLSError) {
         self.files = files
@@ -40,8 +40,8 @@ struct ReloadableFile<Value: Sendable>: Sendable {
         } catch {
             let reason = error.description
             let sameFailure = lastFailure.flatMap { $0.stamps == stamps && $0.reason == reason ? $0 : nil }
-            let shouldReport = force || sameFailure?.isTold == false
-            lastFailure = (reason, stamps, shouldReport || sameFailure?.isTold == true)
+            let shouldReport = force || sameFailure?.isReported == false
+            lastFailure = (reason, stamps, shouldReport || sameFailure?.isReported == true)
             return shouldReport ? .failed(reason: reason) : .unchanged
         }
     }

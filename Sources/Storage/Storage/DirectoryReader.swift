@@ -74,8 +74,8 @@ package final class DirectoryReader {
             let wal = directory.log + "-wal"
             if FileOperations.kind(wal) != nil {
                 try FileOperations.requireFile(wal, followLinks: false)
-                if case .corrupted(let place, let reason) = try WALFile.inspect(wal) {
-                    throw .corrupted(file: wal, location: place, reason: "\(reason); \(StorageError.corruptLogRemedy)")
+                if case .corrupted(let location, let reason) = try WALFile.inspect(wal) {
+                    throw .corrupted(file: wal, location: location, reason: "\(reason); \(StorageError.corruptLogRemedy)")
                 }
             }
         }

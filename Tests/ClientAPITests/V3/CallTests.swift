@@ -143,9 +143,9 @@ struct CallTests {
     @Test(
         "gRPC health reports SERVING for the server, even on a leaderless learner, and knows no named service",
         arguments: [false, true])
-    func healthReportsServingOnlyForWholeServer(isLoneLearner: Bool) throws {
-        replica.store.isLearner = isLoneLearner
-        if isLoneLearner { replica.leader = 0 }
+    func healthReportsServingOnlyForWholeServer(isIsolatedLearner: Bool) throws {
+        replica.store.isLearner = isIsolatedLearner
+        if isIsolatedLearner { replica.leader = 0 }
         guard case .unary(let check)? = services.methods["/grpc.health.v1.Health/Check"]?.handler else {
             throw V3Error.unknownMethod("Check")
         }

@@ -10,7 +10,7 @@ struct RestartTests {
         let server = try Server(testDir("data"))
         let client = server.client()
         // One key expires after the restart, one while the server is down, and one much later.
-        var deadlines: [String: (asked: Double, told: Double)] = [:]
+        var deadlines: [String: (earliest: Double, latest: Double)] = [:]
         for (key, ttl) in [("/up", 4), ("/down", 1), ("/later", 600)] {
             let sentAt = monotonicSeconds
             let response = try client.put(key, "x", ["ttl": "\(ttl)"]).decodeBody()
@@ -27,15 +27,15 @@ struct RestartTests {
         #expect(try eventually(within: 1.5) { try !exists("/down") }, "the key should have expired while the server was down")
         let up = try #require(deadlines["/up"])
         var lastSeenAt = monotonicSeconds
-        while try exists("/up"), monotonicSeconds < up.told + 3 {
+        while try exists("/up"), monotonicSeconds < up.latest + 3 {
             lastSeenAt = monotonicSeconds
             usleep(20_000)
         }
         let expiredAt = monotonicSeconds
-        #expect(expiredAt > up.asked, "the key expired early: \(expiredAt - up.asked) s")
+        #expect(expiredAt > up.earliest, "the key expired early: \(expiredAt - up.earliest) s")
         #expect(
-            expiredAt < max(up.told, started) + 1.5 && expiredAt - lastSeenAt < 1,
-            "the key expired late: \(expiredAt - up.told) s")
+            expiredAt < max(up.latest, started) + 1.5 && expiredAt - lastSeenAt < 1,
+            "the key expired late: \(expiredAt - up.latest) s")
         let later = try reader.get("/later").decodeBody()
         #expect((590...600).contains(later.node?.ttl ?? 0), "\(later)")
 

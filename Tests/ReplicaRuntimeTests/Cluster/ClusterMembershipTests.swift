@@ -31,7 +31,7 @@ struct ClusterMembershipTests {
     func appendedMemberCountsAndIsReachableBeforeApply() {
         var membership = membership([member(one), member(two)])
         let appended = membership.recordAppended([adding(three)], isLeading: true)
-        #expect(appended.isChanged && appended.answers.isEmpty)
+        #expect(appended.isChanged && appended.completed.isEmpty)
         #expect(membership.isKnown(three) && membership.peers.list.map(\.0) == [one, two, three])
         let raftConfiguration = Configuration(voters: [one, two, three])
         #expect(membership.pendingMembers(raftConfiguration: raftConfiguration).map(\.id) == [three])
@@ -49,10 +49,10 @@ struct ClusterMembershipTests {
     @Test("The addition of a second voter completes when it is durable on the leader, but not on a follower")
     func additionOfSecondVoterCompletesWhenLeaderHasPersistedIt() {
         var singleVoter = membership([member(one)])
-        let completed = singleVoter.recordAppended([adding(two)], isLeading: true).answers
+        let completed = singleVoter.recordAppended([adding(two)], isLeading: true).completed
         #expect(completed == [7])
         var follower = membership([member(one)])
-        let completedOnFollower = follower.recordAppended([adding(two)], isLeading: false).answers
+        let completedOnFollower = follower.recordAppended([adding(two)], isLeading: false).completed
         #expect(completedOnFollower.isEmpty)
     }
 

@@ -29,7 +29,7 @@ struct HardStateTests {
         connection.close()
     }
 
-    private func corruption(_ file: String) throws -> (place: String, reason: String) {
+    private func corruption(_ file: String) throws -> (location: String, reason: String) {
         let error = try #require(throws: StorageError.self) { try LogStore(file) }
         guard case .corrupted(file, let location, let reason) = error else {
             Issue.record("\(error)")
@@ -75,13 +75,13 @@ struct HardStateTests {
         arguments: ["vote = ''", "vote = '1'", "term = 4661", "checksum = NULL"])
     func modifiedHardStateFailsChecksum(assignment: String) throws {
         try edit("UPDATE hard_state SET \(assignment)", path)
-        #expect(try corruption(path).place == "table hard_state, checksum")
+        #expect(try corruption(path).location == "table hard_state, checksum")
     }
 
     @Test("A modified compaction point is detected", arguments: ["term = 2", "checksum = checksum + 1", "row_checksum = NULL"])
     func modifiedCompactionPointFailsChecksum(assignment: String) throws {
         try edit("UPDATE snapshots SET \(assignment)", path)
-        #expect(try corruption(path).place == "table snapshots, index 2")
+        #expect(try corruption(path).location == "table snapshots, index 2")
     }
 
     @Test("A valid row that contradicts the log is corruption: a term that is too low, or lost committed entries")
@@ -89,9 +89,9 @@ struct HardStateTests {
         let store = try LogStore(path)
         try store.write(HardState(term: 0, commit: 3), [])
         try store.close()
-        #expect(try corruption(path).place == "table hard_state, term")
+        #expect(try corruption(path).location == "table hard_state, term")
         try edit("DELETE FROM log WHERE \"index\" > 2", path)
-        #expect(try corruption(path).place == "table hard_state, commit")
+        #expect(try corruption(path).location == "table hard_state, commit")
     }
 
     @Test("A log that predates the checksums gets them at the first start and keeps its contents")
@@ -106,13 +106,13 @@ struct HardStateTests {
         try store.close()
         #expect(try LogStore(old).hardState == HardState(term: 0x1235, vote: .none, commit: 4))
         try edit("UPDATE hard_state SET term = 4661 + 1", old)
-        #expect(try corruption(old).place == "table hard_state, checksum")
+        #expect(try corruption(old).location == "table hard_state, checksum")
     }
 
     @Test("An older log with an unreadable vote is not migrated and stays unchanged")
     func olderLogWithUnreadableVoteIsNotMigrated() throws {
         let old = try oldCopy("UPDATE hard_state SET vote = 'zz'")
-        for _ in 0..<2 { #expect(try corruption(old).place == "table hard_state, vote") }
+        for _ in 0..<2 { #expect(try corruption(old).location == "table hard_state, vote") }
         let connection = try Connection(old, as: .reader)
         #expect(try Migrator.version(of: connection) == 3)
         connection.close()

@@ -94,7 +94,7 @@ enum SnapshotReply {
     }
 
     /// Returns nil for malformed input. The result is a tuple because acceptance is nil too.
-    static func parse(_ body: [UInt8]) -> (refusal: String?, Void)? {
+    static func parse(_ body: [UInt8]) -> (rejection: String?, Void)? {
         var reader = ByteReader(body, from: 1)
         guard let status = reader.readByte(), status <= 1, let text = PeerText.read(from: &reader) else { return nil }
         return (status == 0 ? nil : text, ())

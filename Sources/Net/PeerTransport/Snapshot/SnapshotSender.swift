@@ -82,7 +82,7 @@ final class SnapshotSender: DialedConnectionOwner {
             return end(.failed("malformed snapshot reply from the peer"))
         }
         silentSeconds = 0
-        if let rejection = reply.refusal { return end(.rejected(rejection)) }
+        if let rejection = reply.rejection { return end(.rejected(rejection)) }
         switch phase {
         case .offering:
             phase = .streaming(connection)

@@ -7,16 +7,16 @@ extension PrometheusHandler {
     func writePeers(into page: inout ByteBuffer) {
         guard let replica else { return }
         let localLabel = "Local=\"\(String(replica.status.memberID, radix: 16))\",Remote="
-        let peers = replica.peers.map { (id: String($0.id, radix: 16), figures: $0) }
+        let peers = replica.peers.map { (id: String($0.id, radix: 16), metrics: $0) }
         guard !peers.isEmpty else { return }
         func write(_ name: String, _ kind: MetricKind, by label: String, help: String, _ value: (PeerRecord) -> UInt64) {
             page.writeMetricHeader(name, kind, help: help)
-            for peer in peers { page.writeString("\(name){\(label)\"\(peer.id)\"} \(value(peer.figures))\n") }
+            for peer in peers { page.writeString("\(name){\(label)\"\(peer.id)\"} \(value(peer.metrics))\n") }
         }
         func write(_ name: String, by label: String, help: String, _ histogram: (PeerRecord) -> DurationMetrics) {
             page.writeMetricHeader(name, .histogram, help: help)
             for peer in peers {
-                let durations = histogram(peer.figures)
+                let durations = histogram(peer.metrics)
                 page.writeHistogram(name, "\(label)\"\(peer.id)\"", durations.bounds, durations.counts, durations.sumNanoseconds)
             }
         }

@@ -190,10 +190,10 @@ final class PrometheusHandler {
         page.writeMetricHeader(
             "etcd_http_successful_duration_seconds", .histogram,
             help: "Duration of successful v2 key requests other than watches, in seconds.")
-        for (name, figures) in methods {
+        for (name, method) in methods {
             page.writeHistogram(
-                "etcd_http_successful_duration_seconds", "method=\"\(name)\"", Self.requestBounds, figures.durations,
-                figures.nanoseconds)
+                "etcd_http_successful_duration_seconds", "method=\"\(name)\"", Self.requestBounds, method.durations,
+                method.nanoseconds)
         }
     }
 

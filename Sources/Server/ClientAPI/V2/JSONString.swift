@@ -32,7 +32,7 @@ extension ByteBuffer {
     /// Returns the length of a prefix, in whole 256-byte blocks, that needs no escaping.
     private static func plainPrefixLength(_ text: Span<UInt8>) -> Int {
         var start = 0
-        while text.count - start >= 256, text.extracting(start..<start + 256).withUnsafeBufferPointer(isPlain(stretch:)) {
+        while text.count - start >= 256, text.extracting(start..<start + 256).withUnsafeBufferPointer(isPlain(block:)) {
             start += 256
         }
         return start
@@ -41,9 +41,9 @@ extension ByteBuffer {
     /// Tests for the same bytes as `marks`, using the high bit. The loop has no branches or comparisons, because only then does
     /// the compiler vectorize it to 16 bytes at a time.
     @inline(never)
-    private static func isPlain(stretch: UnsafeBufferPointer<UInt8>) -> Bool {
+    private static func isPlain(block: UnsafeBufferPointer<UInt8>) -> Bool {
         var found: UInt8 = 0
-        for byte in stretch {
+        for byte in block {
             let (quote, bracket, backslash) = (
                 (byte | 4) ^ UInt8(ascii: "&"), (byte | 2) ^ UInt8(ascii: ">"), byte ^ UInt8(ascii: "\\")
             )

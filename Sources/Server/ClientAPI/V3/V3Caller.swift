@@ -46,7 +46,7 @@ final class V3Caller {
     }
 
     /// The metrics that the call is counted in, until it ends.
-    private var measurement: (figures: CallMetrics, start: NIODeadline?)?
+    private var measurement: (metrics: CallMetrics, start: NIODeadline?)?
 
     func recordStart(_ metrics: CallMetrics) { measurement = (metrics, metrics.begin()) }
 

@@ -128,7 +128,7 @@ struct ClusterMembership {
     ///
     /// - Returns: Whether a member was added, and the requests that complete once the entries are durable, without the new
     ///   member's acknowledgement.
-    mutating func recordAppended(_ entries: [LogEntry], isLeading: Bool) -> (isChanged: Bool, answers: [UInt64]) {
+    mutating func recordAppended(_ entries: [LogEntry], isLeading: Bool) -> (isChanged: Bool, completed: [UInt64]) {
         guard entries.hasAny(.membership) else { return (false, []) }
         var isChanged = false
         var completedRequests: [UInt64] = []

@@ -48,7 +48,7 @@ struct V2Reads {
 
     private var unconfirmed: WaitList<Unconfirmed>
     /// Reads dispatched to the apply thread. The completion handler is nil if the client has disconnected.
-    private var dispatched: [UInt64: (path: TreePath, answer: ((ReadResult) -> Void)?, abandonment: CancellationToken)] = [:]
+    private var dispatched: [UInt64: (path: TreePath, completion: ((ReadResult) -> Void)?, cancellation: CancellationToken)] = [:]
     private var cache: ReadCache
     private var catchUpState = CatchUpState.lagging(barrier: nil)
     private var lastNumber: UInt64 = 0
@@ -166,14 +166,14 @@ struct V2Reads {
     /// Withdraws a read whose client has disconnected. Returns true if its ReadIndex request can be dropped.
     mutating func withdraw(_ number: UInt64) -> Bool {
         if unconfirmed.remove(number) != nil { return true }
-        dispatched[number]?.answer = nil
-        dispatched[number]?.abandonment.cancel()
+        dispatched[number]?.completion = nil
+        dispatched[number]?.cancellation.cancel()
         return false
     }
 
     mutating func failAll(_ reason: Unavailable) -> [DeferredCallback] {
         let result = ReadResult(.unavailable(reason), index: 0)
-        let completions = dispatched.sorted { $0.key < $1.key }.compactMap { $0.value.answer }
+        let completions = dispatched.sorted { $0.key < $1.key }.compactMap { $0.value.completion }
         dispatched = [:]
         return unconfirmed.removeAll().map { .read(Reply($0.completion, result)) } + completions.map { .read(Reply($0, result)) }
     }

@@ -38,7 +38,7 @@ extension ReplicaService {
         if appended.isChanged { updatePeers() }
         if isLeading { recordLeaseChanges(in: request.entries) }
         let dispatched = pipeline.beginPersist(
-            request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: appended.answers))
+            request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: appended.completed))
         threads?.log.submit(.persist(request, dispatched: dispatched))
     }
 

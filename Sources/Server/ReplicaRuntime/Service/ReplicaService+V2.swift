@@ -238,7 +238,7 @@ extension ReplicaService {
         result.pinnedWALBytes = (threads?.log.readerGuard.pinnedBytes ?? 0, threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
         let watches = v3Watches.counts
         (result.mvcc.watchStreams, result.mvcc.watches, result.mvcc.unsyncedWatches) = (
-            watches.streams, watches.watches, watches.behind
+            watches.streams, watches.watches, watches.unsynced
         )
         return result
     }

@@ -49,7 +49,7 @@ struct V3WatchHub {
     }
 
     /// `behind` is the number of unsynced watchers.
-    var counts: (streams: UInt64, watches: UInt64, behind: UInt64) {
+    var counts: (streams: UInt64, watches: UInt64, unsynced: UInt64) {
         var (all, unsynced) = (0, 0)
         for stream in streams.values {
             all += stream.watches.count

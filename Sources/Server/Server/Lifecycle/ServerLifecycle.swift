@@ -366,8 +366,8 @@ final class ServerLifecycle: @unchecked Sendable {
             api.certificates = {
                 certificates.metrics().map {
                     CertificateMetrics(
-                        port: $0.kind, certificateExpires: $0.figures.certificateExpires, authorityExpires: $0.figures.caExpires,
-                        renewals: $0.figures.renewals, failures: $0.figures.failures)
+                        port: $0.kind, certificateExpires: $0.metrics.certificateExpires, authorityExpires: $0.metrics.caExpires,
+                        renewals: $0.metrics.renewals, failures: $0.metrics.failures)
                 }
             }
         }

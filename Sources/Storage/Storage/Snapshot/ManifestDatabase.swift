@@ -53,7 +53,7 @@ enum ManifestDatabase {
     /// - Parameter claims: Returns the location, the stored value and the actual value of each manifest field.
     @discardableResult
     static func verify(
-        _ connection: Connection, _ claims: (Contents) -> [(place: String, stored: String, found: String)]
+        _ connection: Connection, _ claims: (Contents) -> [(location: String, stored: String, found: String)]
     ) throws(StorageError) -> Contents {
         let reader = try StateReader(connection)
         let contents = Contents(
@@ -63,7 +63,7 @@ enum ManifestDatabase {
         for claim in claims(contents) + [("state.state_hash", state.hash.hex, summary.hash.hex)] where claim.stored != claim.found
         {
             throw .corrupted(
-                file: connection.path, location: claim.place,
+                file: connection.path, location: claim.location,
                 reason: "the stored value is \(claim.stored), but the contents give \(claim.found)")
         }
         try summary.require(state, file: connection.path)

@@ -127,16 +127,16 @@ package enum Linearizability {
             var seen: Set<Configuration> = []
             var done = [UInt64](repeating: 0, count: (effects.count + 63) / 64)
             var value = 0
-            var stack: [(place: Int, value: Value)] = []
+            var stack: [(index: Int, value: Value)] = []
             var node = next[0]
             while certain > 0 {
                 // Backtrack at the return of an operation that is not linearized yet, or at the end: no later call can precede
                 // it.
                 if node == end || calls[node - 1].isReturn {
                     guard let last = stack.popLast() else { return .illegal }
-                    unlift(at: last.place, &done)
+                    unlift(at: last.index, &done)
                     value = last.value
-                    node = next[last.place]
+                    node = next[last.index]
                     continue
                 }
                 let number = calls[node - 1].operation

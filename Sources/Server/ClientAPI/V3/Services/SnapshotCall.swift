@@ -98,13 +98,13 @@ final class SnapshotCall: RequestStream {
         caller.cancel()
     }
 
-    private func handleChunk(_ read: (piece: ByteBuffer, digest: SHA256)?) {
+    private func handleChunk(_ read: (chunk: ByteBuffer, digest: SHA256)?) {
         isReading = false
         if caller.isCancelled { return end() }
-        guard let copy, let read, read.piece.readableBytes > 0 else { return fail("cannot read the snapshot") }
+        guard let copy, let read, read.chunk.readableBytes > 0 else { return fail("cannot read the snapshot") }
         digest = read.digest
-        sentBytes += UInt64(read.piece.readableBytes)
-        send(read.piece, remaining: copy.size - min(copy.size, sentBytes))
+        sentBytes += UInt64(read.chunk.readableBytes)
+        send(read.chunk, remaining: copy.size - min(copy.size, sentBytes))
         responseStream.flush()
         sendNext()
     }

@@ -35,11 +35,11 @@ final class WatchCall: RequestStream {
     /// The last watch whose creation was reported, and the rejections queued after later ones. Clients rely on create responses
     /// being in request order.
     private var lastReportedNumber: Int64 = 0
-    private var rejections: [(behind: Int64, answer: ByteBuffer)] = []
+    private var rejections: [(after: Int64, response: ByteBuffer)] = []
     private var mustResume = false
     private var hasEnded = false
     /// A denied request that is retried once this member has applied everything acknowledged, and the messages received after it.
-    private var retry: (number: UInt64, refused: ByteBuffer, behind: [ByteBuffer], bytes: Int)?
+    private var retry: (number: UInt64, rejected: ByteBuffer, queued: [ByteBuffer], bytes: Int)?
     private var retryNumber: UInt64 = 0
     /// The cluster ID, member ID and term for every response, fetched once per flush.
     private var header: V3Header?
@@ -57,7 +57,7 @@ final class WatchCall: RequestStream {
     func receive(_ message: ByteBuffer) {
         guard let retry else { return handleRequest(message, isRetry: false) }
         // Copy the message: a slice would retain the whole read buffer.
-        self.retry?.behind.append(ByteBuffer(bytes: message.readableBytesView))
+        self.retry?.queued.append(ByteBuffer(bytes: message.readableBytesView))
         self.retry?.bytes += message.readableBytes + 256
         responseStream.chargeState(message.readableBytes + 256)
         // Too much is queued: stop waiting, and decide on the current state.
@@ -174,9 +174,9 @@ final class WatchCall: RequestStream {
     }
 
     private func sendRejections() {
-        while let first = rejections.first, first.behind <= lastReportedNumber {
+        while let first = rejections.first, first.after <= lastReportedNumber {
             rejections.removeFirst()
-            responseStream.send(first.answer)
+            responseStream.send(first.response)
         }
     }
 
