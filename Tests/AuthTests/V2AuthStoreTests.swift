@@ -51,7 +51,7 @@ struct V2AuthStoreTests {
         var state = try secured()
         #expect(state.allows(nil, .write, name("/a"), recursive: true))
         #expect(
-            !state.allows(nil, .read, name("/* does not match the empty key"), recursive: false), "the empty key is not in /*")
+            !state.allows(nil, .read, name(""), recursive: false), "/* does not match the empty key")
         try state.mustApply(.updateRole(name: name("guest"), grant: nil, revoke: .everything))
         #expect(!state.allows(nil, .read, name("/a"), recursive: false))
         try state.mustApply(.updateRole(name: name("guest"), grant: Permissions(read: names(["/only"])), revoke: nil))

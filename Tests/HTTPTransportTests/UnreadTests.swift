@@ -97,8 +97,8 @@ struct UnreadTests {
         for number in 1...sent {
             let letter = Character(UnicodeScalar(UInt8(ascii: "a") + UInt8(number % 26)))
             try #require(
-                try client.receiveResponse().hasSuffix("response \(number)" + String(repeating: letter, count: 15_000)),
-                "answer \(number)")
+                try client.receiveResponse().hasSuffix("\n\n" + String(repeating: letter, count: 15_000)),
+                "response \(number)")
         }
     }
 

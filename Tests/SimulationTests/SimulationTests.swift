@@ -68,7 +68,7 @@ struct SimulationTests {
             let outcome = World.run(seed: seed, settings: settings)
             #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
             recovered += outcome.counts["starts without a WAL", default: 0]
-            refused += outcome.counts["damage found", default: 0]
+            refused += outcome.counts["corruption detected", default: 0]
         }
         #expect(recovered > 0 && refused > 0, "\(recovered) recovered, \(refused) refused")
     }

@@ -57,6 +57,19 @@ struct JWTProviderTests {
                 && verifier.claims(of: "\(none).\(parts[1]).\(parts[2])", at: 109) == nil)
     }
 
+    @Test("No forged HMAC signature verifies, whatever its last byte or length", arguments: ["HS256", "HS384", "HS512"])
+    func forgedSignatureIsRejected(method: String) throws {
+        let provider = try JWTProvider(method: method, publicKey: nil, privateKey: Array("secret".utf8), ttlSeconds: 10)
+        let parts = try #require(provider.makeToken("root", revision: 1, at: 0)).split(separator: ".")
+        let length = parts[2].count * 6 / 8
+        var signatures = (0...255).map { Data(count: length - 1) + [UInt8($0)] }
+        signatures += [0, 1, length + 1].map { Data(count: $0) }
+        for signature in signatures {
+            let text = signature.base64EncodedString().replacing("+", with: "-").replacing("/", with: "_")
+            #expect(provider.claims(of: "\(parts[0]).\(parts[1]).\(text.replacing("=", with: ""))", at: 0) == nil)
+        }
+    }
+
     @Test("A token from a Go program verifies (signed as in RFC 7515, appendix A.1)")
     func tokenFromGoLibraryVerifies() throws {
         // golang-jwt with the secret `secret`: {"alg":"HS256","typ":"JWT"}.{"exp":4102444800,"revision":3,"username":"root"}

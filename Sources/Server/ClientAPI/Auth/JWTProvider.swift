@@ -162,9 +162,11 @@ package struct JWTProvider: Sendable {
     private func isValid(_ signature: Data, of bytes: [UInt8]) -> Bool {
         switch keys {
         case .secret(let key):
-            let expected = hmac(bytes, using: key)
-            // Constant-time comparison.
-            return expected.count == signature.count && zip(expected, signature).reduce(UInt8(0)) { $0 | $1.0 ^ $1.1 } == 0
+            return switch method.suffix(3) {
+            case "256": HMAC<SHA256>.isValidAuthenticationCode(signature, authenticating: bytes, using: key)
+            case "384": HMAC<SHA384>.isValidAuthenticationCode(signature, authenticating: bytes, using: key)
+            default: HMAC<SHA512>.isValidAuthenticationCode(signature, authenticating: bytes, using: key)
+            }
         case .rsa(_, let key, let padding):
             let signature = _RSA.Signing.RSASignature(rawRepresentation: signature)
             return switch method.suffix(3) {

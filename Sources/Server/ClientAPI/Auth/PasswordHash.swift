@@ -36,8 +36,8 @@ enum PasswordHash {
             (1...maxLogRounds).contains(logRounds), (1...16).contains(blockSize), (1...4).contains(parallelism),
             let derived = try? derive(password, salt, logRounds: logRounds, blockSize, parallelism, key.count)
         else { return false }
-        // Constant-time comparison.
-        return zip(derived, key).reduce(UInt8(derived.count == key.count ? 0 : 1)) { $0 | $1.0 ^ $1.1 } == 0
+        // `SymmetricKey` compares in constant time.
+        return SymmetricKey(data: derived) == SymmetricKey(data: key)
     }
 
     private static func derive(
