@@ -33,6 +33,27 @@ struct RevocationListTests {
         #expect(try list.contains(info(mine)) && list.contains(info(theirs)) && !list.contains(info(good)))
     }
 
+    @Test("A CRL applies even if it encodes the name of its CA differently")
+    func reencodedIssuerNameStillRevokes() throws {
+        let intermediate = try TestAuthority("Other CA")
+        let (mine, theirs, good) = (try authority.issue("mine"), try intermediate.issue("theirs"), try authority.issue("good"))
+        try directory.write(
+            authority.revocations([mine], printableIssuer: (nil, "a partial name"))
+                + intermediate.revocations([theirs], printableIssuer: ("etclite tests", "Other CA")), "crl.pem")
+        let list = try read()
+        #expect(try list.contains(info(mine)))
+        #expect(try list.contains(info(theirs)))
+        #expect(try !list.contains(info(good)))
+    }
+
+    @Test("Concatenated DER lists are rejected instead of being read in part")
+    func concatenatedDERListsAreRejected() throws {
+        let pem = try authority.revocations([authority.issue("bad")])
+        let der = try #require(Data(base64Encoded: pem.split(separator: "\n").filter { !$0.hasPrefix("-") }.joined()))
+        try (der + der).write(to: URL(fileURLWithPath: directory.path + "/crl.pem"))
+        #expect(throws: TLSError.self) { try read() }
+    }
+
     @Test("A truncated or corrupt CRL is not used and causes no crash")
     func truncatedOrCorruptCRLIsNotUsed() throws {
         let bad = try authority.issue("bad")

@@ -83,7 +83,21 @@ package final class TestAuthority: Sendable {
     }
 
     /// Returns a PEM CRL that revokes the given certificates (RFC 5280 §5.1).
-    package func revocations(_ pairs: [Pair], signedBy other: TestAuthority? = nil) throws -> String {
+    ///
+    /// - Parameter printableIssuer: Replaces the issuer by a name of PrintableStrings, as Go encodes it.
+    package func revocations(
+        _ pairs: [Pair], signedBy other: TestAuthority? = nil, printableIssuer: (organization: String?, commonName: String)? = nil
+    ) throws -> String {
+        var issuer = subject
+        if let (organization, commonName) = printableIssuer {
+            var attributes = [
+                try RelativeDistinguishedName.Attribute(type: .RDNAttributeType.commonName, printableString: commonName)
+            ]
+            if let organization {
+                attributes.append(try .init(type: .RDNAttributeType.organizationName, printableString: organization))
+            }
+            issuer = try DistinguishedName(attributes)
+        }
         let algorithm: ASN1ObjectIdentifier = [1, 2, 840, 10045, 4, 3, 2]
         func writeAlgorithm(_ coder: inout DER.Serializer) throws {
             try coder.appendConstructedNode(identifier: .sequence) { try $0.serialize(algorithm) }
@@ -99,7 +113,7 @@ package final class TestAuthority: Sendable {
         try list.appendConstructedNode(identifier: .sequence) { coder in
             try coder.serialize(1)
             try writeAlgorithm(&coder)
-            try coder.serialize(subject)
+            try coder.serialize(issuer)
             try coder.serialize(time(Date() - 60))
             try coder.serialize(time(Date() + 86_400))
             guard !pairs.isEmpty else { return }

@@ -4,10 +4,18 @@ import X509
 
 /// Revoked certificates (RFC 5280 §5), loaded from a file with one or more CRLs.
 struct RevocationList: Sendable {
-    /// Serial numbers by DER-encoded issuer name.
-    private var revoked: [[UInt8]: Set<[UInt8]>] = [:]
+    /// Serial numbers by issuer; see `key(ofName:)`.
+    private var revoked: [[String]: Set<[UInt8]>] = [:]
 
-    func contains(_ certificate: CertificateInfo) -> Bool { revoked[certificate.issuer]?.contains(certificate.serial) ?? false }
+    func contains(_ certificate: CertificateInfo) -> Bool {
+        revoked[Self.key(ofName: certificate.issuer)]?.contains(certificate.serial) ?? false
+    }
+
+    /// The attributes of a DER-encoded name, regardless of string type and order. Go programs re-encode the CA's name in a CRL.
+    private static func key(ofName der: [UInt8]) -> [String] {
+        guard let name = try? DistinguishedName(derEncoded: der) else { return ["\(der)"] }
+        return name.flatMap { $0.map(\.description) }.sorted()
+    }
 
     /// The log message for a revoked certificate; nil when it is not revoked.
     func rejectionMessage(of certificate: CertificateInfo) -> String? {
@@ -45,16 +53,19 @@ struct RevocationList: Sendable {
     }
 
     private mutating func add(_ list: SignedList, _ trusted: [Certificate]) throws {
-        let issuers = try trusted.filter { try CertificateInfo.der($0.subject) == list.issuer }
-        if !issuers.isEmpty {
-            guard let algorithm = list.algorithm else { throw TLSError("unsupported signature algorithm") }
-            guard
-                issuers.contains(where: {
-                    $0.publicKey.isValidSignature(list.signature, for: list.signedBytes, signatureAlgorithm: algorithm)
-                })
-            else { throw TLSError("the signature does not match the CA \(issuers[0].subject)") }
+        let issuer = Self.key(ofName: list.issuer)
+        let signers = trusted.filter { authority in
+            guard let algorithm = list.algorithm else { return false }
+            return authority.publicKey.isValidSignature(list.signature, for: list.signedBytes, signatureAlgorithm: algorithm)
         }
-        revoked[list.issuer, default: []].formUnion(list.serials)
+        let signerNames = try signers.map { Self.key(ofName: try CertificateInfo.der($0.subject)) }
+        let namedAuthority = try trusted.first { Self.key(ofName: try CertificateInfo.der($0.subject)) == issuer }
+        if let namedAuthority, !signerNames.contains(issuer) {
+            guard list.algorithm != nil else { throw TLSError("unsupported signature algorithm") }
+            throw TLSError("the signature does not match the CA \(namedAuthority.subject)")
+        }
+        // The signature also identifies the CA, if the CRL has only a part of its name.
+        for name in [issuer] + signerNames { revoked[name, default: []].formUnion(list.serials) }
     }
 }
 
@@ -79,6 +90,7 @@ private struct SignedList {
     init(_ der: [UInt8]) throws(TLSError) {
         var outer = DERReader(der[...])
         var parts = DERReader(try outer.next(.sequence).content)
+        guard outer.nextTag == nil else { throw TLSError("data follows the first DER list; use PEM for several lists") }
         let contents = try parts.next(.sequence)
         var algorithm = DERReader(try parts.next(.sequence).content)
         signedBytes = contents.encoded
