@@ -62,6 +62,22 @@ struct LockCancellationTests {
         #expect(queue == [1])
     }
 
+    @Test("A waiter whose key was deleted is not granted, even if the key was created again", arguments: methods, [false, true])
+    func waiterWithoutItsKeyIsNotGranted(method: String, isRecreated: Bool) throws {
+        guard case .unary(let serve)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
+        try call(method, lease: 1)
+        var request = V3lockpb_LockRequest()
+        (request.name, request.lease) = (Data("l".utf8), 2)
+        var isGranted: Bool?
+        serve(request.encoded, V3Caller(address: [])) { isGranted = (try? $0.get()) != nil }
+        let key = Array("l/2".utf8)
+        _ = replica.store.apply(.operation(.delete(DeleteRequest(KeyRange(key)))))
+        if isRecreated { _ = replica.store.apply(.operation(.put(PutRequest(key: key, value: [])))) }
+        #expect(isGranted == nil)
+        _ = replica.store.apply(.operation(.delete(DeleteRequest(KeyRange(Array("l/1".utf8))))))
+        #expect(isGranted == false)
+    }
+
     @Test("A first call that is cancelled during its commit leaves no key", arguments: methods)
     func cancelledFirstCallLeavesNoKey(method: String) throws {
         try callAndCancelDuringCommit(method, lease: 1)

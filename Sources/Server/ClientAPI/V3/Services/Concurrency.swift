@@ -111,6 +111,17 @@ final class Concurrency {
         }
     }
 
+    /// Reports the current revision if `key` still exists as it was created at `revision`. While a call waits, its lease may
+    /// expire, and another call may create the key again at the end of the queue.
+    func confirmOwnership(
+        of key: [UInt8], createdAt revision: Int64, otherwise lost: V3Error, _ caller: V3Caller,
+        _ body: @escaping (Result<Int64, V3Error>) -> Void
+    ) {
+        read(RangeRequest(KeyRange(key)), caller) { result in
+            body(result.flatMap { found, current in found?.created == revision ? .success(current) : .failure(lost) })
+        }
+    }
+
     func delete(
         _ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void
     ) {

@@ -44,10 +44,15 @@ final class ElectionService {
                 if caller.isCancelled { return withdraw() }
                 caller.undoOnCancel = withdraw
                 let wait = { [self] in
-                    concurrency.waitForEarlier(below: prefix, createdUpTo: created - 1, caller) { [context] error in
+                    concurrency.waitForEarlier(below: prefix, createdUpTo: created - 1, caller) { [self] error in
                         if let error { return completion(.failure(error)) }
-                        // As in etcd, the header has the revision at which the campaign started.
-                        completion(.success(.leadership(name, key, created: created, lease: lease, context.header(revision))))
+                        concurrency.confirmOwnership(of: key, createdAt: created, otherwise: Self.notLeader, caller) {
+                            [context] result in
+                            // As in etcd, the header has the revision at which the campaign started.
+                            completion(
+                                result.map { _ in .leadership(name, key, created: created, lease: lease, context.header(revision))
+                                })
+                        }
                     }
                 }
                 guard let found, found.value != value else { return wait() }

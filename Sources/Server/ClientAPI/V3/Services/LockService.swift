@@ -45,23 +45,22 @@ final class LockService {
                         withdraw()
                         return completion(.failure(error))
                     }
-                    confirmOwnership(key, caller, completion)
+                    respond(with: key, createdAt: created, caller, completion)
                 }
             }
         }
     }
 
-    /// Checks that the key still exists: the lease may have expired while others held the lock.
-    private func confirmOwnership(_ key: [UInt8], _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        concurrency.read(RangeRequest(KeyRange(key)), caller) { [context] result in
-            switch result {
-            case .failure(let error): completion(.failure(error))
-            case .success((nil, _)): completion(.failure(V3Error(.unknown, "mutex: session is expired")))
-            case .success((_?, let revision)):
-                var buffer = ByteBuffer(header: context.header(revision))
-                buffer.writeField(2, key)
-                completion(.success(buffer))
-            }
+    private func respond(with key: [UInt8], createdAt created: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    {
+        let expired = V3Error(.unknown, "mutex: session is expired")
+        concurrency.confirmOwnership(of: key, createdAt: created, otherwise: expired, caller) { [context] result in
+            completion(
+                result.map { revision in
+                    var buffer = ByteBuffer(header: context.header(revision))
+                    buffer.writeField(2, key)
+                    return buffer
+                })
         }
     }
 
