@@ -85,7 +85,9 @@ package final class ReplicaService: V2Backend, @unchecked Sendable {
         identity = opened.log.identity
         clock = WallClock(notBefore: opened.newestTime)
         startTime = clock.now
-        let milliseconds = UInt64(bitPattern: startTime / 1_000_000)
+        // Not `clock`: while the system time is behind the newest log entry, that starts at the same time in every run, and the
+        // leader would take this run's forwarded writes for duplicates.
+        let milliseconds = UInt64(bitPattern: WallClock(notBefore: 0).now / 1_000_000)
         // Makes request IDs distinct from those of other members and of earlier runs of this member.
         let lastRequest = ProposalTracker.requestIDPrefix(of: identity.member) << 48 | (milliseconds & 0xff_ffff_ffff) << 8
         machine = opened.makeMachine(configuration, incarnation: milliseconds, seed: lastRequest)

@@ -48,7 +48,7 @@ struct V3WatchHub {
         self.progressInterval = progressInterval
     }
 
-    /// `behind` is the number of unsynced watchers.
+    /// `unsynced` is the number of unsynced watchers.
     var counts: (streams: UInt64, watches: UInt64, unsynced: UInt64) {
         var (all, unsynced) = (0, 0)
         for stream in streams.values {
