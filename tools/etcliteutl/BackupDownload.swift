@@ -36,8 +36,10 @@ struct BackupDownload {
             guard head.status == 200 else {
                 var reason: [UInt8] = []
                 for try await chunk in body where reason.count < 4096 { reason += chunk }
+                let advice = head.status == 401 ? "; give a root's name and password with --username or ETCDCTL_USERNAME" : ""
                 throw RecoveryError.inaccessible(
-                    "\(endpoint): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))")
+                    "\(endpoint): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
+                )
             }
             let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
             var received: UInt64 = 0

@@ -66,9 +66,10 @@ final class CredentialCache {
         let hash = storedHash ?? dummyHash
         waiting[cacheKey] = [finish]
         let isQueued = hasher.submit(from: address) {
-            PasswordHash.matches(password, hash)
+            // A password that happens to match the dummy hash is a failure too, and must be throttled like one.
+            PasswordHash.matches(password, hash) && storedHash != nil
         } done: { [weak self] isValid in
-            self?.storeResult(cacheKey, of: user, CachedResult(hash: hash, isValid: isValid && storedHash != nil))
+            self?.storeResult(cacheKey, of: user, CachedResult(hash: hash, isValid: isValid))
         }
         if !isQueued {
             waiting[cacheKey] = nil

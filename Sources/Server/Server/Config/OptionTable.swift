@@ -17,7 +17,7 @@ enum OptionTable {
         Option("wal-dir", .path, "", .unsupported, in: .member, "Separate directory for the Raft log."),
         Option(
             "snapshot-count", .unsigned(.uint64), "100000", in: .member,
-            "Number of applied entries between two compactions of the Raft log."),
+            "Maximum number of applied entries between two compactions of the Raft log; its size may trigger one earlier."),
         Option(
             "heartbeat-interval", .unsigned(.uint), "100", in: .member,
             "Interval between the leader's heartbeats, in milliseconds."),

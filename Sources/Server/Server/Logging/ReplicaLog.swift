@@ -41,16 +41,16 @@ final class ReplicaLog: Sendable {
             }
         case .v2AuthEnabled(let guestHasFullAccess):
             server.notice("auth: enabled auth")
-            server.notice("auth: while v3 authentication is off, the v3 keys are closed unless --open-v3-keys is set")
+            server.notice("auth: if v3 authentication is off, the v3 keys are closed unless --open-v3-keys is set")
             if guestHasFullAccess {
                 server.warning(
-                    "unauthenticated requests can still read and write all keys, because the guest role has /*; revoke that once all clients authenticate"
+                    "unauthenticated requests can still read and write all v2 keys, because the guest role has /*; revoke that once all clients authenticate"
                 )
             }
         case .v2AuthDisabled: server.notice("auth: disabled auth")
         case .v3AuthEnabled:
             server.notice("auth: enabled auth of the v3 API")
-            server.notice("auth: while v2 authentication is off, the v2 keys are closed unless --open-v2-keys is set")
+            server.notice("auth: if v2 authentication is off, the v2 keys are closed unless --open-v2-keys is set")
         case .v3AuthDisabled: server.notice("auth: disabled auth of the v3 API")
         case .comparison(let finding, let marker): ComparisonLog.write(finding, marker: marker, to: server)
         case .divergedEarlier(let marker):
