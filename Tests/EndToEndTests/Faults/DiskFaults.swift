@@ -21,7 +21,7 @@ extension FaultScenario {
                 while member === leader, try harness.cluster.leader() === leader {
                     guard rounds < 6 else { throw Failure("\(leader.name) is still the leader despite its full disk") }
                     rounds += 1
-                    try harness.expectServed(others, seconds: seconds, valueBytes: 900_000)
+                    try disk.whileFull("filler") { try harness.expectServed(others, seconds: seconds, valueBytes: 900_000) }
                 }
                 empty([disk])
                 try harness.awaitServed(member)

@@ -44,7 +44,7 @@ struct FailpointTests {
         while let file = files?.nextObject() as? URL {
             guard file.pathExtension == "swift" else { continue }
             let text = try String(contentsOf: file, encoding: .utf8)
-            for match in text.matches(of: /Failpoint\.pass\("([^"]*)"\)/) { found.insert(String(match.1)) }
+            for match in text.matches(of: /Failpoint\.hit\("([^"]*)"\)/) { found.insert(String(match.1)) }
         }
         let offline = [Self.backupFailpoints, Self.restoreFailpoints, Self.replayFailpoints, Self.compactionFailpoints].flatMap {
             $0

@@ -1,7 +1,8 @@
 import Foundation
+import Synchronization
 
 /// A small tmpfs file system, unmounted on deinit.
-final class SmallDisk {
+final class SmallDisk: Sendable {
     let path: String
 
     /// Returns nil if the tests are not allowed to mount file systems.
@@ -21,6 +22,22 @@ final class SmallDisk {
             try fill(name)
             return try isDone()
         }
+    }
+
+    /// Runs `body` while another thread refills the disk, so that a member cannot keep going on the space that it reclaims.
+    func whileFull(_ name: String, _ body: () throws -> Void) throws {
+        try fill(name)
+        let isDone = Mutex(false)
+        let stopped = DispatchSemaphore(value: 0)
+        Thread.detachNewThread {
+            while !isDone.withLock({ $0 }), (try? self.fill(name)) != nil { usleep(50_000) }
+            stopped.signal()
+        }
+        defer {
+            isDone.withLock { $0 = true }
+            stopped.wait()
+        }
+        try body()
     }
 
     /// Writes until a block of the last size in `blocks` no longer fits. By default, not a single byte is left.
