@@ -160,7 +160,7 @@ struct SRVDiscoveryTests {
         let testDir = try TestDirectory()
         let network = try network(in: testDir, service: "-prod", missing: 60)
         let members = try startThreeMembers(network, in: testDir, flags: ["--discovery-srv-name", "prod"])
-        #expect(members[0].text.contains("http://gone59.example.test:2380 from DNS for etcd-server-prod left out"))
+        #expect(members[0].text.contains("skipping http://gone59.example.test:2380 from DNS for etcd-server-prod"))
         #expect(members[2].text.contains("got bootstrap from DNS for etcd-server-prod at infra2=http://infra2.example.test:2380"))
         let list = try network.run(Program.client, ["--no-sync", "--endpoints", "http://\(address(1)):2379", "member", "list"])
         #expect(list.text.split(separator: "\n").count == 3, "\(list.text)")

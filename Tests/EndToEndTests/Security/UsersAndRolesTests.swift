@@ -46,7 +46,7 @@ struct UsersAndRolesTests {
         #expect(backup.status == 200)
         try Files.write(backup.body, to: testDir("backup.db"))
         let hot = ["backup", "--endpoint", "http://127.0.0.1:\(server.port)"]
-        #expect(try Run(Program.offlineTool, hot + [testDir("none.db")]).text.contains("the server answers 401 Unauthorized"))
+        #expect(try Run(Program.offlineTool, hot + [testDir("none.db")]).text.contains("the server returned 401 Unauthorized"))
         #expect(try Run(Program.offlineTool, hot + ["--username", "root:\(Self.secret)", testDir("flag.db")]).succeeded)
         let variable = try Run(
             Program.offlineTool, hot + [testDir("variable.db")], environment: ["ETCDCTL_USERNAME": "root:\(Self.secret)"])

@@ -135,7 +135,7 @@ extension RebuildTests {
         _ = try toolOutput("backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
         server.kill()
 
-        #expect(try toolOutput("status", testDir("data")).contains("5, and 1 leases"))
+        #expect(try toolOutput("status", testDir("data")).contains("5 keys, 1 leases"))
         let log = try toolOutput("log", testDir("data"))
         for line in [
             "put /k/short 2", "put /k/long long", "txn /k/", "delete /k/gone", "compact 4", "grant 000000000000001a 3600",
