@@ -13,7 +13,7 @@ struct RevocationList: Sendable {
 
     /// The attributes of a DER-encoded name, regardless of string type and order. Go programs re-encode the CA's name in a CRL.
     private static func key(ofName der: [UInt8]) -> [String] {
-        guard let name = try? DistinguishedName(derEncoded: der) else { return ["\(der)"] }
+        guard let name = try? DistinguishedName(derEncoded: DER.parse(der)) else { return ["\(der)"] }
         return name.flatMap { $0.map(\.description) }.sorted()
     }
 
