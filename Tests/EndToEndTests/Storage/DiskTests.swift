@@ -54,8 +54,7 @@ struct DiskTests {
             on: server.port, ledger,
             .init(writers: 4, keysPerWriter: 400, maxValueBytes: 30_000, toleratesRejections: true, round: 3))
         #expect(eventually { ledger.acknowledged > 150 })
-        try disk.fill("filler")
-        #expect(try eventually(within: 30) { try server.client().put("/full", "1").status == 500 })
+        #expect(try disk.fill("filler", within: 60) { try server.client().put("/full", "1").status == 500 })
         try load.stop()
         try server.stop()
 
