@@ -17,6 +17,20 @@ struct OutOfRangeTests {
         }
     }
 
+    @Test(arguments: [1 << 32, 42_949_672_962, Int64.max, Int64.min])
+    func enumNumberBeyond32BitsIsRejected(number: Int64) throws {
+        let requests = [
+            ("kv/range", #"{"key":"YQ==","sort_order":\#(number)}"#),
+            ("kv/range", #"{"key":"YQ==","unknown":1,"sort_target":\#(number)}"#),
+            ("kv/txn", #"{"success":[{"request_txn":{"compare":[{"key":"YQ==","result":\#(number)}]}}]}"#),
+            ("watch", #"{"create_request":{"key":"YQ==","filters":[0,\#(number),\#(number)]}}"#),
+        ]
+        for (path, body) in requests {
+            let response = try post(path, body)
+            #expect(response.contains("expected a number within range"), "\(path): \(response)")
+        }
+    }
+
     @Test(arguments: [-1, 3, 256, Int32.min])
     func unknownPermissionTypeGrantsNothing(number: Int32) throws {
         #expect(try post("auth/role/add", #"{"name":"r"}"#).status == 200)

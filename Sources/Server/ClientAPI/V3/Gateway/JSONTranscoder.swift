@@ -50,6 +50,7 @@ struct JSONTranscoder: Sendable {
         guard JSONErrorMessage.invalidBase64Offset(text, isNameBytes: hasBytesName(Request.self)) == nil else {
             throw JSONDecodingError.malformedString
         }
+        try EnumRangeCheck.run(on: request)
         return request
     }
 
