@@ -80,6 +80,21 @@ struct DiskTests {
         #expect(check.succeeded, "\(check.text)")
     }
 
+    @Test("A large listing is served although the flush that it waits for fails on a full disk")
+    func listingIsServedWhenItsFlushFails() throws {
+        let testDir = try TestDirectory()
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 200) else {
+            return print("not tested: a listing on a full disk (mounting a small file system is not allowed here)")
+        }
+        let server = try Server(disk.path + "/data")
+        try disk.whileFull("filler") {
+            // The value fits into the preallocated WAL of the log, unless the server has already truncated that.
+            let isWritten = try server.client().put("/dir/large", String(repeating: "v", count: 1_500_000)).isSuccess
+            let listing = try server.client().get("/dir", "recursive=true")
+            #expect(listing.isSuccess || !isWritten, "\(listing.text.prefix(300))")
+        }
+    }
+
     @Test(
         "A disk that fills up during a checkpoint of log.db loses nothing, and writes resume when space is freed",
         .enabled(if: Program.isInstalled("clang")), arguments: [false, true])

@@ -145,8 +145,9 @@ final class ApplyWorker: @unchecked Sendable {
         }
     }
 
-    /// While changes are buffered, the thread must wake up to flush them in time.
-    private var waitMilliseconds: Int? { bufferingSince == nil ? nil : FlushPolicy.ageMilliseconds }
+    /// While changes are buffered, the thread must wake up to flush them in time. While work waits for a flush, it must wake up to
+    /// notice a full disk, because only a successful flush wakes it.
+    private var waitMilliseconds: Int? { bufferingSince == nil && flushWaiters.isEmpty ? nil : FlushPolicy.ageMilliseconds }
 
     /// Called by the log thread. Applies `entries` on that thread if they are few and nothing is queued, and queues them
     /// otherwise.
