@@ -1,0 +1,11 @@
+import Glibc
+
+/// The switch between the normal test run and the long one of `tools/soak`, which sets `ETCLITE_SOAK=1`.
+///
+/// A test that can only be slow has the trait `.enabled(if: Soak.isEnabled)`.
+package enum Soak {
+    package static let isEnabled: Bool = getenv("ETCLITE_SOAK").map { String(cString: $0) } == "1"
+
+    /// The number of seeds, rounds or items for this run.
+    package static func count(_ normal: Int, soak: Int) -> Int { isEnabled ? soak : normal }
+}
