@@ -48,8 +48,6 @@ package final class LogStore {
     private var backlog = CheckpointBacklog()
     /// The value of `PRAGMA journal_size_limit`; nil until it is first set.
     private var walSizeLimit: Int?
-    /// The size of the entries written since the last complete checkpoint; initially the size of the whole WAL.
-    private var uncheckpointedBytes = 0
     /// Nil until `startMarkingEnd`: only a running member keeps a marker.
     private var endMarker: LogEndMarker.Writer?
     /// Set by the owner as the free space changes.
@@ -201,7 +199,6 @@ package final class LogStore {
         (insert, saveHardState, deletePrefix, deleteTail, selectLink) = statements
         frames = connection.countFrames()
         frameBytes = try mapErrors { () throws(SQLiteError) in try connection.pageBytes() } + 24
-        uncheckpointedBytes = walFrames.committed * frameBytes
         guard tail.position.index >= compactionPoint.position.index else {
             throw .corrupted(
                 file: path, location: "table log",
@@ -296,7 +293,6 @@ package final class LogStore {
         }
         Failpoint.hit("log.append.after-commit")
         tail = link
-        uncheckpointedBytes += entryBytes
         if let newHardState {
             hardState = newHardState
             advanceCommitIndex(newHardState.commit)
@@ -341,16 +337,15 @@ package final class LogStore {
     /// checkpoint, the WAL keeps growing, and the owner must bound that.
     package func checkpointIfDue() throws(StorageError) {
         try limitWALFile()
-        let due = checkpointPolicy.dueBytes(walBytes: frames.frames * frameBytes, entryBytes: uncheckpointedBytes)
-        guard backlog.isDue(frames.frames, every: max(1, due / frameBytes)) else { return }
+        guard backlog.isDue(frames.frames, every: checkpointFrames) else { return }
         Failpoint.hit("log.checkpoint.begin")
         try checkpoint(.passive)
         Failpoint.hit("log.checkpoint.end")
     }
 
-    private var checkpointPolicy: LogCheckpointPolicy {
+    private var checkpointFrames: Int {
         let limit = FileSystem.simulated.map { $0.logFrames / 4 * 3 * frameBytes } ?? checkpointBytes
-        return LogCheckpointPolicy(limit: limit, budget: budget)
+        return max(1, LogCheckpointPolicy.dueBytes(limit: limit, budget: budget) / frameBytes)
     }
 
     /// Returns true if the whole WAL is in the database file. A checkpoint that cannot fit is not attempted: it would use up the
@@ -361,8 +356,7 @@ package final class LogStore {
         let result = try mapErrors { () throws(SQLiteError) in
             try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds)
         }
-        backlog.recordAttempt(at: frames.frames, every: checkpointPolicy.retryBytes / frameBytes, isComplete: result.isComplete)
-        if result.isComplete { uncheckpointedBytes = 0 }
+        backlog.recordAttempt(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
         return result.isComplete
     }
 
