@@ -456,7 +456,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     private func completeFlush(_ removedHash: StateHash) {
         if let unneeded = stateMachine.completeFlush(removedHash: removedHash) { flushWorker.submit(.free(unneeded)) }
-        if let unneeded = stateMachine.dropCachesAfterBurst() { flushWorker.submit(.becameIdle(unneeded)) }
+        if let unneeded = stateMachine.dropCachesAfterBurst() { flushWorker.submit(.free(unneeded)) }
     }
 
     private func flushNow() {

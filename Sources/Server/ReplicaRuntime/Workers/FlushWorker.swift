@@ -8,14 +8,12 @@ import V2Store
 /// compacts and vacuums the file.
 ///
 /// `@unchecked Sendable`: `store`, `files`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
-/// `isCompacting`, `isHistoryPinned`, `isIdle` and `vacuumWaiters` are confined to its thread; the rest is Sendable itself.
+/// `isCompacting`, `isHistoryPinned` and `vacuumWaiters` are confined to its thread; the rest is Sendable itself.
 final class FlushWorker: @unchecked Sendable {
     enum Item: Sendable {
         case write(WriteBuffer)
         /// A value to deallocate. Freeing thousands of nodes is done on this thread, because no client waits for it.
         case free(any Sendable)
-        /// Like `free`, and also signals that nothing has changed since the last flush.
-        case becameIdle(any Sendable)
         /// Checkpoints regardless of the WAL's size, repeatedly if necessary, until the state is durable up to the index.
         case makeDurable(upTo: Index)
         /// Replaces the file with the staged snapshot, then calls the closure on this thread.
@@ -67,15 +65,12 @@ final class FlushWorker: @unchecked Sendable {
     private var vacuumWaiters: [(until: Int64, done: @Sendable () -> Void)] = []
     private static let vacuumWaitNanoseconds: Int64 = 2_000_000_000
 
-    /// Whether the active write buffer is known to be empty.
-    private var isIdle = false
     /// Whether the page cache may hold pages that were useful only while writes were arriving.
     private var hasCachedPages = true
 
     private static let retryMilliseconds = 250
     /// The time without work after which memory is released. Under load, flushes can be this far apart.
     private static let pauseMilliseconds = FlushPolicy.maxAgeMilliseconds
-    private static let idlePauseMilliseconds = 250
     /// The additional idle time after which the file is vacuumed.
     private static let vacuumDelayMilliseconds = 4000
     /// The interval between the steps of a vacuum or a compaction.
@@ -149,13 +144,11 @@ final class FlushWorker: @unchecked Sendable {
                 for item in items {
                     switch item {
                     case .write(let buffer):
-                        isIdle = false
                         try write(buffer)
                         try compact()
                         try vacuumStep(isIdle: false)
                         try checkpoint(force: durabilityTarget != nil)
                     case .free: break
-                    case .becameIdle: isIdle = true
                     case .makeDurable(let index):
                         durabilityTarget = max(durabilityTarget ?? index, index)
                         try checkpoint(force: true)
@@ -219,7 +212,7 @@ final class FlushWorker: @unchecked Sendable {
                 swapped()
             case .vacuum(let done): done()
             case .stop: isStopping = true
-            case .write, .free, .becameIdle, .makeDurable: break
+            case .write, .free, .makeDurable: break
             }
         }
         return isStopping
@@ -260,7 +253,7 @@ final class FlushWorker: @unchecked Sendable {
         if retriesCheckpoint { return FlushWorker.retryMilliseconds }
         if isVacuuming || isCompacting { return FlushWorker.stepIntervalMilliseconds }
         if isHistoryPinned { return FlushWorker.retryMilliseconds }
-        if hasCachedPages { return isIdle ? FlushWorker.idlePauseMilliseconds : FlushWorker.pauseMilliseconds }
+        if hasCachedPages { return FlushWorker.pauseMilliseconds }
         return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil
     }
 
