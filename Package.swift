@@ -84,7 +84,7 @@ let targets: [Target] = [
     module(
         "Server/ReplicaRuntime",
         [
-            "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", logging,
+            "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", logging, deque,
             .product(name: "HeapModule", package: "swift-collections"),
         ] + nio),
     module("Net/TLS", nio + nioTLS + certificates + crypto),

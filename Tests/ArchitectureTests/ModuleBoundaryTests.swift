@@ -37,7 +37,7 @@ private enum Boundaries {
         "ReplicaCore": ["DequeModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["Foundation"]),
         "EtcdFormats": system.union(["Foundation", "SwiftProtobuf", "Crypto"]), "SQLite": system,
-        "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule"]),
+        "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule", "DequeModule"]),
         "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "Foundation"]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["Foundation"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),

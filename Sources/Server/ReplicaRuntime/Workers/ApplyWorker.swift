@@ -49,6 +49,8 @@ final class ApplyWorker: @unchecked Sendable {
     private let inbox = Inbox<Item>()
     /// The payload bytes that are queued in `inbox` or being applied.
     private let queuedBytes = Atomic<Int>(0)
+    /// Notified when `isBacklogged` may have become false.
+    let backlogChanged = Condition()
     /// The approximate size of the changes that are applied but not flushed.
     private let unwritten = Atomic<Int>(0)
     var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
@@ -197,6 +199,7 @@ final class ApplyWorker: @unchecked Sendable {
             for chunk in ApplyWorker.chunks(entries) {
                 try apply(chunk, &messages)
                 queuedBytes.subtract(entries.bytes(chunk.indices), ordering: .relaxed)
+                backlogChanged.notifyAll()
                 try flushIfFull(&messages)
             }
         case .read(let listing): try read(listing, &messages)
@@ -262,7 +265,7 @@ final class ApplyWorker: @unchecked Sendable {
     }
 
     private func delegateListing(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) {
-        guard flushWaiters.count < V2ScanWorker.maxQueued else { return reject(listing, .overloaded, &messages) }
+        guard flushWaiters.count < ScanPool.maxQueued else { return reject(listing, .overloaded, &messages) }
         flushWaiters.append((stateMachine.applied.index, .listing(listing)))
     }
 
@@ -440,7 +443,7 @@ final class ApplyWorker: @unchecked Sendable {
     private func waitForFlush() {
         // On a full disk the loop rejects new writes, so the buffer hardly grows, and reads must continue.
         while stateMachine.isFlushing, !flushWorker.isDiskFull, flushPolicy.blocksApply {
-            if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) } else { sleepAMillisecond() }
+            if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) } else { flushWorker.waitForCommit() }
         }
     }
 
@@ -450,7 +453,7 @@ final class ApplyWorker: @unchecked Sendable {
             if flushWorker.isDiskFull { return }
             if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) }
             flushNow()
-            if stateMachine.isFlushing { sleepAMillisecond() }
+            if stateMachine.isFlushing { flushWorker.waitForCommit() }
         }
     }
 

@@ -1,4 +1,3 @@
-import Glibc
 import Raft
 import Storage
 import Synchronization
@@ -39,10 +38,13 @@ final class FlushWorker: @unchecked Sendable {
     /// The result of `StateWriter.write` for each committed buffer that the apply thread has not collected yet.
     private let committed = Mutex<[StateHash]>([])
     private let full = Mutex<Bool>(false)
+    /// Notified when `committed` grows or `full` is set.
+    private let flushEnded = Condition()
     private let commitHook = Hook<Void>()
     /// Set at shutdown and before a snapshot swap, respectively. Either one ends the wait for space on a full disk.
     private let isShuttingDown = Atomic<Bool>(false)
     private let isSwapPending = Atomic<Bool>(false)
+    private let interrupted = Condition()
     private let total = Atomic<Int>(0)
     private let free = Atomic<Int>(0)
     /// The index up to which the state must become durable. Remembered because without new writes the request would not be
@@ -107,18 +109,25 @@ final class FlushWorker: @unchecked Sendable {
     /// Returns the result of `StateWriter.write` once for each committed buffer.
     func takeCommit() -> StateHash? { committed.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
 
+    /// Blocks until `takeCommit` has a result or flushing is stalled. A buffer must have been submitted.
+    func waitForCommit() { flushEnded.wait { committed.withLock { !$0.isEmpty } || isDiskFull } }
+
     /// The buffer size that the free disk space allows. Callable from any thread.
     var bufferBytesAllowed: Int { maxBufferBytes.load(ordering: .relaxed) }
 
     /// The disk space needed by a checkpoint that a reader or a full disk is delaying; otherwise 0. Callable from any thread.
     var bytesNeeded: Int { needed.load(ordering: .relaxed) }
 
-    func beginShutdown() { isShuttingDown.store(true, ordering: .relaxed) }
+    func beginShutdown() {
+        isShuttingDown.store(true, ordering: .relaxed)
+        interrupted.notifyAll()
+    }
 
     /// Requests the snapshot swap and waits until the new file is open. The caller must have closed its readers.
     func swapAndWait() {
         let swapped = Inbox<Void>()
         isSwapPending.store(true, ordering: .relaxed)
+        interrupted.notifyAll()
         inbox.submit(.swap { swapped.wake() })
         _ = swapped.takeAll()
     }
@@ -316,7 +325,7 @@ final class FlushWorker: @unchecked Sendable {
                 // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat them
                 // too.
                 guard error.writeStall != nil, !isShuttingDown.load(ordering: .relaxed) else { throw error }
-                sleepBriefly()
+                interrupted.wait(deadline: WriteRetry.nextAttempt) { isShuttingDown.load(ordering: .relaxed) }
             }
         }
         files = FilePresence(database: path)
@@ -341,6 +350,7 @@ final class FlushWorker: @unchecked Sendable {
         // If the write was abandoned, the log still has the entries and the next start applies them again.
         guard isWritten else { return }
         committed.withLock { [removedHash] in $0.append(removedHash) }
+        flushEnded.notifyAll()
         commitHook.call(())
     }
 
@@ -361,22 +371,29 @@ final class FlushWorker: @unchecked Sendable {
                 guard let reason = error.writeStall else { throw error }
                 if reason == .removed { try store.rescueWAL() }
                 if retry.recordFailure(reason) {
-                    full.withLock { $0 = true }
+                    markStalled()
                     mailbox.post([.writeStalled(.state, reason)])
                     if reason == .locked { readerGuard.reportLockHolder() }
                 }
-                if isShuttingDown.load(ordering: .relaxed) || isSwapPending.load(ordering: .relaxed) {
+                if mustAbandonWrite {
                     // The apply thread must not wait for a buffer that will never be written.
-                    full.withLock { $0 = true }
+                    markStalled()
                     return false
                 }
                 if reason == .diskFull, retry.shouldReclaim {
                     try reclaimSpace()
                     try measureSpace(isBlocked: true)
                 }
-                sleepBriefly()
+                interrupted.wait(deadline: WriteRetry.nextAttempt) { mustAbandonWrite }
             }
         }
+    }
+
+    private var mustAbandonWrite: Bool { isShuttingDown.load(ordering: .relaxed) || isSwapPending.load(ordering: .relaxed) }
+
+    private func markStalled() {
+        full.withLock { $0 = true }
+        flushEnded.notifyAll()
     }
 
     /// Truncates the WAL, which also allows the log to be compacted.
@@ -401,8 +418,3 @@ final class FlushWorker: @unchecked Sendable {
         }
     }
 }
-
-/// The delay between two attempts of a stalled write.
-func sleepBriefly() { usleep(250_000) }
-
-func sleepAMillisecond() { usleep(1000) }

@@ -10,84 +10,35 @@ import Glibc
 ///     flush    one write buffer at a time; `FlushWorker.free` stops queueing when the thread lags
 ///     fetch    one append per member
 ///
-/// `@unchecked Sendable`: `items`, `isWoken` and `isWaiting` are accessed only while `mutex` is held; the pointers never change.
+/// `@unchecked Sendable`: `items`, `isWoken` and `isWaiting` are accessed only while the mutex of `changed` is held.
 final class Inbox<Item>: @unchecked Sendable {
-    private let mutex: UnsafeMutablePointer<pthread_mutex_t>
-    private let condition: UnsafeMutablePointer<pthread_cond_t>
+    private let changed = Condition()
     private var items: [Item] = []
     private var isWoken = false
     private var isWaiting = false
 
-    init() {
-        mutex = .allocate(capacity: 1)
-        condition = .allocate(capacity: 1)
-        pthread_mutex_init(mutex, nil)
-        var attributes = pthread_condattr_t()
-        pthread_condattr_init(&attributes)
-        // A timeout must not depend on changes of the wall clock.
-        pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
-        pthread_cond_init(condition, &attributes)
-        pthread_condattr_destroy(&attributes)
-    }
-
-    deinit {
-        pthread_cond_destroy(condition)
-        pthread_mutex_destroy(mutex)
-        condition.deallocate()
-        mutex.deallocate()
-    }
-
-    func submit(_ item: sending Item) {
-        pthread_mutex_lock(mutex)
-        items.append(item)
-        let wakes = isWaiting
-        pthread_mutex_unlock(mutex)
-        if wakes { pthread_cond_signal(condition) }
-    }
+    func submit(_ item: sending Item) { changed.notifyAll { items.append(item) } }
 
     /// The number of queued items.
-    var count: Int {
-        pthread_mutex_lock(mutex)
-        defer { pthread_mutex_unlock(mutex) }
-        return items.count
-    }
+    var count: Int { changed.withLock { items.count } }
 
     /// Whether the consumer is asleep and the queue is empty.
-    var isIdle: Bool {
-        pthread_mutex_lock(mutex)
-        defer { pthread_mutex_unlock(mutex) }
-        return isWaiting && items.isEmpty
-    }
+    var isIdle: Bool { changed.withLock { isWaiting && items.isEmpty } }
 
     /// Wakes the consumer without an item.
-    func wake() {
-        pthread_mutex_lock(mutex)
-        isWoken = true
-        pthread_mutex_unlock(mutex)
-        pthread_cond_signal(condition)
-    }
+    func wake() { changed.notifyAll { isWoken = true } }
 
     /// Returns all queued items. Blocks until there is an item, `wake` is called or the timeout expires.
     func takeAll(timeoutMilliseconds: Int? = nil) -> [Item] {
-        pthread_mutex_lock(mutex)
-        defer { pthread_mutex_unlock(mutex) }
-        if items.isEmpty, !isWoken {
-            isWaiting = true
-            if let timeoutMilliseconds {
-                var deadline = timespec()
-                clock_gettime(CLOCK_MONOTONIC, &deadline)
-                let nanoseconds = deadline.tv_nsec + (timeoutMilliseconds % 1000) * 1_000_000
-                deadline.tv_sec += timeoutMilliseconds / 1000 + nanoseconds / 1_000_000_000
-                deadline.tv_nsec = nanoseconds % 1_000_000_000
-                while items.isEmpty, !isWoken, pthread_cond_timedwait(condition, mutex, &deadline) == 0 {}
-            } else {
-                while items.isEmpty, !isWoken { pthread_cond_wait(condition, mutex) }
-            }
-            isWaiting = false
-        }
-        isWoken = false
         var taken: [Item] = []
-        swap(&taken, &items)
+        changed.wait(deadline: timeoutMilliseconds.map { WallClock.monotonic + Int64($0) * 1_000_000 }) {
+            isWaiting = items.isEmpty && !isWoken
+            return !isWaiting
+        }
+        changed.withLock {
+            (isWoken, isWaiting) = (false, false)
+            swap(&taken, &items)
+        }
         return taken
     }
 }

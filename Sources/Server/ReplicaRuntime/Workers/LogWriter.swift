@@ -50,6 +50,7 @@ final class LogWriter: @unchecked Sendable {
     private let committed = Atomic<UInt64>(0)
     /// Set at shutdown, so that the thread stops waiting.
     private let isStopping = Atomic<Bool>(false)
+    private let stopRequested = Condition()
 
     init(
         store: LogStore, directory: String, applyWorker: ApplyWorker, mailbox: LoopMailbox,
@@ -81,6 +82,8 @@ final class LogWriter: @unchecked Sendable {
     /// Ends the thread after it has written all queued requests, or immediately on a full disk.
     func stop() {
         isStopping.store(true, ordering: .relaxed)
+        stopRequested.notifyAll()
+        applyWorker.backlogChanged.notifyAll()
         inbox.submit(.stop)
     }
 
@@ -288,7 +291,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// This cannot deadlock, because the apply thread never waits for the log thread.
     private func waitForApplyWorker() {
-        while applyWorker.isBacklogged, !isStopping.load(ordering: .relaxed) { sleepAMillisecond() }
+        applyWorker.backlogChanged.wait { !applyWorker.isBacklogged || isStopping.load(ordering: .relaxed) }
     }
 
     /// Retries `body` while the disk is full or the write is stalled for another transient reason.
@@ -312,7 +315,7 @@ final class LogWriter: @unchecked Sendable {
                     if reason == .locked { readerGuard.reportLockHolder() }
                 }
                 if reason == .diskFull, retry.shouldReclaim { try reclaimAll() }
-                sleepBriefly()
+                stopRequested.wait(deadline: WriteRetry.nextAttempt) { isStopping.load(ordering: .relaxed) }
             }
         }
     }

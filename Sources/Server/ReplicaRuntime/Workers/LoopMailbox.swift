@@ -122,6 +122,8 @@ final class LoopMailbox: Sendable {
     }
 
     private let state = Mutex(State())
+    /// Notified when `State.bytes` falls below the limit.
+    private let drained = Condition()
     private let loop: any EventLoop
     private let deliver: @Sendable ([LoopMessage]) -> Void
 
@@ -135,7 +137,7 @@ final class LoopMailbox: Sendable {
 
     /// Posts large results, blocking while too many bytes of them are queued.
     func postWithBackpressure(_ messages: [LoopMessage], bytes: Int) {
-        while queuedBytes > LoopMailbox.maxQueuedBytes { sleepAMillisecond() }
+        drained.wait { queuedBytes <= LoopMailbox.maxQueuedBytes }
         post(messages, bytes: bytes)
     }
 
@@ -154,11 +156,13 @@ final class LoopMailbox: Sendable {
 
     private func deliverBatch() {
         deliver(state.withLock { $0.takeBatch() })
-        let hasMore = state.withLock { state in
+        let (hasMore, releasedBytes) = state.withLock { state -> (Bool, Int) in
             state.isLoopAwake = !state.messages.isEmpty
-            if !state.isLoopAwake { state.bytes = 0 }
-            return state.isLoopAwake
+            if state.isLoopAwake { return (true, 0) }
+            defer { state.bytes = 0 }
+            return (false, state.bytes)
         }
+        if releasedBytes > LoopMailbox.maxQueuedBytes { drained.notifyAll() }
         if hasMore { loop.execute { self.deliverBatch() } }
     }
 

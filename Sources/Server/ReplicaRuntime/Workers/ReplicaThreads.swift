@@ -1,13 +1,12 @@
 import Raft
 import Storage
 
-/// The four long-lived worker threads of a replica: log, apply, flush and v2 scan.
+/// The three long-lived worker threads of a replica (log, apply and flush), and its scan workers.
 final class ReplicaThreads: Sendable {
     let log: LogWriter
     let applyWorker: ApplyWorker
     let flushWorker: FlushWorker
     private let scanWorker: V2ScanWorker
-    private let scanThread: WorkerThread
     private let logThread: WorkerThread
     private let applyThread: WorkerThread
     private let flushThread: WorkerThread
@@ -32,7 +31,6 @@ final class ReplicaThreads: Sendable {
         let log = LogWriter(
             store: opened.log, directory: directory.path, applyWorker: applyWorker, mailbox: mailbox, logEvent: logEvent,
             fail: fail)
-        scanThread = WorkerThread(name: "reader") { scanWorker.run() }
         flushThread = WorkerThread(name: "tree") { flushWorker.run() }
         applyThread = WorkerThread(name: "apply") { applyWorker.run() }
         logThread = WorkerThread(name: "log") { log.run() }
@@ -53,6 +51,6 @@ final class ReplicaThreads: Sendable {
         applyThread.join()
         flushWorker.submit(.stop)
         flushThread.join()
-        scanThread.join()
+        scanWorker.waitUntilIdle()
     }
 }

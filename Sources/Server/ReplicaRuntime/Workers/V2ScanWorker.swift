@@ -4,13 +4,12 @@ import Storage
 import Synchronization
 import V2Store
 
-/// The v2 scan thread. It runs, one at a time, the reads that would block the apply thread: large directory listings and long
-/// history scans.
+/// Runs, one at a time, the v2 reads that would block the apply thread: large directory listings and long history scans.
 ///
 /// The apply thread flushes the state database first. A listing is then read in one transaction and written to an unlinked file,
 /// which the client API sends. No client can therefore keep the transaction open, and only one row is in memory at a time.
 ///
-/// `@unchecked Sendable`: `register` and `readWithoutFile` are set before the thread starts and then only read; everything else
+/// `@unchecked Sendable`: `register` and `readWithoutFile` are set before the first scan and then only read; everything else
 /// is constant or synchronized.
 final class V2ScanWorker: @unchecked Sendable {
     struct Listing: Sendable {
@@ -36,32 +35,24 @@ final class V2ScanWorker: @unchecked Sendable {
         var cancellation: CancellationToken
     }
 
-    private enum Item: Sendable {
-        case list(Listing)
-        case scanHistory(WatchScan)
-        case stop
-    }
-
     /// Returns a watch to the apply thread after no matching event was found before `since`.
     var register: @Sendable (WatchScan) -> Void = { _ in }
     /// Returns a listing to the apply thread because the disk has no space for it.
     var readWithoutFile: @Sendable (Listing) -> Void = { _ in }
 
-    private let inbox = Inbox<Item>()
+    private let pool = ScanPool(threadName: "reader", maxThreads: 1)
     private let statePath: String
     private let transfer: String
     private let fileLock: StateFileLock
     private let mailbox: LoopMailbox
     private let logEvent: @Sendable (ReplicaLogEvent) -> Void
     private let fail: @Sendable (StorageError) -> Never
-    private let queued = Atomic<Int>(0)
     private let files = Atomic<Int>(0)
     /// Whether a listing is waiting because `maxFiles` is reached.
     private let isWaitingForFileSlot = Atomic<Bool>(false)
-    private let isStopping = Atomic<Bool>(false)
+    /// Notified when a file is released or the waiting listing is cancelled.
+    private let fileSlotChanged = Condition()
 
-    /// The limit for queued and running scans. Further ones are rejected.
-    static let maxQueued = 64
     /// The limit for files that clients are downloading. Each may be as large as the whole tree.
     static let maxFiles = 8
     private static let chunkBytes = 64 << 10
@@ -82,48 +73,23 @@ final class V2ScanWorker: @unchecked Sendable {
     }
 
     /// Returns false if the queue is full.
-    func submit(_ listing: Listing) -> Bool { submit(.list(listing)) }
-    func submit(_ scan: WatchScan) -> Bool { submit(.scanHistory(scan)) }
+    func submit(_ listing: Listing) -> Bool { pool.submit(cancellation: listing.cancellation) { [self] in serve(listing) } }
+    func submit(_ scan: WatchScan) -> Bool { pool.submit(cancellation: scan.cancellation) { [self] in serve(scan) } }
 
-    private func submit(_ item: Item) -> Bool {
-        guard queued.add(1, ordering: .relaxed).newValue <= Self.maxQueued else {
-            queued.subtract(1, ordering: .relaxed)
-            return false
-        }
-        inbox.submit(item)
-        return true
+    func stop() { pool.stop() }
+
+    /// Blocks until no scan has the state database open. Call `stop` first.
+    func waitUntilIdle() { pool.waitUntilIdle() }
+
+    private func serve(_ listing: Listing) {
+        let result = readResult(of: listing)
+        guard case .unavailable(.diskFull) = result.outcome else { return mailbox.post([.read(number: listing.number, result)]) }
+        var listing = listing
+        listing.isWithoutFile = true
+        readWithoutFile(listing)
     }
 
-    func stop() {
-        isStopping.store(true, ordering: .relaxed)
-        inbox.submit(.stop)
-    }
-
-    func run() {
-        WorkerThread.lowerPriority()
-        var hasStopped = false
-        while !hasStopped {
-            for item in inbox.takeAll() {
-                switch item {
-                case .list(var listing):
-                    let result = serve(listing)
-                    if case .unavailable(.diskFull) = result.outcome {
-                        listing.isWithoutFile = true
-                        readWithoutFile(listing)
-                    } else {
-                        mailbox.post([.read(number: listing.number, result)])
-                    }
-                case .scanHistory(let scan): serve(scan)
-                case .stop:
-                    hasStopped = true
-                    continue
-                }
-                queued.subtract(1, ordering: .relaxed)
-            }
-        }
-    }
-
-    private func serve(_ listing: Listing) -> ReadResult {
+    private func readResult(of listing: Listing) -> ReadResult {
         do throws(StorageError) {
             return try list(listing)
         } catch {
@@ -161,15 +127,21 @@ final class V2ScanWorker: @unchecked Sendable {
 
     // MARK: Listings
 
-    private func list(_ listing: Listing) throws(StorageError) -> ReadResult {
-        func isCancelled() -> Bool { listing.cancellation.isCancelled || isStopping.load(ordering: .relaxed) }
-        func unavailable(_ reason: Unavailable) -> ReadResult { ReadResult(.unavailable(reason), index: 0) }
-        while files.load(ordering: .relaxed) >= Self.maxFiles, !isCancelled(), WallClock.monotonic < listing.deadline {
-            isWaitingForFileSlot.store(true, ordering: .relaxed)
-            usleep(10_000)
+    /// Returns when fewer than `maxFiles` are open, or the listing is cancelled or has timed out.
+    private func waitForFileSlot(_ listing: Listing) {
+        guard files.load(ordering: .relaxed) >= Self.maxFiles else { return }
+        listing.cancellation.onCancel { [fileSlotChanged] in fileSlotChanged.notifyAll() }
+        isWaitingForFileSlot.store(true, ordering: .relaxed)
+        fileSlotChanged.wait(deadline: listing.deadline) {
+            files.load(ordering: .relaxed) < Self.maxFiles || listing.cancellation.isCancelled
         }
         isWaitingForFileSlot.store(false, ordering: .relaxed)
-        if isCancelled() { return unavailable(.stopped) }
+    }
+
+    private func list(_ listing: Listing) throws(StorageError) -> ReadResult {
+        func unavailable(_ reason: Unavailable) -> ReadResult { ReadResult(.unavailable(reason), index: 0) }
+        waitForFileSlot(listing)
+        if listing.cancellation.isCancelled { return unavailable(.stopped) }
         guard WallClock.monotonic < listing.deadline else { return unavailable(.timedOut) }
         let reader = try open()
         defer { reader.close() }
@@ -191,7 +163,7 @@ final class V2ScanWorker: @unchecked Sendable {
         while let line = try walk.next() {
             encoder.add(line, into: &body)
             guard body.readableBytes >= Self.chunkBytes else { continue }
-            if isCancelled() { return unavailable(.stopped) }
+            if listing.cancellation.isCancelled { return unavailable(.stopped) }
             guard output.append(&body) else { return unavailable(.diskFull) }
         }
         encoder.end(into: &body)
@@ -200,7 +172,10 @@ final class V2ScanWorker: @unchecked Sendable {
         let file = ListingFile(
             descriptor: output.releaseDescriptor(), size: output.size,
             hasWaiter: { [self] in isWaitingForFileSlot.load(ordering: .relaxed) },
-            onRelease: { [self] in files.subtract(1, ordering: .relaxed) })
+            onRelease: { [self] in
+                files.subtract(1, ordering: .relaxed)
+                fileSlotChanged.notifyAll()
+            })
         return ReadResult(.listed(file), index: state.keysIndex)
     }
 
@@ -211,7 +186,7 @@ final class V2ScanWorker: @unchecked Sendable {
         let reader = try open()
         defer { reader.close() }
         while true {
-            if scan.cancellation.isCancelled || isStopping.load(ordering: .relaxed) { break }
+            if scan.cancellation.isCancelled { break }
             try reader.beginRead()
             let state = try reader.state()
             let oldest = try reader.oldestEvent() ?? state.keysIndex + 1

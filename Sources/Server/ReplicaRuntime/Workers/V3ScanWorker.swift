@@ -5,7 +5,7 @@ import Synchronization
 /// Runs MVCC reads that scan too many keys for the apply thread, such as a transaction with many ranges or a range sorted by
 /// value.
 ///
-/// Each read runs on its own thread and requests chunks of one revision from the apply thread, which serves other work in
+/// Each read runs on a thread of a `ScanPool` and requests chunks of one revision from the apply thread, which serves other work in
 /// between.
 final class V3ScanWorker: Sendable {
     struct Read: Sendable {
@@ -30,75 +30,36 @@ final class V3ScanWorker: Sendable {
         case tooLarge
     }
 
-    private struct State {
-        var running = 0
-        var waiting: [Read] = []
-        /// The tokens of queued and running reads, by number.
-        var cancellations: [UInt64: CancellationToken] = [:]
-        /// The apply thread is stopping and serves no more chunks.
-        var isStopping = false
-    }
-
-    private let state = Mutex(State())
+    private let pool = ScanPool(threadName: "long read", maxThreads: 4)
     private let mailbox: LoopMailbox
     /// Held by the one thread that builds a response above `maxOrdinaryBytes`.
     private let largeResponse = Mutex(())
 
-    private static let maxRunning = 4
-    private static let maxQueued = 64
     /// The memory limit for a response that the apply thread builds itself, or that is built concurrently with other long reads.
     static let maxOrdinaryBytes = 16 << 20
-    private static let pollMilliseconds = 100
 
     init(mailbox: LoopMailbox) { self.mailbox = mailbox }
 
     /// Returns false if the queue is full.
     func submit(_ read: Read, to applyWorker: ApplyWorker) -> Bool {
-        let startsThread: Bool? = state.withLock { state in
-            guard !state.isStopping, state.waiting.count < Self.maxQueued else { return nil }
-            state.waiting.append(read)
-            state.cancellations[read.number] = CancellationToken()
-            guard state.running < Self.maxRunning else { return false }
-            state.running += 1
-            return true
-        }
-        if startsThread == true { WorkerThread(name: "long read") { [self] in runReads(for: applyWorker) }.detach() }
-        return startsThread != nil
+        let cancellation = CancellationToken()
+        return pool.submit(number: read.number, cancellation: cancellation) { [self] in serve(read, cancellation, applyWorker) }
     }
 
     /// Cancels a read whose client has disconnected.
-    func cancel(_ number: UInt64) { state.withLock { $0.cancellations[number]?.cancel() } }
+    func cancel(_ number: UInt64) { pool.cancel(number) }
 
-    func stop() {
-        state.withLock { state in
-            state.isStopping = true
-            for cancellation in state.cancellations.values { cancellation.cancel() }
-        }
-    }
+    /// Must be called before the apply thread stops serving chunks.
+    func stop() { pool.stop() }
 
-    private func runReads(for applyWorker: ApplyWorker) {
-        WorkerThread.lowerPriority()
-        while let (read, cancellation) = next() {
-            let outcome = Result { () throws(Interruption) in try execute(read, cancellation, applyWorker) }
-            state.withLock { $0.cancellations[read.number] = nil }
-            switch outcome {
-            case .success(let result): mailbox.postWithBackpressure([.v3Read(number: read.number, result)], bytes: result.bytes)
-            case .failure(.cancelled): break
-            // Restart the read at the current revision.
-            case .failure(.compacted): applyWorker.submit(.readMVCC(read.number, read.operation))
-            case .failure(.tooLarge): mailbox.post([.v3Read(number: read.number, .unavailable(.overloaded))])
-            }
-        }
-    }
-
-    private func next() -> (Read, CancellationToken)? {
-        state.withLock { state in
-            guard !state.waiting.isEmpty else {
-                state.running -= 1
-                return nil
-            }
-            let read = state.waiting.removeFirst()
-            return (read, state.cancellations[read.number] ?? CancellationToken())
+    private func serve(_ read: Read, _ cancellation: CancellationToken, _ applyWorker: ApplyWorker) {
+        let outcome = Result { () throws(Interruption) in try execute(read, cancellation, applyWorker) }
+        switch outcome {
+        case .success(let result): mailbox.postWithBackpressure([.v3Read(number: read.number, result)], bytes: result.bytes)
+        case .failure(.cancelled): break
+        // Restart the read at the current revision.
+        case .failure(.compacted): applyWorker.submit(.readMVCC(read.number, read.operation))
+        case .failure(.tooLarge): mailbox.post([.v3Read(number: read.number, .unavailable(.overloaded))])
         }
     }
 
@@ -106,17 +67,14 @@ final class V3ScanWorker: Sendable {
         _ read: Read, _ cancellation: CancellationToken, _ applyWorker: ApplyWorker
     ) throws(Interruption) -> MVCCResult<OperationResult> {
         let reply = Inbox<PagedSnapshot<Interruption>.Page?>()
+        cancellation.onCancel { reply.wake() }
         let snapshot = PagedSnapshot<Interruption>(at: read.revisions.current) {
             (kind, revision) throws(Interruption) in
             if cancellation.isCancelled { throw .cancelled }
             applyWorker.submit(.chunk(ChunkQuery(kind: kind, revision: revision, reply: reply)))
-            while true {
-                if let chunk = reply.takeAll(timeoutMilliseconds: Self.pollMilliseconds).first {
-                    guard let chunk else { throw .compacted }
-                    return chunk
-                }
-                if cancellation.isCancelled { throw .cancelled }
-            }
+            guard let answer = reply.takeAll().first else { throw .cancelled }
+            guard let chunk = answer else { throw .compacted }
+            return chunk
         }
         let store = MVCCStore(table: snapshot, current: read.revisions.current, compacted: read.revisions.compacted)
         var result = try store.read(read.operation, maxBytes: Self.maxOrdinaryBytes)

@@ -1,6 +1,6 @@
 import Storage
 
-/// The retry schedule of one write that failed for a transient reason. Attempts are 250 ms apart (`sleepBriefly`).
+/// The retry schedule of one write that failed for a transient reason.
 struct WriteRetry {
     /// The stall that was reported to the event loop, which rejects new writes from then on.
     private(set) var reported: WriteStall?
@@ -12,6 +12,9 @@ struct WriteRetry {
     private static let quietAttempts = 4
     /// Later attempts to reclaim are less frequent, because a checkpoint may copy many pages and free nothing.
     private static let attemptsBetweenReclaims = 8
+
+    /// The time of the next attempt after a failure now, in monotonic nanoseconds.
+    static var nextAttempt: Int64 { WallClock.monotonic + 250_000_000 }
 
     /// Counts a failure. Returns true if it must be reported to the event loop now.
     mutating func recordFailure(_ reason: WriteStall) -> Bool {

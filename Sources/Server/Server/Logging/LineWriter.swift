@@ -28,6 +28,8 @@ package final class LineWriter: Sendable {
         /// The final line has been enqueued.
         var isClosed = false
         var done: UInt64 = 0
+        /// The callers of `flush`, each with the value of `done` that it waits for.
+        var flushes: [(target: UInt64, finished: DispatchSemaphore)] = []
     }
 
     /// Formats the line that reports how many lines were dropped.
@@ -82,13 +84,12 @@ package final class LineWriter: Sendable {
     /// - Returns: False on timeout.
     @discardableResult
     package func flush(milliseconds: Int) -> Bool {
-        let end = ContinuousClock.now + .milliseconds(milliseconds)
-        let target = queue.withLock(\.accepted)
-        while queue.withLock({ $0.done < target }) {
-            if ContinuousClock.now >= end { return false }
-            usleep(1000)
+        let finished = DispatchSemaphore(value: 0)
+        queue.withLock { queue in
+            if queue.done == queue.accepted { finished.signal() } else { queue.flushes.append((queue.accepted, finished)) }
         }
-        return true
+        defer { queue.withLock { $0.flushes.removeAll { $0.finished === finished } } }
+        return finished.wait(timeout: .now() + .milliseconds(milliseconds)) == .success
     }
 
     // MARK: Writer thread
@@ -103,6 +104,7 @@ package final class LineWriter: Sendable {
                     queue.withLock { queue in
                         queue.bytes -= item.line.count
                         if !item.line.isEmpty { queue.done += 1 }
+                        for flush in queue.flushes where flush.target == queue.done { flush.finished.signal() }
                     }
                 }
             }

@@ -4,12 +4,20 @@ import Synchronization
 package final class CancellationToken: Sendable {
     private let flag = Atomic<Bool>(false)
     private let pause = Hook<Void>()
+    private let cancelled = Hook<Void>()
 
     package init() {}
 
     package var isCancelled: Bool { flag.load(ordering: .relaxed) }
 
-    package func cancel() { flag.store(true, ordering: .relaxed) }
+    package func cancel() {
+        flag.store(true, ordering: .relaxed)
+        cancelled.call(())
+    }
+
+    /// Sets the closure that wakes a blocked worker; `cancel` calls it. The worker must check `isCancelled` afterwards, because
+    /// the token may already be cancelled.
+    package func onCancel(_ wake: @escaping @Sendable () -> Void) { cancelled.set { _ in wake() } }
 
     /// Throttles the operation. The worker calls `pause` several times per millisecond, while it holds no lock. Nil ends the
     /// throttling.
