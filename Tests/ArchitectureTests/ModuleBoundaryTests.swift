@@ -32,12 +32,15 @@ private enum Boundaries {
         ]
     ) { first, _ in first }
 
+    /// Data structures and algorithms without I/O, which every module may import.
+    static let collections: Set<String> = ["Algorithms", "DequeModule"]
+
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
         "ReplicaCore": ["DequeModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["Foundation"]),
         "EtcdFormats": system.union(["Foundation", "SwiftProtobuf", "Crypto"]), "SQLite": system,
-        "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule", "DequeModule"]),
+        "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule"]),
         "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "Foundation"]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["Foundation"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
@@ -55,7 +58,7 @@ struct ModuleBoundaryTests {
     @Test("Each module is in the table and imports only what the table allows", arguments: SourceTree.modules)
     func moduleImportsOnlyWhatIsAllowed(module: String) throws {
         let own = try #require(Boundaries.modules[module], "the module \(module) is not in the table")
-        let allowed = own.union(Boundaries.outside[module] ?? [])
+        let allowed = own.union(Boundaries.collections).union(Boundaries.outside[module] ?? [])
         let files = SourceTree.files(ofModule: module)
         for file in files {
             for imported in try SourceTree.imports(of: file) {

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// A user name, role name or key pattern. Like keys, these are bytes and sort lexicographically, as in etcd.
 package typealias AuthName = [UInt8]
 
@@ -22,12 +24,7 @@ extension Array where Element == AuthName {
 extension Array {
     /// Binary search in an array sorted by `key`. Returns the index of the element named `name`, if any, and its insertion index.
     func binarySearch(for name: AuthName, by key: (Element) -> AuthName) -> (found: Int?, next: Int) {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if key(self[middle]).lexicographicallyPrecedes(name) { low = middle + 1 } else { high = middle }
-        }
-        return low < count && key(self[low]) == name ? (low, low) : (nil, low)
+        let next = partitioningIndex { !key($0).lexicographicallyPrecedes(name) }
+        return (next < count && key(self[next]) == name ? next : nil, next)
     }
 }

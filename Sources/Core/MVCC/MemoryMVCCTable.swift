@@ -1,3 +1,5 @@
+import Algorithms
+
 /// An in-memory `MVCCTable`: the reference implementation that tests use and compare other tables with.
 package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
     package typealias Failure = Never
@@ -120,14 +122,7 @@ package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
 
     // MARK: Binary search
 
-    private func lowerBound(of key: [UInt8]) -> Int {
-        var (low, high) = (0, entries.count)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if entries[middle].key.compareBytes(to: key) < 0 { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    private func lowerBound(of key: [UInt8]) -> Int { entries.partitioningIndex { $0.key.compareBytes(to: key) >= 0 } }
 
     private func entryIndices(of range: KeyRange) -> Range<Int> {
         if range.isEmpty { return 0..<0 }

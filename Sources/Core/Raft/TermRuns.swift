@@ -1,3 +1,5 @@
+import Algorithms
+
 /// A run of consecutive entries with the same term. It extends from `first` to the next run or the end of the log.
 package struct TermRun: Hashable, Sendable {
     package var first: Index
@@ -92,16 +94,9 @@ package struct TermRuns: Hashable, Sendable {
         }
     }
 
-    /// Returns the slot of the run that contains `index`. Most lookups hit the newest run, so it is checked first.
+    /// Returns the slot of the run that contains `index`.
     private func slot(of index: Index) -> Int? {
         guard index > compacted.index, index <= last.index else { return nil }
-        var low = 0
-        var high = runs.count - 1
-        if runs[high].first <= index { return high }
-        while low + 1 < high {
-            let middle = (low + high) / 2
-            if runs[middle].first <= index { low = middle } else { high = middle }
-        }
-        return low
+        return runs.partitioningIndex { $0.first > index } - 1
     }
 }

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// The reference implementation of `NodeTable`: one sorted array.
 ///
 /// Tests compare other tables with it. Insertion takes linear time, so it suits only tests and small trees.
@@ -24,7 +26,7 @@ package struct MemoryNodeTable: NodeTable, Equatable, Sendable {
     }
 
     package mutating func put(_ node: TreeNode, at path: TreePath, over _: TreeNode? = nil) {
-        let slot = entries.partitionPoint { $0.path < path }
+        let slot = entries.partitioningIndex { $0.path >= path }
         if entries.indices.contains(slot), entries[slot].path == path {
             entries[slot].node = node
         } else {
@@ -59,15 +61,15 @@ package struct MemoryNodeTable: NodeTable, Equatable, Sendable {
     }
 
     private func position(of path: TreePath) -> Int? {
-        let slot = entries.partitionPoint { $0.path < path }
+        let slot = entries.partitioningIndex { $0.path >= path }
         return entries.indices.contains(slot) && entries[slot].path == path ? slot : nil
     }
 
     /// Returns the indexes of all strict descendants. They are contiguous, because they all start with the path and a slash.
     private func below(_ path: TreePath) -> Range<Int> {
         let first = path.child([])
-        let start = entries.partitionPoint { $0.path < first }
-        let end = entries.partitionPoint { $0.path < first || $0.path.isBelow(path) }
+        let start = entries.partitioningIndex { $0.path >= first }
+        let end = entries.partitioningIndex { $0.path >= first && !$0.path.isBelow(path) }
         return start..<end
     }
 }

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// The watchers of one path, in ticket order.
 ///
 /// Removal leaves a tombstone, and the array is compacted when more than half of it is tombstones. Thousands of one-shot watches
@@ -22,7 +24,7 @@ struct WatchQueue<ID: Sendable>: Sendable {
     }
 
     mutating func remove(ticket: UInt64) {
-        let position = slots.partitionPoint { $0.ticket < ticket }
+        let position = slots.partitioningIndex { $0.ticket >= ticket }
         guard slots.indices.contains(position), slots[position].ticket == ticket, slots[position].id != nil
         else { return }
         slots[position].id = nil

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// The reference-counted set of watched paths. A recursive removal uses it to find the watchers that it may have to notify.
 ///
 /// Paths are sorted by bytes, so the descendants of a path form one range that binary search finds.
@@ -16,7 +18,7 @@ package struct WatchedPaths: Equatable, Sendable {
 
     /// Increments the path's watcher count.
     package mutating func add(_ path: TreePath) {
-        let slot = entries.partitionPoint { $0.path < path }
+        let slot = entries.partitioningIndex { $0.path >= path }
         if entries.indices.contains(slot), entries[slot].path == path {
             entries[slot].watchers += 1
         } else {
@@ -26,7 +28,7 @@ package struct WatchedPaths: Equatable, Sendable {
 
     /// Decrements the path's watcher count. A path that was not added is ignored.
     package mutating func remove(_ path: TreePath) {
-        let slot = entries.partitionPoint { $0.path < path }
+        let slot = entries.partitioningIndex { $0.path >= path }
         guard entries.indices.contains(slot), entries[slot].path == path else { return }
         entries[slot].watchers -= 1
         if entries[slot].watchers == 0 { entries.remove(at: slot) }
@@ -36,7 +38,7 @@ package struct WatchedPaths: Equatable, Sendable {
     package func below(_ path: TreePath) -> [TreePath] {
         if entries.isEmpty { return [] }
         let first = path.child([])
-        let start = entries.partitionPoint { $0.path < first }
+        let start = entries.partitioningIndex { $0.path >= first }
         return entries[start...].prefix { $0.path.isBelow(path) }.map(\.path)
     }
 }

@@ -1,3 +1,4 @@
+import Algorithms
 import MVCC
 
 /// The union of key ranges. Overlapping and adjacent ranges are merged.
@@ -41,14 +42,9 @@ struct MergedRanges: Equatable, Sendable {
 
     /// Whether the union contains every possible key of `range`, existing or not. An empty range counts as its start key.
     func covers(_ range: KeyRange) -> Bool {
-        var low = 0
-        var high = spans.count
-        while low < high {
-            let middle = (low + high) / 2
-            if range.start.compareBytes(to: spans[middle].start) < 0 { high = middle } else { low = middle + 1 }
-        }
-        guard low > 0 else { return false }
-        guard let end = spans[low - 1].end else { return true }
+        let next = spans.partitioningIndex { range.start.compareBytes(to: $0.start) < 0 }
+        guard next > 0 else { return false }
+        guard let end = spans[next - 1].end else { return true }
         guard range.start.compareBytes(to: end) < 0 else { return false }
         return switch range.end {
         case .single: true

@@ -1,3 +1,4 @@
+import Algorithms
 import Codec
 import Raft
 import SQLite
@@ -29,19 +30,20 @@ extension LogContents {
                 throw corruption(Index(first), "the term decreases")
             }
             runs.append(TermRun(first: Index(first), term: current))
-            // Invariant: `inside` is in the run; `outside` is after it or past the end of the log.
+            // Invariant: `inside` is in the run. After the loop, `inside + step` is after it or past the end of the log.
             var inside = first
             var step: UInt64 = 1
             while inside + step <= last.value, try term(at: inside + step) == current {
                 inside += step
                 step *= 2
             }
-            var outside = min(inside + step, last.value + 1)
-            while outside - inside > 1 {
-                let middle = inside + (outside - inside) / 2
-                if try term(at: middle) == current { inside = middle } else { outside = middle }
+            let candidates = (inside + 1)..<min(inside + step, last.value + 1)
+            do {
+                first = try candidates.partitioningIndex { try term(at: $0) != current }
+            } catch {
+                // `partitioningIndex` erases the type of the error.
+                throw error as? StorageError ?? corruption(Index(inside), "\(error)")
             }
-            first = outside
         }
         return runs
     }

@@ -1,3 +1,4 @@
+import Algorithms
 import GRPCTransport
 import MVCC
 import NIOCore
@@ -256,12 +257,8 @@ private struct DeletedRanges {
 
     mutating func contains(_ key: [UInt8]) -> Bool {
         if !isSorted { sortAndMerge() }
-        var (low, high) = (0, ranges.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if key.lexicographicallyPrecedes(ranges[middle].start) { high = middle } else { low = middle + 1 }
-        }
-        return low > 0 && ranges[low - 1].contains(key)
+        let next = ranges.partitioningIndex { key.lexicographicallyPrecedes($0.start) }
+        return next > 0 && ranges[next - 1].contains(key)
     }
 
     private mutating func sortAndMerge() {

@@ -104,6 +104,8 @@ final class MVCCReader {
 
     /// Binary search for a change number that separates the changes up to `revision` from the later ones.
     ///
+    /// Not `partitioningIndex`: compaction leaves gaps in the numbers, and each probe skips the gap that it lands in.
+    ///
     /// - Parameters:
     ///   - low: A lower bound of the result.
     ///   - high: An upper bound of the result.

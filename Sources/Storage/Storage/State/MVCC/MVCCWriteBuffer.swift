@@ -1,3 +1,4 @@
+import Algorithms
 import MVCC
 
 /// A buffered row of the `revisions` table.
@@ -82,12 +83,8 @@ struct MVCCWriteBuffer: Sendable {
 
     /// The last change at or before `revision`; nil if that precedes this buffer.
     func lastChange(upTo revision: Int64) -> Int64? {
-        var (low, high) = (0, changes.count)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if changes[middle].revision <= revision { low = middle + 1 } else { high = middle }
-        }
-        return low == 0 ? nil : first + Int64(low) - 1
+        let count = changes.partitioningIndex { $0.revision > revision }
+        return count == 0 ? nil : first + Int64(count) - 1
     }
 
     mutating func append(_ change: consuming MVCCChange) {

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// Key counts for buckets of the key space. Built lazily by count requests, and updated whenever a key is created or deleted.
 ///
 /// Clients such as Kubernetes count the same large ranges repeatedly. The first count scans every key; later ones scan only the
@@ -20,14 +22,7 @@ struct RangeCountIndex {
     init(keysPerBucket: Int64 = 1024) { self.keysPerBucket = keysPerBucket }
 
     /// The index of the bucket that contains `key`.
-    func bucketIndex(of key: KeyBytes) -> Int {
-        var (low, high) = (0, buckets.count - 1)
-        while low < high {
-            let middle = low + (high - low + 1) / 2
-            if key < buckets[middle].start { high = middle - 1 } else { low = middle }
-        }
-        return low
-    }
+    func bucketIndex(of key: KeyBytes) -> Int { max(0, buckets.partitioningIndex { key < $0.start } - 1) }
 
     /// Whether a bucket starts at `key`.
     func isBoundary(_ key: KeyBytes) -> Bool { !buckets.isEmpty && buckets[bucketIndex(of: key)].start == key }

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// A sorted set of keys, stored in small chunks so that an insert moves only one chunk.
 struct SortedKeys: Sendable {
     /// A key, and whether it existed before the write buffer changed it.
@@ -33,19 +35,9 @@ struct SortedKeys: Sendable {
 
     /// The position of the first key at or after `key`.
     func start(at key: KeyBytes) -> Position {
-        var (low, high) = (0, chunks.count)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if let last = chunks[middle].last, last.key < key { low = middle + 1 } else { high = middle }
-        }
-        guard low < chunks.count else { return Position(chunk: low, offset: 0) }
-        let chunk = chunks[low]
-        var (first, end) = (0, chunk.count)
-        while first < end {
-            let middle = first + (end - first) / 2
-            if chunk[middle].key < key { first = middle + 1 } else { end = middle }
-        }
-        return Position(chunk: low, offset: first)
+        let chunk = chunks.partitioningIndex { chunk in chunk.last.map { !($0.key < key) } ?? true }
+        guard chunk < chunks.count else { return Position(chunk: chunk, offset: 0) }
+        return Position(chunk: chunk, offset: chunks[chunk].partitioningIndex { !($0.key < key) })
     }
 
     func contains(_ key: KeyBytes) -> Bool { element(at: start(at: key))?.key == key }
