@@ -1,3 +1,5 @@
+import DequeModule
+
 /// The Raft protocol for one member, as a deterministic state machine like `RawNode` in etcd-io/raft. It turns inputs into
 /// outputs and uses no clock, disk, socket, thread or external randomness. It works on log positions and never holds a payload.
 ///
@@ -47,7 +49,7 @@ package struct RaftCore: Sendable {
     package internal(set) var space = DiskSpace.free
 
     // Durability: persist batches that are issued but not complete, oldest first.
-    var pendingPersists: [PendingPersist] = []
+    var pendingPersists: Deque<PendingPersist> = []
     var lastTicket: UInt64 = 0
     /// The term and vote last submitted for persistence, and those that are on disk.
     var submittedTermAndVote: TermAndVote

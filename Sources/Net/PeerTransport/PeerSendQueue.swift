@@ -1,4 +1,5 @@
 import Codec
+import DequeModule
 import NIOCore
 
 /// The messages waiting to be sent to one peer, in two priorities.
@@ -20,7 +21,7 @@ struct PeerSendQueue {
     private var batch = ByteWriter()
     private var batchMessages = 0
     /// One frame body per message.
-    private var bulk: [[UInt8]] = []
+    private var bulk: Deque<[UInt8]> = []
     /// The bytes of the first body in `bulk` that have already been taken.
     private var offset = 0
     private var bulkBytes = 0

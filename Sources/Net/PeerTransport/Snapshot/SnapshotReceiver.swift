@@ -1,4 +1,5 @@
 import Codec
+import DequeModule
 import NIOCore
 import Raft
 
@@ -28,7 +29,7 @@ final class SnapshotReceiver {
     private var phase = Phase.header
     private var header: SnapshotHeader?
     private var file: IncomingFile?
-    private var steps: [Step] = []
+    private var steps: Deque<Step> = []
     private var isBusy = false
     private var unwrittenBytes = 0
     private var announcedBytes: UInt64 = 0

@@ -1,3 +1,4 @@
+import DequeModule
 import NIOCore
 import NIOPosix
 
@@ -14,9 +15,9 @@ final class PasswordHasher {
 
     private let loop: any EventLoop
     private let thread = NIOThreadPool(numberOfThreads: 1)
-    private var queues: [[UInt8]: [Job]] = [:]
+    private var queues: [[UInt8]: Deque<Job>] = [:]
     /// The addresses that have queued jobs, in the order in which they are served.
-    private var roundRobin: [[UInt8]] = []
+    private var roundRobin: Deque<[UInt8]> = []
     private var count = 0
     private var isBusy = false
     private var isStarted = false

@@ -1,3 +1,4 @@
+import DequeModule
 import NIOCore
 import ReplicaRuntime
 
@@ -17,7 +18,7 @@ final class AutoCompaction {
     /// The time between two checks.
     private let interval: TimeAmount
     /// The current revision at each check, oldest first.
-    private var samples: [Int64] = []
+    private var samples: Deque<Int64> = []
     /// The number of checks that span the retention period.
     private let checksPerRetention: Int
     private var checksSinceCompaction = 0

@@ -1,3 +1,4 @@
+import DequeModule
 import Raft
 import Storage
 import Synchronization
@@ -36,7 +37,7 @@ final class FlushWorker: @unchecked Sendable {
     private let mailbox: LoopMailbox
     private let fail: @Sendable (StorageError) -> Never
     /// The result of `StateWriter.write` for each committed buffer that the apply thread has not collected yet.
-    private let committed = Mutex<[StateHash]>([])
+    private let committed = Mutex<Deque<StateHash>>([])
     private let full = Mutex<Bool>(false)
     /// Notified when `committed` grows or `full` is set.
     private let flushEnded = Condition()
@@ -107,7 +108,7 @@ final class FlushWorker: @unchecked Sendable {
     func onCommit(_ wake: @escaping @Sendable () -> Void) { commitHook.set { _ in wake() } }
 
     /// Returns the result of `StateWriter.write` once for each committed buffer.
-    func takeCommit() -> StateHash? { committed.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
+    func takeCommit() -> StateHash? { committed.withLock { $0.popFirst() } }
 
     /// Blocks until `takeCommit` has a result or flushing is stalled. A buffer must have been submitted.
     func waitForCommit() { flushEnded.wait { committed.withLock { !$0.isEmpty } || isDiskFull } }

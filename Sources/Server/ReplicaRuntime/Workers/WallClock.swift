@@ -1,3 +1,4 @@
+import DequeModule
 import Glibc
 
 /// A wall clock that is immune to steps of the system time, so that setting the date cannot end a TTL early. It reads the system
@@ -8,7 +9,7 @@ package struct WallClock: Sendable {
     private var startWall: Int64
     private let startBootTime: Int64
     /// The leader's time at `startBootTime`, as estimated from each of its recent time messages.
-    private var offsets: [Int64] = []
+    private var offsets: Deque<Int64> = []
     private var source: UInt64 = 0
 
     private static let maxOffsets = 32

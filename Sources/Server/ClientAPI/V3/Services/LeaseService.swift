@@ -1,3 +1,4 @@
+import DequeModule
 import EtcdProto
 import MVCC
 import NIOCore
@@ -129,7 +130,7 @@ final class KeepAliveCall: RequestStream {
     private let context: ServiceContext
     private let caller: V3Caller
     private let responseStream: any ResponseStream
-    private var pending: [PendingRenewal] = []
+    private var pending: Deque<PendingRenewal> = []
     /// The sequence number of the first element of `pending`.
     private var firstSequence = 0
     private var isInputEnded = false

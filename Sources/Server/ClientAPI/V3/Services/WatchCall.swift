@@ -1,3 +1,4 @@
+import DequeModule
 import MVCC
 import NIOCore
 import ReplicaRuntime
@@ -35,7 +36,7 @@ final class WatchCall: RequestStream {
     /// The last watch whose creation was reported, and the rejections queued after later ones. Clients rely on create responses
     /// being in request order.
     private var lastReportedNumber: Int64 = 0
-    private var rejections: [(after: Int64, response: ByteBuffer)] = []
+    private var rejections: Deque<(after: Int64, response: ByteBuffer)> = []
     private var mustResume = false
     private var hasEnded = false
     /// A denied request that is retried once this member has applied everything acknowledged, and the messages received after it.

@@ -1,3 +1,4 @@
+import DequeModule
 import V2Store
 
 /// The window of v2 events that are retained for watches with a `waitIndex`. It is limited by count and by size, but the size
@@ -11,9 +12,8 @@ package struct HistoryWindow: Sendable {
     package let maxBytes: Int
     /// The index of the oldest retained event, or of the next event if there is none.
     package private(set) var oldest: UInt64
-    /// The size of each event. Elements before `start` are evicted; the one at `start` is event `oldest`.
-    private var sizes: [Int] = []
-    private var start = 0
+    /// The size of each event, starting with event `oldest`.
+    private var sizes: Deque<Int> = []
     private var bytes = 0
 
     /// An event holds a value and the previous one, so few events with large values fit.
@@ -32,20 +32,15 @@ package struct HistoryWindow: Sendable {
         oldest = next
     }
 
-    package var count: Int { sizes.count - start }
+    package var count: Int { sizes.count }
 
     /// - Parameter size: The event's `historyBytes`.
     mutating func append(_ size: Int) {
         sizes.append(size)
         bytes += size
         while count > maxEvents || count > 1 && bytes > maxBytes {
-            bytes -= sizes[start]
-            start += 1
+            bytes -= sizes.removeFirst()
             oldest += 1
-        }
-        if start > 1024, start > sizes.count / 2 {
-            sizes.removeFirst(start)
-            start = 0
         }
     }
 }
