@@ -95,9 +95,10 @@ let targets: [Target] = [
     module("Net/PeerTransport", ["HTTPTransport", "TLS", "Raft", "Codec", logging, deque] + nio + nioTLS),
     module(
         "Server/ClientAPI",
-        ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf, logging, jwt] + nio + [
-            nioHTTP
-        ] + crypto
+        ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf, logging, jwt] + nio
+            + [
+                nioHTTP
+            ] + crypto
             + [.product(name: "NIOWebSocket", package: "swift-nio"), algorithms, deque]),
     module(
         "Server/Server",
