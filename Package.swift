@@ -90,7 +90,8 @@ let targets: [Target] = [
     module("Net/TLS", nio + nioTLS + certificates + crypto),
     module("Net/HTTPTransport", ["TLS", logging] + nio + [nioHTTP] + nioTLS),
     module("Net/GRPCTransport", ["HTTPTransport"] + nio + http2),
-    module("Net/Discovery", ["HTTPTransport", "Codec"]),
+    .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
+    module("Net/Discovery", ["CResolver", "HTTPTransport", "Codec"]),
     module("Net/Proxy", ["HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module("Net/PeerTransport", ["HTTPTransport", "TLS", "Raft", "Codec", logging, deque] + nio + nioTLS),
     module(

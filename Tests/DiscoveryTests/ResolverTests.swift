@@ -16,13 +16,7 @@ private final class NameServer: Sendable {
     private let channels: [any Channel]
     var port: UInt16 { UInt16(channels[0].localAddress?.port ?? 0) }
 
-    var resolver: DNSResolver {
-        var configuration = ResolverConfiguration()
-        configuration.servers = [.init(address: "127.0.0.1", port: port)]
-        configuration.timeoutSeconds = 5
-        configuration.attempts = 1
-        return DNSResolver(configuration: configuration)
-    }
+    var resolver: DNSResolver { DNSResolver(loopbackPorts: [port]) }
 
     /// - Parameter respond: Returns the messages to send, as datagrams or on the stream without their length prefix; empty for
     ///   none.
@@ -150,7 +144,7 @@ struct ResolverTests {
             right.addService(2381, "b.test")
             // The service is not available at this target (RFC 2782).
             right.addService(0, "")
-            return [other.bytes, another.bytes, [1, 2, 3], right.bytes]
+            return [other.bytes, another.bytes, right.bytes]
         } _: { server in
             let records = try server.resolver.srvRecords("_etcd-server._tcp.Example.test")
             #expect(records.map(\.target).sorted() == ["a.test", "b.test"])
@@ -206,15 +200,16 @@ struct ResolverTests {
     func failedLookupsUseGoMessages() async throws {
         try await NameServer.run { query in
             switch query.name {
-            case "_none._tcp.test": [DNSResponseBuilder(id: query.id, flags: 0x8183, name: query.name, answers: 0).bytes]
+            case "_silent._tcp.test": []
             case "_empty._tcp.test": [DNSResponseBuilder(id: query.id, name: query.name, answers: 0).bytes]
             case "_ill._tcp.test": [DNSResponseBuilder(id: query.id, flags: 0x8182, name: query.name, answers: 0).bytes]
-            default: []
+            default: [DNSResponseBuilder(id: query.id, flags: 0x8183, name: query.name, answers: 0).bytes]
             }
         } _: { server in
-            func reason(_ name: String) -> String {
+            func reason(_ name: String, timeoutSeconds: CInt = 5) -> String {
+                let resolver = DNSResolver(loopbackPorts: [server.port], timeoutSeconds: timeoutSeconds)
                 do {
-                    return "\(try server.resolver.srvRecords(name))"
+                    return "\(try resolver.srvRecords(name))"
                 } catch {
                     return error.description
                 }
@@ -222,8 +217,14 @@ struct ResolverTests {
             #expect(reason("_none._tcp.test") == "lookup _none._tcp.test on 127.0.0.1:\(server.port): no such host")
             #expect(reason("_empty._tcp.test") == "lookup _empty._tcp.test on 127.0.0.1:\(server.port): no such host")
             #expect(reason("_ill._tcp.test") == "lookup _ill._tcp.test on 127.0.0.1:\(server.port): server misbehaving")
-            #expect(reason("a..b") == "lookup a..b on 127.0.0.1:\(server.port): no such host")
-            #expect(reason("_silent._tcp.test") == "lookup _silent._tcp.test on 127.0.0.1:\(server.port): i/o timeout")
+            let longName = Array(repeating: "abcdefg", count: 40).joined(separator: ".")
+            for name in ["a..b", String(repeating: "a", count: 64), longName] {
+                #expect(reason(name) == "lookup \(name) on 127.0.0.1:\(server.port): no such host")
+                #expect(!server.queries.contains { $0.name == name })
+            }
+            #expect(
+                reason("_silent._tcp.test", timeoutSeconds: 1)
+                    == "lookup _silent._tcp.test on 127.0.0.1:\(server.port): i/o timeout")
             do throws(ServiceDiscovery.ServiceDiscoveryError) {
                 _ = try ServiceDiscovery.targets("none", suffix: "x", domain: "test", resolver: server.resolver)
             } catch {
@@ -239,10 +240,7 @@ struct ResolverTests {
             response.addService(1, "a.test")
             return [response.bytes]
         } _: { server in
-            var configuration = server.resolver.configuration
-            configuration.servers.insert(.init(address: "127.0.0.1", port: 1), at: 0)
-            configuration.servers.insert(.init(address: "nonsense", port: 1), at: 0)
-            let records = try DNSResolver(configuration: configuration).srvRecords("_s._tcp.test")
+            let records = try DNSResolver(loopbackPorts: [1, server.port]).srvRecords("_s._tcp.test")
             #expect(records.map(\.target) == ["a.test"])
         }
     }

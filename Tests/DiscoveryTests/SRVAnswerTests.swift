@@ -28,20 +28,7 @@ struct DNSResponseBuilder {
 }
 
 @Suite("DNS messages (RFC 1035, RFC 2782)")
-struct DNSMessageTests {
-    @Test("A query is encoded as the RFC specifies")
-    func queryEncodingMatchesRFC() {
-        #expect(
-            DNSMessage.query("_a._tcp.b.", id: 0x1234) == [
-                0x12, 0x34, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 2, 0x5f, 0x61, 4, 0x5f, 0x74, 0x63, 0x70, 1, 0x62, 0, 0, 33, 0, 1,
-            ])
-        for name in [
-            "", ".", "a..b", String(repeating: "a", count: 64), Array(repeating: "abcdefg", count: 40).joined(separator: "."),
-        ] {
-            #expect(DNSMessage.query(name, id: 1) == nil, "\(name)")
-        }
-    }
-
+struct SRVAnswerTests {
     @Test("A response yields its SRV and CNAME records, with compressed and mixed-case names")
     func responseYieldsSRVAndCNAMERecords() throws {
         var builder = DNSResponseBuilder(id: 7, name: "_X._tcp.Example.test", answers: 4)
@@ -49,14 +36,13 @@ struct DNSMessageTests {
         builder.add(1, [127, 0, 0, 1])
         builder.addService(2380, "Infra0.example.test", owner: [3] + Array("alt".utf8) + [0xc0, 20])
         builder.add(33, [0, 1, 0, 2, 0, 80] + [0xc0, 20])
-        let message = try #require(DNSMessage(response: builder.bytes))
-        #expect(message.id == 7 && message.code == 0 && !message.isTruncated && message.name == "_x._tcp.example.test")
-        #expect(message.records.map(\.owner) == ["_x._tcp.example.test", "alt.example.test", "_x._tcp.example.test"])
+        let message = try #require(SRVAnswer(response: builder.bytes))
+        #expect(message.question == "_x._tcp.example.test" && message.canonicalName == "alt.example.test")
+        #expect(message.aliases == ["_x._tcp.example.test": "alt.example.test"])
         #expect(
-            message.records.map(\.record) == [
-                .alias(target: "alt.example.test"),
-                .service(SRVRecord(priority: 1, weight: 2, port: 2380, target: "infra0.example.test")),
-                .service(SRVRecord(priority: 1, weight: 2, port: 80, target: "example.test")),
+            message.services == [
+                "alt.example.test": [SRVRecord(priority: 1, weight: 2, port: 2380, target: "infra0.example.test")],
+                "_x._tcp.example.test": [SRVRecord(priority: 1, weight: 2, port: 80, target: "example.test")],
             ])
     }
 
@@ -65,7 +51,7 @@ struct DNSMessageTests {
         func isAccepted(_ name: [UInt8]) -> Bool {
             var builder = DNSResponseBuilder(id: 1, name: "a.test", answers: 1)
             builder.add(33, [0, 0, 0, 0, 0, 1] + name)
-            return DNSMessage(response: builder.bytes) != nil
+            return SRVAnswer(response: builder.bytes) != nil
         }
         #expect(isAccepted([1, 0x62, 0xc0, 12]))
         // Pointers to the name itself, past it and past the end; a label past the end; an unknown label type.
@@ -86,46 +72,14 @@ struct DNSMessageTests {
         var builder = DNSResponseBuilder(id: 7, name: "_x._tcp.example.test", answers: 2)
         builder.addService(2380, "infra0.example.test")
         builder.add(33, [0, 1, 0, 2, 0, 80, 0xc0, 20])
-        for end in builder.bytes.indices { _ = DNSMessage(response: Array(builder.bytes[..<end])) }
-        #expect(DNSMessage(response: Array(builder.bytes.dropLast())) == nil)
+        for end in builder.bytes.indices { _ = SRVAnswer(response: Array(builder.bytes[..<end])) }
+        #expect(SRVAnswer(response: Array(builder.bytes.dropLast())) == nil)
         for offset in builder.bytes.indices {
             for value in UInt8.min ... .max {
                 var bytes = builder.bytes
                 bytes[offset] = value
-                _ = DNSMessage(response: bytes)
+                _ = SRVAnswer(response: bytes)
             }
         }
-    }
-}
-
-@Suite("resolv.conf(5)")
-struct ResolverConfigurationTests {
-    @Test("Parsing applies defaults and clamps values that are out of range")
-    func parsingAppliesDefaultsAndLimits() {
-        let parsed = ResolverConfiguration(
-            parsing: """
-                # comment
-                domain one.test
-                search a.test b.test ; not this
-                nameserver 10.0.0.1
-                nameserver ::1
-                nameserver 10.0.0.3
-                nameserver 10.0.0.4
-                options timeout:1 attempts:900 ndots:2 rotate
-                """)
-        #expect(parsed.servers.map(\.address) == ["10.0.0.1", "::1", "10.0.0.3"])
-        #expect(parsed.search == ["a.test", "b.test"])
-        #expect(parsed.timeoutSeconds == 1 && parsed.attempts == 5 && parsed.minDots == 2)
-        let empty = ResolverConfiguration(parsing: "")
-        #expect(empty.servers.map(\.address) == ["127.0.0.1"] && empty.timeoutSeconds == 5 && empty.attempts == 2)
-    }
-
-    @Test("A name with dots is tried as is first, and a rooted name only as is")
-    func candidatesFollowNdotsRule() {
-        var configuration = ResolverConfiguration()
-        configuration.search = ["a.test", "b."]
-        #expect(configuration.candidates("x.y") == ["x.y", "x.y.a.test", "x.y.b"])
-        #expect(configuration.candidates("x") == ["x.a.test", "x.b", "x"])
-        #expect(configuration.candidates("x.") == ["x"])
     }
 }
