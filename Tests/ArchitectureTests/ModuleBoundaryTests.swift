@@ -13,11 +13,12 @@ private enum Boundaries {
 
     static let modules: [String: Set<String>] = pure.merging(
         [
-            "CCRC32C": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
+            "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
             "Storage": ["SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "ReplicaRuntime": ["ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Codec"], "TLS": [], "HTTPTransport": ["TLS"],
-            "GRPCTransport": ["HTTPTransport"], "Discovery": ["HTTPTransport", "Codec"], "Proxy": ["HTTPTransport", "TLS"],
+            "GRPCTransport": ["HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
+            "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth"],
             "Server": [
@@ -46,7 +47,7 @@ private enum Boundaries {
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
         "ClientAPI": network.union(system).union([
-            "Crypto", "CryptoExtras", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
+            "Crypto", "CryptoExtras", "JWTKit", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
         ]), "Server": network.union(system).union(["Yams", "Crypto", "Foundation", "Dispatch"]), "ProcessStart": system,
         "Ctl": network.union(system).union(["Foundation"]), "etclite": system.union(["Foundation"]),
         "etclitectl": system.union(["Foundation"]),

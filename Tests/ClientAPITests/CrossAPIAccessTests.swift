@@ -10,10 +10,9 @@ import Testing
 @Suite("Authorization across the two APIs, for leases, and with JWTs")
 struct CrossAPIAccessTests {
     private let server: APIServer
-    private let jwt: JWTProvider
 
     init() throws {
-        jwt = try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array("key".utf8), ttlSeconds: 3600)
+        let jwt = try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array("key".utf8), ttlSeconds: 3600)
         var configuration = ClientAPIConfiguration()
         configuration.v3.jwtProvider = jwt
         server = try APIServer(configuration)
@@ -82,6 +81,44 @@ struct CrossAPIAccessTests {
         #expect(try client.receiveResponse().status == 401)
     }
 
+    @Test("A JWT that this member has not seen is verified on every route")
+    func uncachedTokenIsVerifiedOnEveryRoute() throws {
+        try enableV3()
+        let revision = try server.onLoop { $0.v3AuthStore.revision }
+        var serial = 0
+        func newToken(secret: String = "key") -> String {
+            serial += 1
+            return ForeignToken.make(#"{"revision":\#(revision),"username":"root","jti":"\#(serial)"}"#, secret: secret)
+        }
+        let (range, padding) = (#"{"key":"YQ=="}"#, String(repeating: " ", count: 20_000))
+        for body in [range, range + padding] {
+            try postExpectingOK("kv/range", body, as: newToken())
+            #expect(try post("kv/range", body, as: newToken(secret: "other")).contains("invalid auth token"))
+        }
+        for (secret, status) in [("key", 200), ("other", 401)] {
+            let fields = "Authorization: \(newToken(secret: secret))\r\n"
+            #expect(try server.send("GET", "/v2/auth/users", fields: fields).status == status)
+        }
+
+        let creates = (1...3).map { #"{"create_request":{"key":"YQ==","watch_id":"\#($0)"}}"# }
+        let watch = try server.client()
+        watch.send(APIServer.request("POST", "/v3/watch", form: creates.joined(), fields: "Authorization: \(newToken())\r\n"))
+        let responses = try watch.receive(through: #""watch_id":"3""#)
+        #expect(responses.matches(of: /"watch_id":"(\d)"/).map { String($0.output.1) } == ["1", "2", "3"])
+        #expect(!responses.contains("canceled"))
+
+        let socket = try server.client()
+        socket.send(
+            "GET /v3/watch HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n"
+                + "Sec-WebSocket-Protocol: Bearer, \(newToken())\r\n\r\n")
+        try #require(try socket.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 101 "))
+        // A text frame that is too long for an anonymous client, with a mask of zeros.
+        let message = Array((creates[0] + padding).utf8)
+        let head: [UInt8] = [0x81, 0xfe, UInt8(message.count >> 8), UInt8(message.count & 0xff), 0, 0, 0, 0]
+        socket.send(head + message)
+        #expect(try !socket.receive(through: #""created":true"#).contains("canceled"))
+    }
+
     @Test(arguments: [false, true])
     func signedTokenEndsWithItsPassword(isRecreated: Bool) throws {
         try enableV3()
@@ -93,7 +130,7 @@ struct CrossAPIAccessTests {
         try create()
         let old = try logIn("u")
         let revision = try server.onLoop { $0.v3AuthStore.revision }
-        let foreign = try #require(jwt.makeToken("u", revision: revision, at: Int64(Date().timeIntervalSince1970)))
+        let foreign = ForeignToken.make(user: "u", revision: revision, secret: "key")
         for token in [old, foreign] { try postExpectingOK("maintenance/status", as: token) }
         let watch = try server.client()
         let request = #"{"create_request":{"key":"YQ=="}}"#

@@ -170,7 +170,7 @@ struct V3AuthTests {
         #expect(
             try tests.errorMessage("kv/range", tests.key("a"), as: user) == ""
                 && tests.errorMessage("kv/range", tests.key("a"), as: "Bearer \(user)") == "")
-        let other = try #require(try key("two").makeToken("root", revision: 99, at: Int64(Date().timeIntervalSince1970)))
+        let other = ForeignToken.make(user: "root", revision: 99, secret: "two")
         #expect(try tests.errorMessage("kv/range", tests.key("a"), as: other) == "etcdserver: invalid auth token")
         try tests.postExpectingOK("auth/role/add", #"{"name":"s"}"#, as: root)
         #expect(try tests.errorMessage("kv/range", tests.key("a"), as: user) == "etcdserver: revision of auth store is old")

@@ -58,6 +58,12 @@ final class AccessGate {
             if let credentials = BasicCredentials(caller.token) { return checkPassword(credentials, caller, rule, then: then) }
             if caller.token.isEmpty, !caller.commonName.isEmpty { caller.v2Identity = v2Identity(of: caller.commonName) }
         }
+        if replica.isV3AuthEnabled, authorizer.needsVerification(caller) {
+            // Start again afterwards: the users and roles may have changed.
+            return authorizer.verifyToken(of: caller) { [self] error in
+                if error == nil { check(caller, rule, then: then) } else { then(.unavailable(.overloaded)) }
+            }
+        }
         do throws(V3Error) {
             if replica.isV3AuthEnabled { try authorizer.identify(caller) }
         } catch {

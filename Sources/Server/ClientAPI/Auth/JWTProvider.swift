@@ -1,9 +1,11 @@
 import Crypto
-import CryptoExtras
 import FoundationEssentials
+import JWTKit
 
 /// Signs and verifies JSON Web Tokens (RFC 7519) with the claims `username`, `revision` and `exp`, like etcd with
 /// `--auth-token=jwt,…`.
+///
+/// JWTKit is given one key for one algorithm and no key ID, so nothing in a token's header can select another.
 package struct JWTProvider: Sendable {
     package enum Failure: Error, Equatable {
         /// Not one of `methods`.
@@ -14,7 +16,7 @@ package struct JWTProvider: Sendable {
         case keyMismatch
     }
 
-    struct Claims: Codable, Equatable {
+    struct Claims: JWTPayload, Equatable {
         var username: String
         /// The auth revision at which the token was issued.
         var revision: UInt64
@@ -24,28 +26,46 @@ package struct JWTProvider: Sendable {
         var nbf: Int64?
         /// A digest of the user's salted password hash at login. Tokens from etcd and from other issuers have none.
         var credential: String?
+
+        func isValid(at seconds: Int64) -> Bool { (exp.map { seconds < $0 } ?? true) && seconds >= (nbf ?? .min) }
+
+        /// Checks nothing: verified claims are cached, so each use calls `isValid(at:)`.
+        func verify(using algorithm: some JWTAlgorithm) {}
     }
 
-    private struct Header: Codable {
-        var alg: String
-        var typ: String?
+    /// Decodes a token's header for JWTKit, and rejects any `alg` but the configured one, which JWTKit would ignore.
+    ///
+    /// A custom `JWTParser` must not be used for this. It makes JWTKit decode a `JWTHeader`, which traps on a number such as 1e300.
+    private struct HeaderDecoder: JWTJSONDecoder {
+        private struct Header: Decodable {
+            let alg: String
+        }
+
+        let method: String
+
+        func decode<Value: Decodable>(_ type: Value.Type, from data: Data) throws -> Value {
+            guard try JSONDecoder().decode(Header.self, from: data).alg == method else { throw Failure.unknownMethod }
+            return try JSONDecoder().decode(type, from: data)
+        }
     }
 
-    private enum Keys: Sendable {
-        case secret(SymmetricKey)
-        case rsa(_RSA.Signing.PrivateKey?, _RSA.Signing.PublicKey, _RSA.Signing.Padding)
-        case p256(P256.Signing.PrivateKey?, P256.Signing.PublicKey)
-        case p384(P384.Signing.PrivateKey?, P384.Signing.PublicKey)
-        case p521(P521.Signing.PrivateKey?, P521.Signing.PublicKey)
+    private enum Key: Sendable {
+        case hmac(HMACKey)
+        case rsa(any RSAKey)
+        case pss(any RSAKey)
+        case ecdsa(any ECDSAKey)
     }
 
     package static let methods = ["HS", "RS", "PS", "ES"].flatMap { kind in ["256", "384", "512"].map { kind + $0 } }
+    /// Bounds the work and the memory that an anonymous client's token can take.
+    static let maxTokenBytes = 16 << 10
+    /// The length of the longest digest, and of the shortest HMAC block.
+    private static let paddedSecretBytes = 64
 
     /// The lifetime of a new token.
     package let ttlSeconds: Int64
     private let method: String
-    private let keys: Keys
-    private let header: String
+    private let key: Key
 
     /// - Parameters:
     ///   - method: The algorithm name from RFC 7518 §3.1, such as `RS256`.
@@ -55,152 +75,79 @@ package struct JWTProvider: Sendable {
         guard Self.methods.contains(method) else { throw .unknownMethod }
         self.method = method
         self.ttlSeconds = ttlSeconds
-        header = Self.base64(Data("{\"alg\":\"\(method)\",\"typ\":\"JWT\"}".utf8))
-        if method.hasPrefix("HS") {
-            guard let privateKey, !privateKey.isEmpty else { throw .missingKey }
-            keys = .secret(SymmetricKey(data: privateKey))
-            return
-        }
-        guard publicKey != nil || privateKey != nil else { throw .missingKey }
-        let (publicPEM, privatePEM) = (
-            publicKey.map { String(decoding: $0, as: UTF8.self) }, privateKey.map { String(decoding: $0, as: UTF8.self) }
-        )
         do {
-            switch method {
-            case "ES256":
-                let read = (P256.Signing.PrivateKey.init(pemRepresentation:), P256.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
-                    $0.rawRepresentation
-                }
-                keys = .p256(pair.secret, pair.open)
-            case "ES384":
-                let read = (P384.Signing.PrivateKey.init(pemRepresentation:), P384.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
-                    $0.rawRepresentation
-                }
-                keys = .p384(pair.secret, pair.open)
-            case "ES512":
-                let read = (P521.Signing.PrivateKey.init(pemRepresentation:), P521.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
-                    $0.rawRepresentation
-                }
-                keys = .p521(pair.secret, pair.open)
-            default:
-                let read = (_RSA.Signing.PrivateKey.init(pemRepresentation:), _RSA.Signing.PublicKey.init(pemRepresentation:))
-                let pair = try Self.parseKeyPair(privatePEM, publicPEM, read, derivePublicKey: { $0.publicKey }) {
-                    $0.derRepresentation
-                }
-                keys = .rsa(pair.secret, pair.open, method.hasPrefix("PS") ? .PSS : .insecurePKCS1v1_5)
-            }
-        } catch let failure as Failure {
-            throw failure
+            key = try Self.parseKey(method, publicKey, privateKey)
         } catch {
-            throw .unreadableKey
+            throw error as? Failure ?? .unreadableKey
         }
     }
 
-    /// Parses whichever keys are given. If there is a private key, the public key is derived from it and must match a given one.
-    private static func parseKeyPair<PrivateKey, PublicKey>(
-        _ secret: String?, _ open: String?, _ read: (secret: (String) throws -> PrivateKey, open: (String) throws -> PublicKey),
-        derivePublicKey: (PrivateKey) -> PublicKey, bytes: (PublicKey) -> Data
-    ) throws -> (secret: PrivateKey?, open: PublicKey) {
-        let (secret, given) = (try secret.map(read.secret), try open.map(read.open))
-        let derived = secret.map(derivePublicKey)
-        if let derived, let given, bytes(derived) != bytes(given) { throw Failure.keyMismatch }
-        guard let open = derived ?? given else { throw Failure.missingKey }
-        return (secret, open)
+    /// Returns the private key if there is one, which must match a given public key, and the public key otherwise.
+    private static func parseKey(_ method: String, _ publicKey: [UInt8]?, _ privateKey: [UInt8]?) throws -> Key {
+        func ecdsa<Curve: ECDSACurveType>(_: Curve.Type) throws -> Key {
+            let given = try publicKey.map { try ECDSA.PublicKey<Curve>(pem: $0) }
+            if let secret = try privateKey.map({ try ECDSA.PrivateKey<Curve>(pem: $0) }) {
+                if let given, given.pemRepresentation != secret.publicKey.pemRepresentation { throw Failure.keyMismatch }
+                return .ecdsa(secret)
+            }
+            guard let given else { throw Failure.missingKey }
+            return .ecdsa(given)
+        }
+        func rsa() throws -> any RSAKey {
+            let given = try publicKey.map { try Insecure.RSA.PublicKey(pem: $0) }
+            if let secret = try privateKey.map({ try Insecure.RSA.PrivateKey(pem: $0) }) {
+                if let given, given != secret.publicKey { throw Failure.keyMismatch }
+                return secret
+            }
+            guard let given else { throw Failure.missingKey }
+            return given
+        }
+        switch method {
+        case "ES256": return try ecdsa(P256.self)
+        case "ES384": return try ecdsa(P384.self)
+        case "ES512": return try ecdsa(P521.self)
+        case "RS256", "RS384", "RS512": return .rsa(try rsa())
+        case "PS256", "PS384", "PS512": return .pss(try rsa())
+        default:
+            guard let privateKey, !privateKey.isEmpty else { throw Failure.missingKey }
+            // etcd accepts a secret that is shorter than the digest, and JWTKit asserts that it is not. HMAC itself pads a key
+            // with zeros to a block (RFC 2104 §2), so the padding changes no signature.
+            let padding = [UInt8](repeating: 0, count: max(0, paddedSecretBytes - privateKey.count))
+            return .hmac(HMACKey(from: privateKey + padding))
+        }
     }
 
     // MARK: Tokens
 
-    /// Issues a token; returns nil if there is only a public key.
-    func makeToken(_ user: String, revision: UInt64, credential: String? = nil, at seconds: Int64) -> String? {
-        let claims = Claims(username: user, revision: revision, exp: seconds + ttlSeconds, credential: credential)
-        guard let body = try? JSONEncoder().encode(claims) else { return nil }
-        let signed = "\(header).\(Self.base64(body))"
-        return signature(of: Array(signed.utf8)).map { "\(signed).\(Self.base64($0))" }
+    /// The claims of a token that is issued at the Unix time `seconds`.
+    func makeClaims(_ user: String, revision: UInt64, credential: String? = nil, at seconds: Int64) -> Claims {
+        Claims(username: user, revision: revision, exp: seconds + ttlSeconds, credential: credential)
     }
 
-    /// Returns nil if the token was not signed with this key or is outside its validity period.
-    func claims(of token: String, at seconds: Int64) -> Claims? {
-        let parts = token.split(separator: ".", omittingEmptySubsequences: false)
-        guard parts.count == 3, let header = Self.data(parts[0]), let body = Self.data(parts[1]),
-            let signature = Self.data(parts[2]),
-            // A token must not choose its own verification algorithm.
-            let alg = try? JSONDecoder().decode(Header.self, from: header).alg, alg == method,
-            isValid(signature, of: Array("\(parts[0]).\(parts[1])".utf8)),
-            let claims = try? JSONDecoder().decode(Claims.self, from: body)
-        else { return nil }
-        if let end = claims.exp, seconds >= end { return nil }
-        if let begin = claims.nbf, seconds < begin { return nil }
-        return claims
+    /// Returns nil if there is only a public key.
+    func sign(_ claims: Claims) async -> String? { try? await makeKeyCollection().sign(claims) }
+
+    /// Whether `token` has three parts and an acceptable size. This is cheap enough for the event loop.
+    static func isPlausible(_ token: [UInt8]) -> Bool {
+        token.count <= maxTokenBytes && token.count(where: { $0 == UInt8(ascii: ".") }) == 2
     }
 
-    private func signature(of bytes: [UInt8]) -> Data? {
-        switch keys {
-        case .secret(let key): hmac(bytes, using: key)
-        case .rsa(let key, _, let padding):
-            switch method.suffix(3) {
-            case "256": try? key?.signature(for: SHA256.hash(data: bytes), padding: padding).rawRepresentation
-            case "384": try? key?.signature(for: SHA384.hash(data: bytes), padding: padding).rawRepresentation
-            default: try? key?.signature(for: SHA512.hash(data: bytes), padding: padding).rawRepresentation
-            }
-        case .p256(let key, _): try? key?.signature(for: bytes).rawRepresentation
-        case .p384(let key, _): try? key?.signature(for: bytes).rawRepresentation
-        case .p521(let key, _): try? key?.signature(for: bytes).rawRepresentation
+    /// Returns nil if the token was not signed with this key. The caller must check `Claims.isValid(at:)`.
+    func verify(_ token: [UInt8]) async -> Claims? {
+        guard Self.isPlausible(token) else { return nil }
+        return try? await makeKeyCollection().verify(token, as: Claims.self)
+    }
+
+    /// A collection is an actor, which `init` cannot wait for, so each operation makes its own from the parsed key.
+    private func makeKeyCollection() async -> JWTKeyCollection {
+        let keys = JWTKeyCollection(defaultJWTParser: DefaultJWTParser(jsonDecoder: HeaderDecoder(method: method)))
+        let digest: DigestAlgorithm = method.hasSuffix("256") ? .sha256 : method.hasSuffix("384") ? .sha384 : .sha512
+        switch key {
+        case .hmac(let key): await keys.add(hmac: key, digestAlgorithm: digest)
+        case .rsa(let key): await keys.add(rsa: key, digestAlgorithm: digest)
+        case .pss(let key): await keys.add(pss: key, digestAlgorithm: digest)
+        case .ecdsa(let key): await keys.add(ecdsa: key)
         }
-    }
-
-    private func hmac(_ bytes: [UInt8], using key: SymmetricKey) -> Data {
-        switch method.suffix(3) {
-        case "256": Data(HMAC<SHA256>.authenticationCode(for: bytes, using: key))
-        case "384": Data(HMAC<SHA384>.authenticationCode(for: bytes, using: key))
-        default: Data(HMAC<SHA512>.authenticationCode(for: bytes, using: key))
-        }
-    }
-
-    private func isValid(_ signature: Data, of bytes: [UInt8]) -> Bool {
-        switch keys {
-        case .secret(let key):
-            return switch method.suffix(3) {
-            case "256": HMAC<SHA256>.isValidAuthenticationCode(signature, authenticating: bytes, using: key)
-            case "384": HMAC<SHA384>.isValidAuthenticationCode(signature, authenticating: bytes, using: key)
-            default: HMAC<SHA512>.isValidAuthenticationCode(signature, authenticating: bytes, using: key)
-            }
-        case .rsa(_, let key, let padding):
-            let signature = _RSA.Signing.RSASignature(rawRepresentation: signature)
-            return switch method.suffix(3) {
-            case "256": key.isValidSignature(signature, for: SHA256.hash(data: bytes), padding: padding)
-            case "384": key.isValidSignature(signature, for: SHA384.hash(data: bytes), padding: padding)
-            default: key.isValidSignature(signature, for: SHA512.hash(data: bytes), padding: padding)
-            }
-        case .p256(_, let key):
-            return (try? P256.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) }
-                ?? false
-        case .p384(_, let key):
-            return (try? P384.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) }
-                ?? false
-        case .p521(_, let key):
-            return (try? P521.Signing.ECDSASignature(rawRepresentation: signature)).map { key.isValidSignature($0, for: bytes) }
-                ?? false
-        }
-    }
-
-    /// Encodes as base64url without padding (RFC 7515 §2).
-    private static func base64(_ data: Data) -> String {
-        String(
-            data.base64EncodedString().compactMap { letter -> Character? in
-                switch letter {
-                case "+": "-"
-                case "/": "_"
-                case "=": nil
-                default: letter
-                }
-            })
-    }
-
-    private static func data(_ text: Substring) -> Data? {
-        let plain = String(text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 })
-        return Data(base64Encoded: plain + String(repeating: "=", count: (4 - plain.utf8.count % 4) % 4))
+        return keys
     }
 }

@@ -81,7 +81,7 @@ final class PasswordHasher {
     }
 
     /// Strips the port, because a client can use any number of ports.
-    private static func host(of address: [UInt8]) -> [UInt8] {
+    static func host(of address: [UInt8]) -> [UInt8] {
         address.lastIndex(of: UInt8(ascii: ":")).map { Array(address[..<$0]) } ?? address
     }
 }

@@ -37,7 +37,8 @@ final class ServiceContext {
         replica = backend
         kv = backend
         cluster = backend
-        authorizer = V3Authorizer(backend, backend, hasher: hasher, jwt: limits.jwtProvider, policy: policy)
+        let jwt = limits.jwtProvider.map { JWTWorker($0, loop: loop) }
+        authorizer = V3Authorizer(backend, backend, hasher: hasher, jwt: jwt, policy: policy)
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
         leaseAuthorizer = LeaseAuthorizer(backend)
         self.limits = limits

@@ -24,10 +24,12 @@ final class V3Caller {
     var identity: Identity?
     /// The authenticated v2 user; set only for calls that a v2 user may make.
     var v2Identity: Identity?
+    /// Whether `token` is a correctly signed JWT; nil until that is known.
+    var tokenVerdict: JWTWorker.Verdict?
 
     private(set) var isCancelled = false
     private var cancelHandler: (() -> Void)?
-    /// Withdraws each `catchUp` that is in progress, by its number.
+    /// Withdraws each wait that is in progress, by its number.
     private var waits: [Int: () -> Void] = [:]
     private var lastWait = 0
     /// Undoes the call's effects if it is cancelled. Runs after the `onCancel` handler.
@@ -79,6 +81,21 @@ final class V3Caller {
             body(reason)
         }
         if !isFinished { waits[number] = { replica.withdraw(token) } }
+    }
+
+    /// Wraps the completion of a wait that cannot be withdrawn. Cancellation releases `body`, and the request that it retains.
+    func unlessCancelled<Value>(_ body: @escaping (Value) -> Void) -> (Value) -> Void {
+        if isCancelled { return { _ in } }
+        lastWait += 1
+        let number = lastWait
+        var pending: ((Value) -> Void)? = body
+        waits[number] = { pending = nil }
+        return { [weak self] value in
+            guard let body = pending else { return }
+            pending = nil
+            self?.waits[number] = nil
+            body(value)
+        }
     }
 
     /// Drops the cancellation handlers once the call has its response.

@@ -41,9 +41,21 @@ final class V3Services {
                 responseStream?.finish(.noLeader)
             }
         }
-        guard context.authorizer.needsCatchUp(for: caller) else { return open(caller, responseStream) }
+        let authorizer = context.authorizer
+        let needsVerification = authorizer.needsVerification(caller)
+        guard needsVerification || authorizer.needsCatchUp(for: caller) else { return open(caller, responseStream) }
         let buffered = BufferedRequestStream(responseStream) { open(caller, responseStream) }
-        context.authorizer.catchUp(for: caller) { if !caller.isCancelled { buffered.begin() } }
+        func catchUpAndBegin() {
+            guard authorizer.needsCatchUp(for: caller) else { return buffered.begin() }
+            authorizer.catchUp(for: caller) { if !caller.isCancelled { buffered.begin() } }
+        }
+        if needsVerification {
+            authorizer.verifyToken(of: caller) { error in
+                if let error { responseStream.finish(error) } else { catchUpAndBegin() }
+            }
+        } else {
+            catchUpAndBegin()
+        }
         return buffered
     }
 
@@ -202,11 +214,13 @@ final class V3Services {
                 if context.cluster.isLearner, !Self.isAllowedOnLearner(path, message) {
                     return counted(.failure(.notForLearners))
                 }
-                guard authorizer.needsCatchUp(for: caller) else {
-                    return context.mayRejectOnStaleState
-                        ? Self.serveWithRetry(message, caller, authorizer, serve, counted) : serve(message, caller, counted)
+                guard authorizer.needsVerification(caller) else {
+                    return Self.serveWhenCurrent(message, caller, context, serve, counted)
                 }
-                authorizer.catchUp(for: caller) { serve(message, caller, counted) }
+                authorizer.verifyToken(of: caller) { error in
+                    if let error { return counted(.failure(error)) }
+                    Self.serveWhenCurrent(message, caller, context, serve, counted)
+                }
             }
         case .stream(let open):
             metrics = CallMetrics(method: path, isStream: true, recordsLatency: false)
@@ -245,6 +259,21 @@ final class V3Services {
         case "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Cluster/MemberList", "/grpc.health.v1.Health/Check": true
         case "/etcdserverpb.KV/Range": (try? KVRequests.range(message))?.isSerializable ?? false
         default: false
+        }
+    }
+
+    /// Serves a unary call, after catching up if its token is newer than this member's state.
+    private static func serveWhenCurrent(
+        _ message: ByteBuffer, _ caller: V3Caller, _ context: ServiceContext,
+        _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void,
+        _ completion: @escaping UnaryCompletion
+    ) {
+        if context.authorizer.needsCatchUp(for: caller) {
+            context.authorizer.catchUp(for: caller) { serve(message, caller, completion) }
+        } else if context.mayRejectOnStaleState {
+            serveWithRetry(message, caller, context.authorizer, serve, completion)
+        } else {
+            serve(message, caller, completion)
         }
     }
 

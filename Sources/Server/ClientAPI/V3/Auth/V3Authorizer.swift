@@ -15,15 +15,11 @@ final class V3Authorizer {
     private let kv: any KVBackend
     let passwords: CredentialCache
     /// Nil for simple tokens, which are random and replicated to all members through the log.
-    private let jwt: JWTProvider?
-    /// Recently verified JWTs. Verifying one takes longer than serving most requests.
-    private var claimsCache: [[UInt8]: JWTProvider.Claims] = [:]
+    private let jwt: JWTWorker?
     private var guardedCalls: [ObjectIdentifier: any GuardedCall] = [:]
 
-    private static let maxCachedClaims = 4096
-
     init(
-        _ backend: any AuthBackend & V2Backend, _ kv: any KVBackend, hasher: PasswordHasher, jwt: JWTProvider?,
+        _ backend: any AuthBackend & V2Backend, _ kv: any KVBackend, hasher: PasswordHasher, jwt: JWTWorker?,
         policy: AccessPolicy = AccessPolicy()
     ) {
         self.policy = policy
@@ -96,7 +92,32 @@ final class V3Authorizer {
 
     // MARK: Authentication
 
-    /// Sets the caller's identity, or nil if it has no credentials.
+    /// Whether the call must wait for `verifyToken`. If the verdict on its JWT is known, the caller is given it instead.
+    ///
+    /// Every route asks this before it identifies a caller, and also while authentication is off, because a stream may still be
+    /// open when it is turned on.
+    func needsVerification(_ caller: V3Caller) -> Bool {
+        guard let jwt, caller.tokenVerdict == nil, !caller.token.isEmpty else { return false }
+        caller.tokenVerdict = jwt.knownVerdict(on: Self.withoutBearerPrefix(caller.token))
+        return caller.tokenVerdict == nil
+    }
+
+    /// Verifies the signature of the caller's JWT, for a call that `needsVerification`.
+    ///
+    /// The verdict says nothing about the expiry, the password or the auth revision. `identify` checks those each time, so a change
+    /// during the wait is seen.
+    ///
+    /// - Parameter completion: Called in a later tick, unless the caller cancels first; with an error if too many tokens wait.
+    func verifyToken(of caller: V3Caller, _ completion: @escaping (V3Error?) -> Void) {
+        let resume = caller.unlessCancelled { (verdict: JWTWorker.Verdict?) in
+            guard let verdict else { return completion(.tooManyRequests) }
+            caller.tokenVerdict = verdict
+            completion(nil)
+        }
+        jwt?.verify(Self.withoutBearerPrefix(caller.token), from: caller.address, resume)
+    }
+
+    /// Sets the caller's identity, or nil if it has no credentials. A JWT that has not been verified is invalid.
     func identify(_ caller: V3Caller) throws(V3Error) {
         caller.identity = nil
         let token = Self.withoutBearerPrefix(caller.token)
@@ -104,12 +125,12 @@ final class V3Authorizer {
             if !caller.commonName.isEmpty { caller.identity = identity(of: caller.commonName) }
             return
         }
-        guard let jwt else {
+        guard jwt != nil else {
             guard let parts = SimpleToken(token), let user = backend.user(ofToken: parts.digest) else { throw .tokenInvalid }
             caller.identity = identity(of: user)
             return
         }
-        guard let claims = verifiedClaims(of: token, jwt) else { throw .tokenInvalid }
+        guard let claims = Self.validClaims(of: caller) else { throw .tokenInvalid }
         var found = identity(of: AuthName(claims.username.utf8))
         found.revision = claims.revision
         if let credential = claims.credential {
@@ -126,15 +147,10 @@ final class V3Authorizer {
         String(decoding: SimpleToken.digest(passwordHash).prefix(32), as: UTF8.self)
     }
 
-    private func verifiedClaims(of token: [UInt8], _ jwt: JWTProvider) -> JWTProvider.Claims? {
-        let now = Int64(Date().timeIntervalSince1970)
-        var claims = claimsCache[token]
-        if let end = claims?.exp, now >= end { claims = nil }
-        if claims == nil {
-            claims = jwt.claims(of: String(decoding: token, as: UTF8.self), at: now)
-            if claimsCache.count >= Self.maxCachedClaims { claimsCache = [:] }
-            claimsCache[token] = claims
-        }
+    private static var unixSeconds: Int64 { Int64(Date().timeIntervalSince1970) }
+
+    private static func validClaims(of caller: V3Caller) -> JWTProvider.Claims? {
+        guard case .signed(let claims)? = caller.tokenVerdict, claims.isValid(at: unixSeconds) else { return nil }
         return claims
     }
 
@@ -151,10 +167,8 @@ final class V3Authorizer {
     /// Whether the caller's token is so recent that this member may not have applied its state yet.
     func needsCatchUp(for caller: V3Caller) -> Bool {
         if caller.token.isEmpty { return false }
-        if let jwt {
-            guard let claims = verifiedClaims(of: Self.withoutBearerPrefix(caller.token), jwt), claims.credential != nil else {
-                return false
-            }
+        if jwt != nil {
+            guard let claims = Self.validClaims(of: caller), claims.credential != nil else { return false }
             return claims.revision > backend.v3AuthStore.revision
         }
         guard let token = SimpleToken(Self.withoutBearerPrefix(caller.token)) else { return false }
@@ -173,11 +187,11 @@ final class V3Authorizer {
         for user: AuthName, revision: UInt64, _ caller: V3Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
     ) {
         if let jwt {
-            let token = jwt.makeToken(
+            // The claims are fixed before the wait, so a password change during it invalidates the token.
+            let claims = jwt.provider.makeClaims(
                 String(decoding: user, as: UTF8.self), revision: revision,
-                credential: identity(of: user).password.map(Self.passwordDigest), at: Int64(Date().timeIntervalSince1970))
-            return completion(
-                token.map { .success($0) } ?? .failure(V3Error(.unknown, "auth: token signing attempted with verify-only key")))
+                credential: identity(of: user).password.map(Self.passwordDigest), at: Self.unixSeconds)
+            return jwt.sign(claims, from: caller.address, caller.unlessCancelled(completion))
         }
         let secret = SimpleToken.random()
         backend.changeV3Auth(
@@ -201,7 +215,6 @@ final class V3Authorizer {
     func remove(_ call: any GuardedCall) { guardedCalls[ObjectIdentifier(call)] = nil }
 
     func handleAuthChange() {
-        claimsCache = [:]
         for call in guardedCalls.values { call.permissionsChanged() }
     }
 }

@@ -19,7 +19,7 @@ final class JSONGateway {
         }
         guard request.verb == .post else {
             if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
-                return upgradeToWebSocket(method, open, socket, request, on: exchange)
+                return upgradeToWebSocket(method, open, socket, Self.caller(request, token: socket.token), on: exchange)
             }
             return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
         }
@@ -139,11 +139,17 @@ final class JSONGateway {
 
     private func upgradeToWebSocket(
         _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ socket: WebSocketUpgrade,
-        _ request: HTTPRequest,
-        on exchange: HTTPExchange
+        _ caller: V3Caller, on exchange: HTTPExchange
     ) {
-        let caller = Self.caller(request, token: socket.token)
         let context = services.context
+        if context.authorizer.needsVerification(caller) {
+            exchange.onClose { caller.cancel() }
+            return context.authorizer.verifyToken(of: caller) { [self] error in
+                guard exchange.isOpen else { return }
+                if let error { return Self.reject(exchange, error) }
+                upgradeToWebSocket(method, open, socket, caller, on: exchange)
+            }
+        }
         let decoder = JSONRequestDecoder(context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
         // The large messages of an anonymous client would not be parsed, so they are not buffered either.
         let isAnonymous = decoder.authenticate() != nil && !context.authorizer.needsCatchUp(for: caller)

@@ -32,6 +32,12 @@ struct JSONRequestDecoder {
         if count <= Self.maxInlineBytes, !JSONObjects.hasMoreTokens(text, than: Self.maxInlineTokens) {
             return then(Self.parse(text, json, isStream: isStream, maxMessageBytes: maxMessageBytes))
         }
+        if context.authorizer.needsVerification(caller) {
+            return context.authorizer.verifyToken(of: caller) { error in
+                guard exchange.isOpen else { return }
+                if let error { then(.failure(error)) } else { decode(text, then: then) }
+            }
+        }
         guard let error = authenticate() else { return parseOffLoop(text, then: then) }
         guard context.authorizer.needsCatchUp(for: caller) || error.mayBeStale && context.mayRejectOnStaleState else {
             return then(.failure(error))
