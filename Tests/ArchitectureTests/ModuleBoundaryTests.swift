@@ -28,7 +28,8 @@ private enum Boundaries {
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
             "Recovery": ["Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
-            "Ctl": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "V2Store", "Manual"], "Manual": [],
+            "Ctl": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store", "Manual"],
+            "Manual": [],
             "ProcessStart": [], "etclite": ["Server", "ProcessStart"], "etclitectl": ["Ctl", "ProcessStart"],
         ]
     ) { first, _ in first }
@@ -49,7 +50,8 @@ private enum Boundaries {
         "ClientAPI": network.union(system).union([
             "Crypto", "CryptoExtras", "JWTKit", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
         ]), "Server": network.union(system).union(["Yams", "Crypto", "Foundation", "Dispatch"]), "ProcessStart": system,
-        "Ctl": network.union(system).union(["Foundation"]), "etclite": system.union(["Foundation"]),
+        "Ctl": network.union(system).union(["FoundationEssentials", "Dispatch", "SwiftProtobuf", "Subprocess"]),
+        "etclite": system.union(["Foundation"]),
         "etclitectl": system.union(["Foundation"]),
     ]
 }

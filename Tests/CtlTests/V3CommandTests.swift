@@ -154,7 +154,7 @@ struct V3CommandTests {
             #expect(body["compare"]?[0]["key"] as? String == "Yf8=" && body["compare"]?[0]["result"] as? Int == 3)
             let put = body["success"]?[0]["request_put"] as? [String: Any]
             #expect(put?["key"] as? String == "Yf8=" && put?["value"] as? String == "YiBj")
-            #expect(body["success"]?.count == 2 && body["failure"]?.isEmpty == true)
+            #expect(body["success"]?.count == 2 && body["failure"] == nil)
         }
         let outcome = await etcdctl3(["txn"], input: "value(a) = 1\n")
         #expect(outcome == Outcome(err: "Error: malformed comparison: value(a) = 1; got value(\"\")  \"\"\n", status: 3))

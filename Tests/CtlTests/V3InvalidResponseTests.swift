@@ -21,6 +21,18 @@ struct V3InvalidResponseTests {
     }
 
     @Test
+    func enumNumberBeyond32BitsIsRejected() async throws {
+        let outcome = try await run(["role", "get", "r", "-w", "protobuf"], responses: [#"{"perm":[{"permType":4294967297}]}"#])
+        #expect(outcome.status == 1 && outcome.err.hasSuffix("did not return a valid v3 API response\n"), "\(outcome)")
+    }
+
+    @Test
+    func unknownFieldsAndEnumNamesAreIgnored() async throws {
+        let response = #"{"later":{"a":[1,null]},"alarms":[{"memberID":"1","alarm":"LATER"}]}"#
+        #expect(try await run(["alarm", "list"], responses: [response]) == Outcome(out: "memberID:1 alarm:NONE \n"))
+    }
+
+    @Test
     func watchSurvivesLargestRevision() async throws {
         let frames = [
             #"{"result":{"header":{"revision":"\#(Int64.max)"},"created":true}}"#,

@@ -1,7 +1,6 @@
 import HTTPTransport
 import NIOCore
 import NIOPosix
-import Synchronization
 
 #if canImport(Glibc)
     import Glibc
@@ -22,16 +21,6 @@ package func runControlClient(arguments: [String], environment: [String: String]
         environment: environment,
         console: .standard(style: isCalledEtcdctl ? .plain : OutputStyle(of: STDOUT_FILENO, environment: environment)),
         http: HTTPClient(eventLoop: loop),
-        exitOnInterrupt: { signal(SIGINT) { _ in _exit(0) } }, waitForInterrupt: waitForInterrupt)
+        exitOnInterrupt: { signal(SIGINT) { _ in _exit(0) } }, waitForInterrupt: Interrupt.wait)
     return await CommandLineRunner(context: context).run(arguments)
-}
-
-private let isInterrupted = Atomic<Bool>(false)
-
-/// Waits for SIGINT or SIGTERM. From this call on, those signals only set a flag.
-@Sendable private func waitForInterrupt() async {
-    // This load initializes the lazy global before a signal handler can access it.
-    guard !isInterrupted.load(ordering: .relaxed) else { return }
-    for number in [SIGINT, SIGTERM] { signal(number) { _ in isInterrupted.store(true, ordering: .relaxed) } }
-    while !isInterrupted.load(ordering: .relaxed), !Task.isCancelled { try? await Task.sleep(for: .milliseconds(50)) }
 }

@@ -1,4 +1,4 @@
-import Foundation
+import Subprocess
 
 #if canImport(Glibc)
     import Glibc
@@ -6,96 +6,81 @@ import Foundation
     import Musl
 #endif
 
-/// Starts the programs that the watch and lock commands run. They inherit stdout and stderr. `exec-watch` does not wait for its
-/// program, so that a slow handler does not delay the next event.
+/// Runs the programs of the watch and lock commands, and reports failures with the error texts of Go's `os/exec`.
+///
+/// A program reads from `/dev/null` and inherits stdout, stderr and the process group, so Ctrl-C reaches it directly. The client
+/// never signals it.
 enum ChildProcess {
-    struct StartError: Error {
-        let text: String
-    }
-
-    static func start(
-        _ program: String, arguments: [String], environment: [String: String]
-    ) throws(StartError) {
-        let pid = try spawn(program, arguments: arguments, environment: environment)
-        // Reap the child so that it does not remain a zombie.
-        Thread.detachNewThread { _ = waitForExit(of: pid) }
-    }
-
-    /// Runs a program and waits for it to exit.
+    /// Runs a program and waits for it to exit, even if the task is cancelled.
     ///
     /// - Parameter words: The program and its arguments.
-    /// - Returns: The error text that Go's `os/exec` would give; nil on success.
+    /// - Returns: The error text; nil on success.
     static func run(_ words: [String], environment: [String: String]) async -> String? {
-        await withCheckedContinuation { continuation in
-            Thread.detachNewThread {
-                do throws(StartError) {
-                    let pid = try spawn(words.first ?? "", arguments: Array(words.dropFirst()), environment: environment)
-                    continuation.resume(returning: waitForExit(of: pid))
-                } catch {
-                    continuation.resume(returning: error.text)
-                }
+        // Subprocess kills the child of a cancelled task. An unstructured task does not inherit the cancellation.
+        await Task { await execute(words, environment: environment, onStart: {}) }.value
+    }
+
+    /// Starts a program without waiting for it to exit, so that a slow `exec-watch` handler does not delay the next event.
+    ///
+    /// - Returns: The error text; nil if the program started.
+    static func start(_ words: [String], environment: [String: String]) async -> String? {
+        let (outcomes, continuation) = AsyncStream.makeStream(of: String?.self)
+        Task { continuation.yield(await execute(words, environment: environment, onStart: { continuation.yield(nil) })) }
+        for await outcome in outcomes { return outcome }
+        return nil
+    }
+
+    private static func execute(_ words: [String], environment: [String: String], onStart: @Sendable () -> Void) async -> String?
+    {
+        let (program, arguments) = (words.first ?? "", Array(words.dropFirst()))
+        var path = program
+        if !program.contains("/") {
+            guard let found = try? await Executable.name(program).resolveExecutablePath(in: .inherit) else {
+                return "exec: \"\(program)\": executable file not found in $PATH"
             }
+            path = found.string
+        }
+        // Subprocess reports a file that cannot be executed as missing, so these checks find the real reason.
+        var file = stat()
+        guard stat(path, &file) == 0, access(path, X_OK) == 0 else { return startErrorText(errno, path) }
+        guard file.st_mode & S_IFMT == S_IFREG else { return startErrorText(EACCES, path) }
+        var configuration = Configuration(
+            executable: .path(.init(path)), arguments: Arguments(executablePathOverride: program, remainingValues: arguments),
+            environment: accepted(environment))
+        if isHangupIgnored {
+            // Subprocess resets every signal to its default action, but a program under `nohup` must survive a hangup.
+            configuration.executable = .path("/bin/sh")
+            configuration.arguments = Arguments(["-c", #"trap '' HUP; exec "$0" "$@""#, path] + arguments)
+        }
+        do {
+            let result = try await Subprocess.run(
+                configuration, input: .none, output: .currentStandardOutput, error: .currentStandardError
+            ) { _ in onStart() }
+            switch result.terminationStatus {
+            case .exited(let status): return status == 0 ? nil : "exit status \(status)"
+            case .signaled(let number): return "signal: \(String(cString: strsignal(number)).lowercased())"
+            }
+        } catch {
+            return startErrorText((error as? SubprocessError)?.underlyingError?.rawValue ?? EINVAL, path)
         }
     }
 
-    private static func waitForExit(of process: pid_t) -> String? {
-        var status: Int32 = 0
-        while waitpid(process, &status, 0) == -1 {
-            guard errno == EINTR else { return "waitid: \(String(cString: strerror(errno)).lowercased())" }
-        }
-        let signal = status & 0x7f
-        if signal != 0 { return "signal: \(String(cString: strsignal(signal)).lowercased())" }
-        return status == 0 ? nil : "exit status \(status >> 8 & 0xff)"
+    private static func startErrorText(_ code: Int32, _ path: String) -> String {
+        "fork/exec \(path): \(String(cString: strerror(code)).lowercased())"
     }
 
-    private static func spawn(
-        _ program: String, arguments: [String], environment: [String: String]
-    ) throws(StartError) -> pid_t {
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        // SwiftNIO ignores SIGPIPE, and the client may override SIGINT and SIGTERM. Reset them, because a child inherits ignored
-        // signals.
-        var defaultSignals = sigset_t()
-        sigemptyset(&defaultSignals)
-        for signal in [SIGPIPE, SIGINT, SIGTERM] { sigaddset(&defaultSignals, signal) }
-        posix_spawnattr_setsigdefault(&attributes, &defaultSignals)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGDEF))
-        var files = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&files)
-        defer { posix_spawn_file_actions_destroy(&files) }
-        posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
-
-        let words = CStrings([program] + arguments)
-        let variables = CStrings(environment.map { "\($0.key)=\($0.value)" })
-        defer {
-            words.free()
-            variables.free()
-        }
-        var process = pid_t()
-        let code = posix_spawnp(&process, program, &files, &attributes, words.pointers, variables.pointers)
-        guard code == 0 else { throw StartError(text: startErrorText(of: program, errno: code)) }
-        return process
+    /// Returns the environment in a form that Subprocess accepts: no name starts with a digit, and each value ends before its
+    /// first NUL byte. Otherwise a stored value with such a byte would end `exec-watch`.
+    private static func accepted(_ environment: [String: String]) -> Environment {
+        let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
+        let entries = environment.filter { !digits.contains($0.key.utf8.first ?? 0) }
+        return .custom(entries.map { Array("\($0.key)=\($0.value)".utf8.prefix { $0 != 0 }) + [0] })
     }
 
-    /// Returns the error text of Go's `os/exec`.
-    private static func startErrorText(of program: String, errno code: Int32) -> String {
-        let reason = String(cString: strerror(code)).lowercased()
-        if program.contains("/") { return "fork/exec \(program): \(reason)" }
-        return code == ENOENT
-            ? "exec: \"\(program)\": executable file not found in $PATH" : "exec: \"\(program)\": \(reason)"
-    }
-}
-
-/// A null-terminated array of C strings.
-private struct CStrings {
-    let pointers: [UnsafeMutablePointer<CChar>?]
-
-    init(_ texts: [String]) {
-        pointers = texts.map { strdup($0) } + [nil]
-    }
-
-    func free() {
-        for pointer in pointers { Foundation.free(pointer) }
+    private static var isHangupIgnored: Bool {
+        var action = sigaction()
+        sigaction(SIGHUP, nil, &action)
+        // The handler is the first field, and its name differs between C libraries.
+        return withUnsafeBytes(of: action) { $0.load(as: Int.self) } == unsafeBitCast(SIG_IGN, to: Int.self)
     }
 }

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import HTTPTransport
 
 /// A user, as returned by `/v2/auth/users`.

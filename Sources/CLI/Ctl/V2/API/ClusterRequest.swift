@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import HTTPTransport
 
 /// A v2 API request, independent of the endpoint.

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import HTTPTransport
 
 /// A v2 node in a response. Absent fields get Go's zero values, because etcdctl prints them.

@@ -1,5 +1,5 @@
 import EtcdFormats
-import Foundation
+import FoundationEssentials
 import V2Store
 
 /// The tree in an etcd 0.4 snapshot. Accepts the store's plain JSON, or the snapshot file in which its Raft library wrapped that

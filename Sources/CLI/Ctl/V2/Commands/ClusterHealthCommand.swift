@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import HTTPTransport
 
 /// The `cluster-health` command: lists the members, then queries each member's `/health`.

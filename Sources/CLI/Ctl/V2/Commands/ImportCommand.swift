@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Synchronization
 
 /// The `import` command of etcdctl 2.x: sets every key of an etcd 0.4 snapshot.

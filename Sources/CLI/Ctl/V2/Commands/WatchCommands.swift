@@ -33,10 +33,8 @@ enum WatchCommands {
             environment["ETCD_WATCH_MODIFIED_INDEX"] = String(response.node.modifiedIndex)
             environment["ETCD_WATCH_KEY"] = response.node.key
             environment["ETCD_WATCH_VALUE"] = response.node.value
-            do throws(ChildProcess.StartError) {
-                try ChildProcess.start(program, arguments: arguments, environment: environment)
-            } catch {
-                throw CommandError(text: error.text, status: CommandError.badArguments)
+            if let reason = await ChildProcess.start([program] + arguments, environment: environment) {
+                throw CommandError(text: reason, status: CommandError.badArguments)
             }
             return true
         }
@@ -45,7 +43,7 @@ enum WatchCommands {
     /// Calls `body` for each change until it returns false.
     private static func forEachEvent(
         of key: String, _ invocation: Invocation, _ start: ClusterClient,
-        _ body: (KeyResponse) throws -> Bool
+        _ body: (KeyResponse) async throws -> Bool
     ) async throws {
         var client = start
         let afterIndex = UInt64(bitPattern: invocation.flags.int("after-index"))
@@ -56,7 +54,7 @@ enum WatchCommands {
                 key, waitIndex: waitIndex, recursive: invocation.flags.bool("recursive"))
             guard let response = try await nextEvent(request, invocation, &client) else { continue }
             waitIndex = response.node.modifiedIndex &+ 1
-            wantsMore = try body(response)
+            wantsMore = try await body(response)
         }
     }
 

@@ -1,3 +1,4 @@
+import EtcdProto
 import HTTPTransport
 
 extension V3 {
@@ -37,7 +38,9 @@ extension V3 {
 
         /// - Parameter timeout: The timeout for all attempts together; defaults to `callTimeout`.
         /// - Throws: `CallError` or `CancellationError`.
-        func call(_ method: Method, _ request: Message = [:], timeout: Duration? = nil) async throws -> Message {
+        func call<Request, Response>(
+            _ method: Method<Request, Response>, _ request: Request = Request(), timeout: Duration? = nil
+        ) async throws -> Response {
             let deadline = ContinuousClock.now + (timeout ?? callTimeout)
             return try await attempt(method, until: deadline) { endpoint in
                 var deadlines = HTTPClientDeadlines(connect: dialTimeout)
@@ -45,10 +48,8 @@ extension V3 {
                 let response = try await http.response(
                     to: httpRequest(method, [request], endpoint, deadlines), maxBodyBytes: Self.maxBodyBytes)
                 guard response.status == 200 else { throw Self.failure(status: response.status, response.body, endpoint) }
-                // A streaming method wraps its response in a frame, even if there is only one.
-                let message =
-                    try method.response.isStreamed
-                    ? Frame(response.body, method.response).message : Message(json: response.body, as: method.response)
+                let message: Response? =
+                    try method.isStreamed ? GatewayJSON.message(inFrame: response.body) : GatewayJSON.message(in: response.body)
                 guard let message else { throw Self.invalidResponse(endpoint) }
                 return message
             }
@@ -59,8 +60,9 @@ extension V3 {
         /// - Parameters:
         ///   - requests: All messages that the client sends on the stream.
         ///   - timeout: The timeout for the whole stream; nil for none.
-        func stream(
-            _ method: Method, _ requests: [Message], timeout: Duration? = nil, _ consume: (Message) async throws -> Bool
+        func stream<Request, Response>(
+            _ method: Method<Request, Response>, _ requests: [Request], timeout: Duration? = nil,
+            _ consume: (Response) async throws -> Bool
         ) async throws {
             let deadline = ContinuousClock.now + (timeout ?? callTimeout)
             try await attempt(method, until: deadline) { endpoint in
@@ -71,7 +73,7 @@ extension V3 {
                         lines.append(chunk)
                         guard head.status == 200 else { continue }
                         while let line = lines.next() {
-                            guard let message = try Frame(line, method.response).message else {
+                            guard let message: Response = try GatewayJSON.message(inFrame: line) else {
                                 throw Self.invalidResponse(endpoint)
                             }
                             guard try await consume(message) else { return }
@@ -83,8 +85,8 @@ extension V3 {
         }
 
         /// Tries the endpoints in rotation until one is reachable or the deadline passes.
-        private func attempt<Value: Sendable>(
-            _ method: Method, until deadline: ContinuousClock.Instant, _ body: (Endpoint) async throws -> Value
+        private func attempt<Request, Response, Value: Sendable>(
+            _ method: Method<Request, Response>, until deadline: ContinuousClock.Instant, _ body: (Endpoint) async throws -> Value
         ) async throws -> Value {
             var reportedEndpoints: Set<String> = []
             while true {
@@ -99,7 +101,7 @@ extension V3 {
                         if reportedEndpoints.insert(endpoint.text).inserted { logFailover("\(endpoint.text): \(error)") }
                     } catch CallError.rejected(CallError.unavailable, let message)
                         where endpoints.count > 1
-                        && (method.isIdempotent || message == CallError.noConnectionMessage && !method.response.isStreamed)
+                        && (method.isIdempotent || message == CallError.noConnectionMessage && !method.isStreamed)
                     {
                         if reportedEndpoints.insert(endpoint.text).inserted { logFailover("\(endpoint.text): \(message)") }
                     }
@@ -109,17 +111,17 @@ extension V3 {
             }
         }
 
-        private func httpRequest(_ method: Method, _ requests: [Message], _ endpoint: Endpoint, _ deadlines: HTTPClientDeadlines)
-            -> HTTPClientRequest
-        {
+        private func httpRequest<Request, Response>(
+            _ method: Method<Request, Response>, _ requests: [Request], _ endpoint: Endpoint, _ deadlines: HTTPClientDeadlines
+        ) -> HTTPClientRequest {
             var headers: HTTPClientHeaders = ["User-Agent": "etclitectl", "Content-Type": "application/json"]
             if let token { headers.append("Authorization", token) }
             // Require a leader, so that a watch on a member without one fails instead of staying silent.
-            if case .watch = method.response { headers.append("Grpc-Metadata-hasleader", "true") }
+            if Request.self == Etcdserverpb_WatchRequest.self { headers.append("Grpc-Metadata-hasleader", "true") }
             let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
             return HTTPClientRequest(
                 method: "POST", url: endpoint.url.with(target: "\(base)/v3/\(method.path)"), headers: headers,
-                body: Array(requests.map(\.json).joined(separator: "\n").utf8), deadlines: deadlines)
+                body: Array(requests.map(\.numericJSON).joined(separator: "\n".utf8)), deadlines: deadlines)
         }
 
         private static func invalidResponse(_ endpoint: Endpoint) -> CallError {
@@ -127,20 +129,10 @@ extension V3 {
         }
 
         private static func failure(status: Int, _ body: [UInt8], _ endpoint: Endpoint) -> CallError {
-            if let rejection = Frame.rejection(in: body) { return rejection }
-            let text = String(decoding: body.prefix(500), as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
+            if let rejection = GatewayJSON.rejection(in: body) { return rejection }
+            let text = String(decoding: InputLine.trimmed(Array(body.prefix(500))), as: UTF8.self)
             let reason = status == 404 || text.isEmpty ? "the server does not provide this method of the v3 JSON gateway" : text
             return .invalidResponse("\(endpoint.text) returned HTTP \(status): \(reason)")
-        }
-    }
-}
-
-extension V3.MessageSchema {
-    /// True for a streaming response, whose messages are each wrapped in a `Frame`.
-    var isStreamed: Bool {
-        switch self {
-        case .watch, .leaseKeepAlive, .snapshot: true
-        default: false
         }
     }
 }

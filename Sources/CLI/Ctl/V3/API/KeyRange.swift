@@ -1,3 +1,7 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
 extension V3 {
     /// A single key, or the half-open range from `key` to `end`.
     struct KeyRange: Equatable, Sendable {
@@ -19,6 +23,19 @@ extension V3 {
             return prefix[..<last] + [prefix[last] + 1]
         }
 
-        var fields: Message { end.isEmpty ? ["key": .bytes(key)] : ["key": .bytes(key), "range_end": .bytes(end)] }
+        var rangeRequest: Etcdserverpb_RangeRequest {
+            .with {
+                $0.key = Data(key)
+                $0.rangeEnd = Data(end)
+            }
+        }
+
+        var deleteRequest: Etcdserverpb_DeleteRangeRequest {
+            .with {
+                $0.key = Data(key)
+                $0.rangeEnd = Data(end)
+            }
+        }
+
     }
 }

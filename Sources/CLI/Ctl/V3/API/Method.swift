@@ -1,83 +1,135 @@
+import EtcdProto
+import SwiftProtobuf
+
+/// The namespace of the v3 client, which uses etcd's JSON gateway.
+enum V3 {}
+
 extension V3 {
-    /// A v3 API method: its gateway path and response schema.
-    struct Method: Sendable {
+    /// A v3 API method: its gateway path and the types of its messages.
+    struct Method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>: Sendable {
         /// The path after `/v3/`.
         let path: String
-        let response: MessageSchema
         /// True if the request is safe to retry.
         var isIdempotent = false
+        /// True if each response is wrapped in a stream frame, even if there is only one.
+        var isStreamed = false
+    }
+}
 
-        static let range = Method(path: "kv/range", response: .range, isIdempotent: true)
-        static let put = Method(path: "kv/put", response: .put)
-        static let deleteRange = Method(path: "kv/deleterange", response: .deleteRange)
-        static let transaction = Method(path: "kv/txn", response: .transaction)
-        static let compact = Method(path: "kv/compaction", response: .headerOnly)
-        static let watch = Method(path: "watch", response: .watch)
+extension V3.Method {
+    static var range: V3.Method<Etcdserverpb_RangeRequest, Etcdserverpb_RangeResponse> {
+        .init(path: "kv/range", isIdempotent: true)
+    }
+    static var put: V3.Method<Etcdserverpb_PutRequest, Etcdserverpb_PutResponse> { .init(path: "kv/put") }
+    static var deleteRange: V3.Method<Etcdserverpb_DeleteRangeRequest, Etcdserverpb_DeleteRangeResponse> {
+        .init(path: "kv/deleterange")
+    }
+    static var transaction: V3.Method<Etcdserverpb_TxnRequest, Etcdserverpb_TxnResponse> { .init(path: "kv/txn") }
+    static var compact: V3.Method<Etcdserverpb_CompactionRequest, Etcdserverpb_CompactionResponse> {
+        .init(path: "kv/compaction")
+    }
+    static var watch: V3.Method<Etcdserverpb_WatchRequest, Etcdserverpb_WatchResponse> { .init(path: "watch", isStreamed: true) }
 
-        static let leaseGrant = Method(path: "lease/grant", response: .leaseGrant)
-        static let leaseRevoke = Method(path: "lease/revoke", response: .headerOnly)
-        static let leaseKeepAlive = Method(path: "lease/keepalive", response: .leaseKeepAlive, isIdempotent: true)
-        static let leaseTimeToLive = Method(path: "lease/timetolive", response: .leaseTimeToLive, isIdempotent: true)
-        static let leases = Method(path: "lease/leases", response: .leases, isIdempotent: true)
-
-        static let memberAdd = Method(path: "cluster/member/add", response: .memberAdded)
-        static let memberList = Method(path: "cluster/member/list", response: .members, isIdempotent: true)
-
-        /// - Parameter change: `remove`, `update` or `promote`.
-        static func member(_ change: String) -> Method { Method(path: "cluster/member/" + change, response: .members) }
-
-        static let alarm = Method(path: "maintenance/alarm", response: .alarms)
-        static let status = Method(path: "maintenance/status", response: .status, isIdempotent: true)
-        static let defragment = Method(path: "maintenance/defragment", response: .headerOnly)
-        static let hashKV = Method(path: "maintenance/hashkv", response: .hash, isIdempotent: true)
-        static let snapshot = Method(path: "maintenance/snapshot", response: .snapshot)
-        static let moveLeader = Method(path: "maintenance/transfer-leadership", response: .headerOnly)
-
-        static let authenticate = Method(path: "auth/authenticate", response: .token, isIdempotent: true)
-        static let authStatus = Method(path: "auth/status", response: .authStatus, isIdempotent: true)
-
-        /// An auth method that changes users or roles, such as `enable` or `user/add`.
-        static func auth(_ path: String) -> Method { Method(path: "auth/" + path, response: .headerOnly) }
-        /// A read-only auth method.
-        static func auth(_ path: String, _ response: MessageSchema) -> Method {
-            Method(path: "auth/" + path, response: response, isIdempotent: true)
-        }
+    static var leaseGrant: V3.Method<Etcdserverpb_LeaseGrantRequest, Etcdserverpb_LeaseGrantResponse> {
+        .init(path: "lease/grant")
+    }
+    static var leaseRevoke: V3.Method<Etcdserverpb_LeaseRevokeRequest, Etcdserverpb_LeaseRevokeResponse> {
+        .init(path: "lease/revoke")
+    }
+    static var leaseKeepAlive: V3.Method<Etcdserverpb_LeaseKeepAliveRequest, Etcdserverpb_LeaseKeepAliveResponse> {
+        .init(path: "lease/keepalive", isIdempotent: true, isStreamed: true)
+    }
+    static var leaseTimeToLive: V3.Method<Etcdserverpb_LeaseTimeToLiveRequest, Etcdserverpb_LeaseTimeToLiveResponse> {
+        .init(path: "lease/timetolive", isIdempotent: true)
+    }
+    static var leases: V3.Method<Etcdserverpb_LeaseLeasesRequest, Etcdserverpb_LeaseLeasesResponse> {
+        .init(path: "lease/leases", isIdempotent: true)
     }
 
-    /// A failed v3 call.
-    enum CallError: Error, Equatable, CustomStringConvertible {
-        /// The server's error: a gRPC status code, and the message by which etcd's clients identify the error.
-        case rejected(code: Int, message: String)
-        case deadlineExceeded
-        /// The connection was lost, and the request may have been applied.
-        case connectionLost(String)
-        /// The endpoint does not implement the v3 JSON gateway.
-        case invalidResponse(String)
-
-        static let unavailable = 14
-        static let notFound = 5
-        /// A member that returns this message has not processed the request, so it is safe to retry on another member.
-        static let noConnectionMessage = "there is no connection available"
-
-        var description: String {
-            switch self {
-            case .rejected(_, let message) where message.hasPrefix("etcdserver: "): message
-            case .rejected(let code, let message): "rpc error: code = \(Self.name(of: code)) desc = \(message)"
-            case .deadlineExceeded: "context deadline exceeded"
-            case .connectionLost(let reason): "rpc error: code = Unavailable desc = \(reason)"
-            case .invalidResponse(let reason): reason
-            }
-        }
-
-        private static func name(of code: Int) -> String {
-            let names = [
-                "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists",
-                "PermissionDenied",
-                "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
-                "DataLoss",
-                "Unauthenticated",
-            ]
-            return names.indices.contains(code) ? names[code] : "Code(\(code))"
-        }
+    static var memberAdd: V3.Method<Etcdserverpb_MemberAddRequest, Etcdserverpb_MemberAddResponse> {
+        .init(path: "cluster/member/add")
     }
+    static var memberList: V3.Method<Etcdserverpb_MemberListRequest, Etcdserverpb_MemberListResponse> {
+        .init(path: "cluster/member/list", isIdempotent: true)
+    }
+    static var memberRemove: V3.Method<Etcdserverpb_MemberRemoveRequest, Etcdserverpb_MemberRemoveResponse> {
+        .init(path: "cluster/member/remove")
+    }
+    static var memberUpdate: V3.Method<Etcdserverpb_MemberUpdateRequest, Etcdserverpb_MemberUpdateResponse> {
+        .init(path: "cluster/member/update")
+    }
+    static var memberPromote: V3.Method<Etcdserverpb_MemberPromoteRequest, Etcdserverpb_MemberPromoteResponse> {
+        .init(path: "cluster/member/promote")
+    }
+
+    static var alarm: V3.Method<Etcdserverpb_AlarmRequest, Etcdserverpb_AlarmResponse> { .init(path: "maintenance/alarm") }
+    static var status: V3.Method<Etcdserverpb_StatusRequest, Etcdserverpb_StatusResponse> {
+        .init(path: "maintenance/status", isIdempotent: true)
+    }
+    static var defragment: V3.Method<Etcdserverpb_DefragmentRequest, Etcdserverpb_DefragmentResponse> {
+        .init(path: "maintenance/defragment")
+    }
+    static var hashKV: V3.Method<Etcdserverpb_HashKVRequest, Etcdserverpb_HashKVResponse> {
+        .init(path: "maintenance/hashkv", isIdempotent: true)
+    }
+    static var snapshot: V3.Method<Etcdserverpb_SnapshotRequest, Etcdserverpb_SnapshotResponse> {
+        .init(path: "maintenance/snapshot", isStreamed: true)
+    }
+    static var moveLeader: V3.Method<Etcdserverpb_MoveLeaderRequest, Etcdserverpb_MoveLeaderResponse> {
+        .init(path: "maintenance/transfer-leadership")
+    }
+
+    static var authenticate: V3.Method<Etcdserverpb_AuthenticateRequest, Etcdserverpb_AuthenticateResponse> {
+        .init(path: "auth/authenticate", isIdempotent: true)
+    }
+    static var authStatus: V3.Method<Etcdserverpb_AuthStatusRequest, Etcdserverpb_AuthStatusResponse> {
+        .init(path: "auth/status", isIdempotent: true)
+    }
+    static var authEnable: V3.Method<Etcdserverpb_AuthEnableRequest, Etcdserverpb_AuthEnableResponse> {
+        .init(path: "auth/enable")
+    }
+    static var authDisable: V3.Method<Etcdserverpb_AuthDisableRequest, Etcdserverpb_AuthDisableResponse> {
+        .init(path: "auth/disable")
+    }
+
+    static var userAdd: V3.Method<Etcdserverpb_AuthUserAddRequest, Etcdserverpb_AuthUserAddResponse> {
+        .init(path: "auth/user/add")
+    }
+    static var userGet: V3.Method<Etcdserverpb_AuthUserGetRequest, Etcdserverpb_AuthUserGetResponse> {
+        .init(path: "auth/user/get", isIdempotent: true)
+    }
+    static var userList: V3.Method<Etcdserverpb_AuthUserListRequest, Etcdserverpb_AuthUserListResponse> {
+        .init(path: "auth/user/list", isIdempotent: true)
+    }
+    static var userDelete: V3.Method<Etcdserverpb_AuthUserDeleteRequest, Etcdserverpb_AuthUserDeleteResponse> {
+        .init(path: "auth/user/delete")
+    }
+    static var userChangePassword:
+        V3.Method<Etcdserverpb_AuthUserChangePasswordRequest, Etcdserverpb_AuthUserChangePasswordResponse>
+    { .init(path: "auth/user/changepw") }
+    static var userGrantRole: V3.Method<Etcdserverpb_AuthUserGrantRoleRequest, Etcdserverpb_AuthUserGrantRoleResponse> {
+        .init(path: "auth/user/grant")
+    }
+    static var userRevokeRole: V3.Method<Etcdserverpb_AuthUserRevokeRoleRequest, Etcdserverpb_AuthUserRevokeRoleResponse> {
+        .init(path: "auth/user/revoke")
+    }
+
+    static var roleAdd: V3.Method<Etcdserverpb_AuthRoleAddRequest, Etcdserverpb_AuthRoleAddResponse> {
+        .init(path: "auth/role/add")
+    }
+    static var roleGet: V3.Method<Etcdserverpb_AuthRoleGetRequest, Etcdserverpb_AuthRoleGetResponse> {
+        .init(path: "auth/role/get", isIdempotent: true)
+    }
+    static var roleList: V3.Method<Etcdserverpb_AuthRoleListRequest, Etcdserverpb_AuthRoleListResponse> {
+        .init(path: "auth/role/list", isIdempotent: true)
+    }
+    static var roleDelete: V3.Method<Etcdserverpb_AuthRoleDeleteRequest, Etcdserverpb_AuthRoleDeleteResponse> {
+        .init(path: "auth/role/delete")
+    }
+    static var roleGrantPermission:
+        V3.Method<Etcdserverpb_AuthRoleGrantPermissionRequest, Etcdserverpb_AuthRoleGrantPermissionResponse>
+    { .init(path: "auth/role/grant") }
+    static var roleRevokePermission:
+        V3.Method<Etcdserverpb_AuthRoleRevokePermissionRequest, Etcdserverpb_AuthRoleRevokePermissionResponse>
+    { .init(path: "auth/role/revoke") }
 }

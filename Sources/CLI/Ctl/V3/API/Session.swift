@@ -1,3 +1,7 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
 extension V3 {
     /// A lease that is kept alive, and that owns lock and election keys.
     struct Session: Sendable {
@@ -7,9 +11,9 @@ extension V3 {
 
         init(_ gateway: Gateway, seconds: Int64) async throws {
             self.gateway = gateway
-            let response = try await gateway.call(.leaseGrant, ["TTL": .int(seconds)])
-            lease = response.int("ID")
-            self.seconds = max(response.int("TTL"), 1)
+            let response = try await gateway.call(.leaseGrant, .with { $0.ttl = seconds })
+            lease = response.id
+            self.seconds = max(response.ttl, 1)
         }
 
         /// Returns a third of a positive TTL. The TTL comes from the server, so it is clamped to etcd's maximum.
@@ -21,7 +25,7 @@ extension V3 {
             while true {
                 try await Task.sleep(for: Self.renewalInterval(seconds: seconds))
                 do {
-                    guard try await gateway.call(.leaseKeepAlive, ["ID": .int(lease)]).int("TTL") > 0 else { return }
+                    guard try await gateway.call(.leaseKeepAlive, .with { $0.id = lease }).ttl > 0 else { return }
                     lastRenewal = .now
                 } catch is CallError {
                     if lastRenewal.duration(to: .now) > .seconds(seconds) { return }
@@ -30,44 +34,52 @@ extension V3 {
         }
 
         /// Revokes the lease, which deletes its keys.
-        func close() async throws { _ = try await gateway.call(.leaseRevoke, ["ID": .int(lease)]) }
+        func close() async throws { _ = try await gateway.call(.leaseRevoke, .with { $0.id = lease }) }
 
         /// Creates a key under `name/`, and waits until all keys created there before it are deleted.
         ///
         /// - Returns: The key, and the header of the last response.
         /// - Throws: `CommandError` if the key was deleted during the wait.
-        func acquire(_ name: String, value: [UInt8] = []) async throws -> (key: [UInt8], header: Message) {
+        func acquire(_ name: String, value: [UInt8] = []) async throws -> (key: [UInt8], header: Etcdserverpb_ResponseHeader) {
             let prefix = Array("\(name)/".utf8)
             let key = prefix + Array(GoFormat.hex(UInt64(bitPattern: lease)).utf8)
-            let response = try await gateway.call(
-                .transaction,
-                [
-                    "compare": .list([.message(["key": .bytes(key), "target": .int(1), "create_revision": .int(0)])]),
-                    "success": .list([
-                        .message(["request_put": .message(["key": .bytes(key), "value": .bytes(value), "lease": .int(lease)])])
-                    ]),
-                ])
-            guard response.bool("succeeded") else {
+            let isAbsent = Etcdserverpb_Compare.with {
+                $0.key = Data(key)
+                $0.target = .create
+                $0.createRevision = 0
+            }
+            let put = Etcdserverpb_PutRequest.with {
+                $0.key = Data(key)
+                $0.value = Data(value)
+                $0.lease = lease
+            }
+            let transaction = Etcdserverpb_TxnRequest.with {
+                $0.compare = [isAbsent]
+                $0.success = [.with { $0.requestPut = put }]
+            }
+            let response = try await gateway.call(.transaction, transaction)
+            guard response.succeeded else {
                 throw CommandError(v3: "the key \(String(decoding: key, as: UTF8.self)) was created by another client")
             }
-            let created = response.revision
+            let created = response.header.revision
             while true {
                 // Watch only the immediate predecessor, so that each release wakes a single waiter.
-                var request = KeyRange.prefix(prefix).fields
-                request["max_create_revision"] = .int(max(created, 0) - 1)
-                request["sort_target"] = .int(2)
-                request["sort_order"] = .int(2)
-                request["limit"] = .int(1)
+                var request = KeyRange.prefix(prefix).rangeRequest
+                request.maxCreateRevision = max(created, 0) - 1
+                request.sortTarget = .create
+                request.sortOrder = .descend
+                request.limit = 1
                 let earlier = try await gateway.call(.range, request)
-                guard let predecessor = earlier.messages("kvs").first else { break }
-                var watch = Watch(gateway: gateway, range: KeyRange(key: predecessor.bytes("key")), revision: earlier.revision)
+                guard let predecessor = earlier.kvs.first else { break }
+                var watch = Watch(
+                    gateway: gateway, range: KeyRange(key: Array(predecessor.key)), revision: earlier.header.revision)
                 try await watch.run { message in
-                    !message.bool("canceled") && !message.messages("events").contains { $0.int("type") == 1 }
+                    !message.canceled && !message.events.contains { $0.type == .delete }
                 }
             }
             // The lease may have ended during the wait, and `keepAlive` notices that only at the next renewal.
-            let own = try await gateway.call(.range, ["key": .bytes(key)])
-            guard own.messages("kvs").first?.int("create_revision") == created else { throw CommandError(v3: "session expired") }
+            let own = try await gateway.call(.range, KeyRange(key: key).rangeRequest)
+            guard own.kvs.first?.createRevision == created else { throw CommandError(v3: "session expired") }
             return (key, own.header)
         }
     }

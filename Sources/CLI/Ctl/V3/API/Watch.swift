@@ -1,3 +1,7 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
 extension V3 {
     /// A watch that survives reconnections by resuming after the last revision received.
     struct Watch: Sendable {
@@ -13,29 +17,34 @@ extension V3 {
         /// the watch.
         ///
         /// - Parameter requestsProgress: Requests one progress notification, which follows all earlier events.
-        mutating func run(requestsProgress: Bool = false, _ consume: (Message) async throws -> Bool) async throws {
+        mutating func run(requestsProgress: Bool = false, _ consume: (Etcdserverpb_WatchResponse) async throws -> Bool)
+            async throws
+        {
             var (isFinished, wantsProgress) = (false, requestsProgress)
             while !isFinished {
-                var creation = range.fields
-                creation["start_revision"] = .int(revision)
-                creation["prev_kv"] = .bool(includesPrevious)
-                var requests: [Message] = [["create_request": .message(creation)]]
-                if wantsProgress { requests.append(["progress_request": .message([:])]) }
+                let creation = Etcdserverpb_WatchCreateRequest.with {
+                    $0.key = Data(range.key)
+                    $0.rangeEnd = Data(range.end)
+                    $0.startRevision = revision
+                    $0.prevKv = includesPrevious
+                }
+                var requests: [Etcdserverpb_WatchRequest] = [.with { $0.createRequest = creation }]
+                if wantsProgress { requests.append(.with { $0.progressRequest = .init() }) }
                 do {
                     try await gateway.stream(.watch, requests) { message in
-                        if message.bool("canceled") {
+                        if message.canceled {
                             isFinished = true
                             _ = try await consume(message)
                             return false
                         }
-                        guard !message.bool("created") else {
-                            if revision == 0 { revision = Self.revision(after: message.revision) }
+                        guard !message.created else {
+                            if revision == 0 { revision = Self.revision(after: message.header.revision) }
                             return true
                         }
                         isFinished = try await !consume(message)
                         // Advance only after `consume` returns, so that unconsumed events are delivered again.
-                        if let last = message.messages("events").last?.message("kv") {
-                            revision = max(revision, Self.revision(after: last.int("mod_revision")))
+                        if let last = message.events.last, last.hasKv {
+                            revision = max(revision, Self.revision(after: last.kv.modRevision))
                         } else {
                             wantsProgress = false
                         }
@@ -53,10 +62,10 @@ extension V3 {
         static func revision(after revision: Int64) -> Int64 { min(revision, .max - 1) + 1 }
 
         /// Returns the reason why the server cancelled the watch.
-        static func reason(ofCancellation message: Message) -> String {
-            if message.int("compact_revision") != 0 { return "etcdserver: mvcc: required revision has been compacted" }
-            return message.text("cancel_reason").isEmpty
-                ? "etcdserver: mvcc: required revision is a future revision" : message.text("cancel_reason")
+        static func reason(ofCancellation message: Etcdserverpb_WatchResponse) -> String {
+            if message.compactRevision != 0 { return "etcdserver: mvcc: required revision has been compacted" }
+            return message.cancelReason.isEmpty
+                ? "etcdserver: mvcc: required revision is a future revision" : message.cancelReason
         }
     }
 }

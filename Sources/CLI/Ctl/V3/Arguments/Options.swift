@@ -1,7 +1,8 @@
 import Discovery
-import Foundation
+import EtcdProto
 import HTTPTransport
 import NIOPosix
+import SwiftProtobuf
 import TLS
 
 extension V3 {
@@ -77,7 +78,7 @@ extension V3 {
             }
             func text(_ name: String) -> String? { flags.string(name).isEmpty ? nil : flags.string(name) }
             let list = flags.list("endpoints").flatMap { $0.split(separator: ",") }.map {
-                String($0.trimmingCharacters(in: .whitespaces))
+                String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
             }
             endpoints = list.isEmpty ? [Self.defaultEndpoint] : list
             discoveryDomain = text("discovery-srv")
@@ -186,8 +187,11 @@ extension V3 {
             }
             var authorized = gateway
             do {
-                authorized.token = try await gateway.call(.authenticate, ["name": .text(name), "password": .text(password)]).text(
-                    "token")
+                let request = Etcdserverpb_AuthenticateRequest.with {
+                    $0.name = name
+                    $0.password = password
+                }
+                authorized.token = try await gateway.call(.authenticate, request).token
             } catch CallError.rejected(_, "etcdserver: authentication is not enabled") {
                 // As in etcdctl, continue without a token.
             } catch let failure as CallError {

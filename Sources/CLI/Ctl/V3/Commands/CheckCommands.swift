@@ -1,6 +1,14 @@
-import Foundation
+import EtcdProto
+import FoundationEssentials
 import HTTPTransport
+import SwiftProtobuf
 import Synchronization
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#endif
 
 /// The `check` commands, which measure the cluster's performance and memory use.
 extension V3 {
@@ -48,7 +56,7 @@ extension V3 {
             let deviation = (latencies.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / Double(max(latencies.count, 1)))
                 .squareRoot()
             let slowest = latencies.max() ?? 0
-            func text(_ value: Double) -> String { String(format: "%f", value) }
+            func text(_ value: Double) -> String { decimal(value, places: 6) }
             if !errors.isEmpty {
                 console.line("FAIL: too many errors")
                 for (error, count) in errors { console.line("FAIL: ERROR(\(error)) -> \(count)") }
@@ -97,7 +105,16 @@ extension V3 {
                 for (error, count) in errors { console.line("FAIL: ERROR(\(error)) -> \(count)") }
                 throw CommandError(text: "", status: 1)
             }
-            console.line("PASS: Approximate system memory used : \(String(format: "%.2f", (after - before) / 1_048_576)) MB.")
+            console.line("PASS: Approximate system memory used : \(decimal((after - before) / 1_048_576, places: 2)) MB.")
+        }
+
+        /// Formats a number with a fixed count of decimal places, as `%f` does.
+        private static func decimal(_ value: Double, places: Int) -> String {
+            // The largest `Double` has 309 digits before the point.
+            var text = [CChar](repeating: 0, count: 320 + places)
+            let capacity = text.count
+            _ = withVaList([value]) { vsnprintf(&text, capacity, "%.\(places)f", $0) }
+            return String(decoding: text.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
         }
 
         private static func model(_ invocation: Invocation, _ models: [String: (Int, Int)]) throws(CommandError) -> (Int, Int) {
@@ -109,9 +126,9 @@ extension V3 {
         }
 
         private static func requireEmpty(_ prefix: String, _ gateway: Gateway) async throws {
-            var request = KeyRange.prefix(Array(prefix.utf8)).fields
-            request["limit"] = .int(1)
-            guard try await gateway.call(.range, request).messages("kvs").isEmpty else {
+            var request = KeyRange.prefix(Array(prefix.utf8)).rangeRequest
+            request.limit = 1
+            guard try await gateway.call(.range, request).kvs.isEmpty else {
                 throw CommandError(
                     v3: "prefix \(GoFormat.quoted(prefix)) has keys. Delete with etcdctl del --prefix \(prefix) first",
                     status: CommandError.invalidInput)
@@ -121,11 +138,13 @@ extension V3 {
         private static func put(_ prefix: String, keyBytes: Int, valueBytes: Int, _ gateway: Gateway, _ report: Report) async {
             let name = GoFormat.hex(UInt64.random(in: 0...UInt64.max), width: 16)
             let key = Array((prefix + name).utf8) + [UInt8](repeating: 0, count: keyBytes - 16)
+            let request = Etcdserverpb_PutRequest.with {
+                $0.key = Data(key)
+                $0.value = Data(count: valueBytes)
+            }
             let start = ContinuousClock.now
             do {
-                _ = try await gateway.call(
-                    .put, ["key": .bytes(key), "value": .bytes([UInt8](repeating: 0, count: valueBytes))],
-                    timeout: .seconds(seconds))
+                _ = try await gateway.call(.put, request, timeout: .seconds(seconds))
                 report.add(start.duration(to: .now) / .seconds(1))
             } catch {
                 report.add("\(error)")
@@ -134,12 +153,16 @@ extension V3 {
 
         private static func cleanUp(_ prefix: String, _ gateway: Gateway, _ invocation: Invocation) async throws {
             let timeout = Duration.seconds(30)
-            let response = try await gateway.call(.deleteRange, KeyRange.prefix(Array(prefix.utf8)).fields, timeout: timeout)
+            let response = try await gateway.call(
+                .deleteRange, KeyRange.prefix(Array(prefix.utf8)).deleteRequest, timeout: timeout)
             if invocation.flags.bool("auto-compact") {
-                invocation.console.line("Compacting with revision \(response.revision)")
-                _ = try await gateway.call(
-                    .compact, ["revision": .int(response.revision), "physical": .bool(true)], timeout: timeout)
-                invocation.console.line("Compacted with revision \(response.revision)")
+                invocation.console.line("Compacting with revision \(response.header.revision)")
+                let request = Etcdserverpb_CompactionRequest.with {
+                    $0.revision = response.header.revision
+                    $0.physical = true
+                }
+                _ = try await gateway.call(.compact, request, timeout: timeout)
+                invocation.console.line("Compacted with revision \(response.header.revision)")
             }
             guard invocation.flags.bool("auto-defrag") else { return }
             for endpoint in gateway.endpoints {

@@ -1,3 +1,7 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
 /// The `endpoint` commands, which query each endpoint separately.
 extension V3 {
     enum EndpointCommands {
@@ -16,7 +20,7 @@ extension V3 {
                 var error: String?
                 do {
                     // The key is arbitrary: any response, even "permission denied", shows that the member is healthy.
-                    _ = try await gateway.at(endpoint).call(.range, ["key": .bytes("health")])
+                    _ = try await gateway.at(endpoint).call(.range, .with { $0.key = Data("health".utf8) })
                 } catch CallError.rejected(_, "etcdserver: permission denied") {
                 } catch let failure as CallError {
                     error = failure.description
@@ -69,12 +73,12 @@ extension V3 {
         @Sendable static func status(_ invocation: Invocation) async throws {
             let (responses, failure) = try await callEachEndpoint(invocation, .status, subject: "status")
             let rows = responses.map { endpoint, status in
-                let id = status.header.unsigned("member_id")
+                let id = status.header.memberID
                 return [
-                    endpoint, GoFormat.hex(id), status.text("version"), GoFormat.size(status.int("dbSize")),
-                    "\(status.unsigned("leader") == id)",
-                    "\(status.bool("isLearner"))", "\(status.unsigned("raftTerm"))", "\(status.unsigned("raftIndex"))",
-                    "\(status.unsigned("raftAppliedIndex"))", status.texts("errors").joined(separator: ", "),
+                    endpoint, GoFormat.hex(id), status.version, GoFormat.size(status.dbSize),
+                    "\(status.leader == id)",
+                    "\(status.isLearner)", "\(status.raftTerm)", "\(status.raftIndex)",
+                    "\(status.raftAppliedIndex)", status.errors.joined(separator: ", "),
                 ]
             }
             try invocation.printer.print(
@@ -84,20 +88,20 @@ extension V3 {
                         var lines = Lines()
                         for (endpoint, status) in responses {
                             lines.add(Printer.fields(ofHeader: status.header))
-                            lines.add("\"Version\" : \(GoFormat.quoted(status.text("version")))")
-                            lines.add("\"DBSize\" : \(status.int("dbSize"))")
-                            lines.add("\"Leader\" : \(status.unsigned("leader"))")
-                            lines.add("\"IsLearner\" : \(status.bool("isLearner"))")
-                            lines.add("\"RaftIndex\" : \(status.unsigned("raftIndex"))")
-                            lines.add("\"RaftTerm\" : \(status.unsigned("raftTerm"))")
-                            lines.add("\"RaftAppliedIndex\" : \(status.unsigned("raftAppliedIndex"))")
-                            lines.add("\"Errors\" : [\(status.texts("errors").joined(separator: " "))]")
+                            lines.add("\"Version\" : \(GoFormat.quoted(status.version))")
+                            lines.add("\"DBSize\" : \(status.dbSize)")
+                            lines.add("\"Leader\" : \(status.leader)")
+                            lines.add("\"IsLearner\" : \(status.isLearner)")
+                            lines.add("\"RaftIndex\" : \(status.raftIndex)")
+                            lines.add("\"RaftTerm\" : \(status.raftTerm)")
+                            lines.add("\"RaftAppliedIndex\" : \(status.raftAppliedIndex)")
+                            lines.add("\"Errors\" : [\(status.errors.joined(separator: " "))]")
                             lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
                             lines.add("")
                         }
                         return lines
                     },
-                    json: { json(responses, "Status", .status) },
+                    json: { json(responses.map { ($0, $1.withoutNewerFields.goJSON) }, "Status") },
                     table: {
                         let header = [
                             "endpoint", "ID", "version", "db size", "is leader", "is learner", "raft term", "raft index",
@@ -110,8 +114,8 @@ extension V3 {
 
         @Sendable static func hash(_ invocation: Invocation) async throws {
             let (responses, failure) = try await callEachEndpoint(
-                invocation, .hashKV, ["revision": .int(invocation.flags.int("rev"))], subject: "hash")
-            let rows = responses.map { [$0, "\($1.unsigned("hash"))"] }
+                invocation, .hashKV, .with { $0.revision = invocation.flags.int("rev") }, subject: "hash")
+            let rows = responses.map { [$0, "\($1.hash)"] }
             try invocation.printer.print(
                 Printer.Renderers(
                     simple: { Lines(rows) },
@@ -120,21 +124,22 @@ extension V3 {
                         for (endpoint, response) in responses {
                             lines.add(Printer.fields(ofHeader: response.header))
                             lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
-                            lines.add("\"Hash\" : \(response.unsigned("hash"))")
+                            lines.add("\"Hash\" : \(response.hash)")
                             lines.add("")
                         }
                         return lines
                     },
-                    json: { json(responses, "HashKV", .hash) }, table: { FramedTable.text(["endpoint", "hash"], rows) }))
+                    json: { json(responses.map { ($0, $1.withoutNewerFields.goJSON) }, "HashKV") },
+                    table: { FramedTable.text(["endpoint", "hash"], rows) }))
             if let failure { throw CommandError(v3: failure.description) }
         }
 
         /// - Returns: The responses of the endpoints that succeeded, and the last error.
-        private static func callEachEndpoint(
-            _ invocation: Invocation, _ method: Method, _ request: Message = [:], subject: String
-        ) async throws -> ([(String, Message)], CallError?) {
+        private static func callEachEndpoint<Request, Response>(
+            _ invocation: Invocation, _ method: Method<Request, Response>, _ request: Request = Request(), subject: String
+        ) async throws -> ([(String, Response)], CallError?) {
             let gateway = try await invocation.selectedEndpoints()
-            var responses: [(String, Message)] = []
+            var responses: [(String, Response)] = []
             var lastError: CallError?
             for endpoint in gateway.endpoints {
                 do {
@@ -147,8 +152,8 @@ extension V3 {
             return (responses, lastError)
         }
 
-        private static func json(_ responses: [(String, Message)], _ name: String, _ shape: MessageSchema) -> String {
-            "[" + responses.map { "{\"Endpoint\":\(GoText.json($0)),\"\(name)\":\($1.goJSON(as: shape))}" }.joined(separator: ",")
+        private static func json(_ responses: [(endpoint: String, json: String)], _ name: String) -> String {
+            "[" + responses.map { "{\"Endpoint\":\(GoText.json($0)),\"\(name)\":\($1)}" }.joined(separator: ",")
                 + "]"
         }
     }
@@ -159,16 +164,36 @@ extension V3.Invocation {
     func selectedEndpoints() async throws -> V3.Gateway {
         let gateway = try await connect()
         guard flags.bool("cluster") else { return gateway }
-        let members: V3.Message
+        let members: Etcdserverpb_MemberListResponse
         do {
             members = try await gateway.call(.memberList)
         } catch let failure as V3.CallError {
             throw CommandError(v3: "failed to fetch endpoints from etcd cluster member list: \(failure)")
         }
-        let urls = members.messages("members").flatMap { $0.texts("clientURLs") }
+        let urls = members.members.flatMap { $0.clientUrls }
         var clusterGateway = self.gateway(
             try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
         clusterGateway.token = gateway.token
         return clusterGateway
+    }
+}
+
+extension Etcdserverpb_StatusResponse {
+    /// The response without the fields that etcdctl 3.4 does not print.
+    fileprivate var withoutNewerFields: Self {
+        var status = self
+        status.storageVersion = ""
+        status.dbSizeQuota = 0
+        status.clearDowngradeInfo()
+        return status
+    }
+}
+
+extension Etcdserverpb_HashKVResponse {
+    /// The response without the field that etcdctl 3.4 does not print.
+    fileprivate var withoutNewerFields: Self {
+        var response = self
+        response.hashRevision = 0
+        return response
     }
 }

@@ -1,3 +1,7 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
 /// The `lease` commands.
 extension V3 {
     enum LeaseCommands {
@@ -5,20 +9,20 @@ extension V3 {
             guard invocation.arguments.count == 1 else { throw usageError("lease grant command needs TTL argument") }
             let seconds = try GoNumber.int(invocation.arguments[0]).get { usageError("bad TTL (\($0))") }
             let response = try await withErrorPrefix(prefix: "failed to grant lease") {
-                try await invocation.connect().call(.leaseGrant, ["TTL": .int(seconds)])
+                try await invocation.connect().call(.leaseGrant, .with { $0.ttl = seconds })
             }
-            let (id, granted) = (response.int("ID"), response.int("TTL"))
+            let (id, granted) = (response.id, response.ttl)
             try invocation.printer.print(
                 lease: response, simple: Lines("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s)"),
                 fields: Lines("\"ID\" : \(id)", "\"TTL\" : \(granted)"),
-                json: ["\"ID\":\(id)", "\"TTL\":\(granted)", "\"Error\":\(GoText.json(response.text("error")))"])
+                json: ["\"ID\":\(id)", "\"TTL\":\(granted)", "\"Error\":\(GoText.json(response.error))"])
         }
 
         @Sendable static func revoke(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw usageError("lease revoke command needs 1 argument") }
             let id = try id(invocation)
             let response = try await withErrorPrefix(prefix: "failed to revoke lease") {
-                try await invocation.connect().call(.leaseRevoke, ["ID": .int(id)])
+                try await invocation.connect().call(.leaseRevoke, .with { $0.id = id })
             }
             try invocation.printer.print(done: response, "lease \(GoFormat.lease(id)) revoked")
         }
@@ -26,11 +30,13 @@ extension V3 {
         @Sendable static func timeToLive(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw usageError("lease timetolive command needs lease ID as argument") }
             let (id, wantsKeys) = (try id(invocation), invocation.flags.bool("keys"))
-            let response = try await withConnectionErrorStatus {
-                try await invocation.connect().call(.leaseTimeToLive, ["ID": .int(id), "keys": .bool(wantsKeys)])
+            let request = Etcdserverpb_LeaseTimeToLiveRequest.with {
+                $0.id = id
+                $0.keys = wantsKeys
             }
-            let (remaining, granted) = (response.int("TTL"), response.int("grantedTTL"))
-            let keys = response.list("keys").compactMap { if case .bytes(let key) = $0 { key } else { nil } }
+            let response = try await withConnectionErrorStatus { try await invocation.connect().call(.leaseTimeToLive, request) }
+            let (remaining, granted) = (response.ttl, response.grantedTtl)
+            let keys = response.keys.map { Array($0) }
             var simple = Lines()
             if granted == 0, remaining == -1 {
                 simple.add("lease \(GoFormat.lease(id)) already expired")
@@ -41,17 +47,18 @@ extension V3 {
                 }
                 simple.add(line)
             }
-            var fields = Lines("\"ID\" : \(response.int("ID"))", "\"TTL\" : \(remaining)", "\"GrantedTTL\" : \(granted)")
+            var fields = Lines("\"ID\" : \(response.id)", "\"TTL\" : \(remaining)", "\"GrantedTTL\" : \(granted)")
             for key in keys { fields.add("\"Key\" : \(GoFormat.quoted(key))") }
-            let list = keys.isEmpty ? "null" : "[" + keys.map(Message.goJSON).joined(separator: ",") + "]"
+            let list =
+                keys.isEmpty ? "null" : "[" + response.keys.map { "\"\($0.base64EncodedString())\"" }.joined(separator: ",") + "]"
             try invocation.printer.print(
                 lease: response, simple: simple, fields: fields,
-                json: ["\"id\":\(response.int("ID"))", "\"ttl\":\(remaining)", "\"granted-ttl\":\(granted)", "\"keys\":\(list)"])
+                json: ["\"id\":\(response.id)", "\"ttl\":\(remaining)", "\"granted-ttl\":\(granted)", "\"keys\":\(list)"])
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
             let response = try await withConnectionErrorStatus { try await invocation.connect().call(.leases) }
-            let ids = response.messages("leases").map { $0.int("ID") }
+            let ids = response.leases.map { $0.id }
             var (simple, fields) = (Lines("found \(ids.count) leases"), Lines())
             for id in ids {
                 simple.add(GoFormat.lease(id))
@@ -67,8 +74,10 @@ extension V3 {
             let id = try id(invocation)
             let gateway = try await invocation.connect()
             while true {
-                let response = try await withConnectionErrorStatus { try await gateway.call(.leaseKeepAlive, ["ID": .int(id)]) }
-                let seconds = response.int("TTL")
+                let response = try await withConnectionErrorStatus {
+                    try await gateway.call(.leaseKeepAlive, .with { $0.id = id })
+                }
+                let seconds = response.ttl
                 guard seconds > 0 else {
                     if invocation.flags.bool("once") {
                         throw CommandError(v3: "etcdserver: requested lease not found", status: CommandError.badConnection)
@@ -92,7 +101,9 @@ extension V3 {
             }
         }
 
-        private static func withErrorPrefix(prefix text: String, _ body: () async throws -> Message) async throws -> Message {
+        private static func withErrorPrefix<Response>(prefix text: String, _ body: () async throws -> Response) async throws
+            -> Response
+        {
             do {
                 return try await body()
             } catch let failure as CallError {
@@ -100,7 +111,7 @@ extension V3 {
             }
         }
 
-        private static func withConnectionErrorStatus(_ body: () async throws -> Message) async throws -> Message {
+        private static func withConnectionErrorStatus<Response>(_ body: () async throws -> Response) async throws -> Response {
             do {
                 return try await body()
             } catch let failure as CallError {
@@ -114,11 +125,13 @@ extension V3 {
 
 extension V3.Printer {
     /// Prints a lease response as etcdctl does: JSON has the header's fields inline, and protobuf has only the header.
-    fileprivate func print(lease response: V3.Message, simple: V3.Lines, fields: V3.Lines, json: [String]) throws(CommandError) {
+    fileprivate func print(lease response: some V3.PrintableResponse, simple: V3.Lines, fields: V3.Lines, json: [String])
+        throws(CommandError)
+    {
         try print(
             Renderers(
                 simple: { simple }, fields: { Self.joined(Self.fields(ofHeader: response.header), fields) },
-                json: { "{" + (response.header.goFields(as: .header) + json).joined(separator: ",") + "}" },
-                protobuf: { response.header.protobuf(as: .header) }))
+                json: { "{" + ([response.header.goJSONMembers].compactMap { $0 } + json).joined(separator: ",") + "}" },
+                protobuf: { response.header.protobuf }))
     }
 }

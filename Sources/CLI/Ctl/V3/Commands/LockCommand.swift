@@ -1,3 +1,6 @@
+import EtcdProto
+import SwiftProtobuf
+
 /// The `lock` command: holds a named lock until Ctrl-C, or while a program runs.
 extension V3 {
     enum LockCommand {
@@ -26,7 +29,7 @@ extension V3 {
                     },
                     {
                         let (key, header) = try await session.acquire(name)
-                        return .held(key: key, revision: header.int("revision"))
+                        return .held(key: key, revision: header.revision)
                     })
                 let (key, revision): ([UInt8], Int64)
                 switch outcome {
@@ -35,8 +38,8 @@ extension V3 {
                 case .expired: throw CommandError(v3: "session expired")
                 }
                 guard program.isEmpty else { return try await runHoldingLock(session, key, revision, program, invocation) }
-                let pair = try await gateway.call(.range, ["key": .bytes(key)])
-                guard !pair.messages("kvs").isEmpty else { throw CommandError(v3: "lock lost on init") }
+                let pair = try await gateway.call(.range, KeyRange(key: key).rangeRequest)
+                guard !pair.kvs.isEmpty else { throw CommandError(v3: "lock lost on init") }
                 try invocation.printer.print(range: pair)
                 try await session.hold(untilInterrupted: context, orFailWith: "session expired")
             } catch {
@@ -101,7 +104,7 @@ extension V3 {
                         return nil
                     }, { try await session.acquire(arguments[0], value: Array(arguments[1].utf8)).key })
                 guard let key else { throw CommandError(v3: "context canceled") }
-                try invocation.printer.print(range: await gateway.call(.range, ["key": .bytes(key)]))
+                try invocation.printer.print(range: await gateway.call(.range, KeyRange(key: key).rangeRequest))
                 try await session.hold(untilInterrupted: context, orFailWith: "elect: session expired")
             } catch {
                 try? await session.close()
@@ -119,31 +122,36 @@ extension V3 {
         /// Prints each new leader, and each update of the leader's value.
         private static func printLeaderChanges(_ prefix: [UInt8], _ gateway: Gateway, _ invocation: Invocation) async throws {
             while true {
-                var request = KeyRange.prefix(prefix).fields
-                request["sort_target"] = .int(2)
-                request["sort_order"] = .int(1)
-                request["limit"] = .int(1)
+                var request = KeyRange.prefix(prefix).rangeRequest
+                request.sortTarget = .create
+                request.sortOrder = .ascend
+                request.limit = 1
                 let response = try await gateway.call(.range, request)
-                let next = Watch.revision(after: response.revision)
-                guard let leader = response.messages("kvs").first else {
+                let next = Watch.revision(after: response.header.revision)
+                guard let leader = response.kvs.first else {
                     var arrival = Watch(gateway: gateway, range: .prefix(prefix), revision: next)
                     try await arrival.run { message in
-                        !message.messages("events").contains { $0.int("type") == 0 } && !message.bool("canceled")
+                        !message.events.contains { $0.type == .put } && !message.canceled
                     }
                     continue
                 }
-                try invocation.printer.print(range: [
-                    "header": .message(response.header), "kvs": .list([.message(leader)]), "count": response["count"] ?? .int(0),
-                ])
-                var watch = Watch(gateway: gateway, range: KeyRange(key: leader.bytes("key")), revision: next)
+                let current = Etcdserverpb_RangeResponse.with {
+                    $0.header = response.header
+                    $0.kvs = [leader]
+                    $0.count = response.count
+                }
+                try invocation.printer.print(range: current)
+                var watch = Watch(gateway: gateway, range: KeyRange(key: Array(leader.key)), revision: next)
                 try await watch.run { message in
-                    for event in message.messages("events") {
-                        guard event.int("type") == 0 else { return false }
-                        try invocation.printer.print(range: [
-                            "header": .message(message.header), "kvs": .list([.message(event.message("kv") ?? [:])]),
-                        ])
+                    for event in message.events {
+                        guard event.type == .put else { return false }
+                        let update = Etcdserverpb_RangeResponse.with {
+                            $0.header = message.header
+                            $0.kvs = [event.kv]
+                        }
+                        try invocation.printer.print(range: update)
                     }
-                    return !message.bool("canceled")
+                    return !message.canceled
                 }
             }
         }

@@ -1,3 +1,6 @@
+import EtcdProto
+import SwiftProtobuf
+
 /// The `alarm`, `defrag` and `move-leader` commands.
 extension V3 {
     enum MaintenanceCommands {
@@ -12,24 +15,26 @@ extension V3 {
         @Sendable static func disarm(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw usageError("alarm disarm command accepts no arguments") }
             let gateway = try await invocation.connect()
-            var disarmed: [Value] = []
-            for alarm in try await gateway.call(.alarm).messages("alarms") {
-                let request: Message = [
-                    "action": .int(2), "memberID": .unsigned(alarm.unsigned("memberID")), "alarm": .int(alarm.int("alarm")),
-                ]
-                disarmed += try await gateway.call(.alarm, request).list("alarms")
-            }
             // As in etcd's client, the merged response has no header.
-            try printAlarms(["alarms": .list(disarmed)], invocation)
+            var disarmed = Etcdserverpb_AlarmResponse()
+            for alarm in try await gateway.call(.alarm).alarms {
+                let request = Etcdserverpb_AlarmRequest.with {
+                    $0.action = .deactivate
+                    $0.memberID = alarm.memberID
+                    $0.alarm = alarm.alarm
+                }
+                disarmed.alarms += try await gateway.call(.alarm, request).alarms
+            }
+            try printAlarms(disarmed, invocation)
         }
 
-        private static func printAlarms(_ response: Message, _ invocation: Invocation) throws {
-            let alarms = response.messages("alarms").map { alarm in
-                let number = Int(clamping: alarm.int("alarm"))
-                return (alarm.unsigned("memberID"), alarmNames.indices.contains(number) ? alarmNames[number] : "\(number)")
+        private static func printAlarms(_ response: Etcdserverpb_AlarmResponse, _ invocation: Invocation) throws {
+            let alarms = response.alarms.map { alarm in
+                let number = alarm.alarm.rawValue
+                return (alarm.memberID, alarmNames.indices.contains(number) ? alarmNames[number] : "\(number)")
             }
             try invocation.printer.print(
-                response, as: .alarms,
+                response,
                 simple: {
                     var lines = Lines()
                     for (member, name) in alarms { lines.add("memberID:\(member) alarm:\(name) ") }
@@ -74,11 +79,11 @@ extension V3 {
             for endpoint in gateway.endpoints {
                 let member = gateway.at(endpoint)
                 let status = try await member.call(.status)
-                let leader = status.unsigned("leader")
-                guard leader == status.header.unsigned("member_id") else { continue }
-                let response = try await member.call(.moveLeader, ["targetID": .unsigned(target)])
+                let leader = status.leader
+                guard leader == status.header.memberID else { continue }
+                let response = try await member.call(.moveLeader, .with { $0.targetID = target })
                 return try invocation.printer.print(
-                    response, as: .headerOnly,
+                    response,
                     simple: { Lines("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") },
                     fields: nil)
             }

@@ -1,3 +1,6 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
 import Synchronization
 
 /// The `make-mirror` command: copies keys to another cluster, then replicates every change until an error occurs.
@@ -50,50 +53,55 @@ extension V3 {
                 let revision = try await copy()
                 var watch = Watch(gateway: source, range: .prefix(prefix), revision: Watch.revision(after: revision))
                 try await watch.run { message in
-                    guard !message.bool("canceled") else { throw CommandError(v3: Watch.reason(ofCancellation: message)) }
-                    try await apply(message.messages("events"))
+                    guard !message.canceled else { throw CommandError(v3: Watch.reason(ofCancellation: message)) }
+                    try await apply(message.events)
                     return true
                 }
             }
 
             /// Copies all keys as of a single revision, and returns that revision.
             private func copy() async throws -> Int64 {
-                let revision = try await source.call(.range, ["key": .bytes("foo")]).revision
+                let revision = try await source.call(.range, .with { $0.key = Data("foo".utf8) }).header.revision
                 var range = KeyRange.prefix(prefix)
                 while true {
-                    var request = range.fields
-                    request["revision"] = .int(revision)
-                    request["limit"] = .int(pageSize)
+                    var request = range.rangeRequest
+                    request.revision = revision
+                    request.limit = pageSize
                     let page = try await source.call(.range, request)
-                    for pair in page.messages("kvs") {
-                        _ = try await destination.call(
-                            .put, ["key": .bytes(destinationKey(pair.bytes("key"))), "value": .bytes(pair.bytes("value"))])
+                    for pair in page.kvs {
+                        _ = try await destination.call(.put, putRequest(pair))
                         count.add(1, ordering: .relaxed)
                     }
-                    guard page.bool("more"), let last = page.messages("kvs").last else { return revision }
-                    range.key = last.bytes("key") + [0]
+                    guard page.more, let last = page.kvs.last else { return revision }
+                    range.key = Array(last.key) + [0]
                 }
             }
 
             /// Applies the events of each source revision as one transaction in the destination.
-            private func apply(_ events: [Message]) async throws {
+            private func apply(_ events: [Mvccpb_Event]) async throws {
                 var rest = events[...]
-                while let revision = rest.first?.message("kv")?.int("mod_revision") {
-                    let batch = rest.prefix { $0.message("kv")?.int("mod_revision") == revision }
+                while let revision = rest.first?.kv.modRevision {
+                    let batch = rest.prefix { $0.kv.modRevision == revision }
                     rest = rest[batch.endIndex...]
-                    let operations = batch.map { event -> Value in
-                        let pair = event.message("kv") ?? [:]
-                        let key = Value.bytes(destinationKey(pair.bytes("key")))
-                        return event.int("type") == 0
-                            ? .message(["request_put": .message(["key": key, "value": .bytes(pair.bytes("value"))])])
-                            : .message(["request_delete_range": .message(["key": key])])
-                    }
-                    _ = try await destination.call(.transaction, ["success": .list(operations)])
+                    _ = try await destination.call(.transaction, .with { $0.success = batch.map(operation) })
                     count.add(batch.count, ordering: .relaxed)
                 }
             }
 
-            private func destinationKey(_ key: [UInt8]) -> [UInt8] { newPrefix + key.dropFirst(prefix.count) }
+            private func operation(_ event: Mvccpb_Event) -> Etcdserverpb_RequestOp {
+                event.type == .put
+                    ? .with { $0.requestPut = putRequest(event.kv) }
+                    : .with { $0.requestDeleteRange.key = destinationKey(event.kv.key) }
+            }
+
+            private func putRequest(_ pair: Mvccpb_KeyValue) -> Etcdserverpb_PutRequest {
+                .with {
+                    $0.key = destinationKey(pair.key)
+                    $0.value = pair.value
+                }
+            }
+
+            private func destinationKey(_ key: Data) -> Data { Data(newPrefix) + key.dropFirst(prefix.count) }
         }
 
         private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }

@@ -1,30 +1,34 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
 /// The v3 `role` commands.
 extension V3 {
     enum RoleCommands {
         @Sendable static func add(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role add command requires role name as its argument")
             try invocation.printer.print(
-                done: await invocation.connect().call(.auth("role/add"), ["name": .text(name)]), "Role \(name) created")
+                done: await invocation.connect().call(.roleAdd, .with { $0.name = name }), "Role \(name) created")
         }
 
         @Sendable static func delete(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role delete command requires role name as its argument")
             try invocation.printer.print(
-                done: await invocation.connect().call(.auth("role/delete"), ["role": .text(name)]), "Role \(name) deleted")
+                done: await invocation.connect().call(.roleDelete, .with { $0.role = name }), "Role \(name) deleted")
         }
 
         @Sendable static func get(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role get command requires role name as its argument")
             try invocation.printer.print(
-                role: name, await invocation.connect().call(.auth("role/get", .roleDetail), ["role": .text(name)]))
+                role: name, await invocation.connect().call(.roleGet, .with { $0.role = name }))
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("role list command requires no arguments") }
-            let response = try await invocation.connect().call(.auth("role/list", .roles))
+            let response = try await invocation.connect().call(.roleList)
             try invocation.printer.print(
-                response, as: .roles, simple: { Lines(response.texts("roles").map { [$0] }) },
-                fields: { Lines("\"Roles\" :" + response.texts("roles").map { " " + GoFormat.quoted($0) }.joined()) })
+                response, simple: { Lines(response.roles.map { [$0] }) },
+                fields: { Lines("\"Roles\" :" + response.roles.map { " " + GoFormat.quoted($0) }.joined()) })
         }
 
         @Sendable static func grantPermission(_ invocation: Invocation) async throws {
@@ -33,13 +37,17 @@ extension V3 {
                 throw AuthCommands.usageError(
                     "role grant command requires role name, permission type, and key [endkey] as its argument")
             }
-            guard let kind = ["READ", "WRITE", "READWRITE"].firstIndex(of: arguments[1].uppercased()) else {
+            guard let type = Authpb_Permission.TypeEnum.allCases.first(where: { $0.name == arguments[1].uppercased() }) else {
                 throw AuthCommands.usageError("invalid permission type: \(arguments[1])")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst(2)))
-            let permission: Message = ["permType": .int(Int64(kind)), "key": .bytes(range.key), "range_end": .bytes(range.end)]
-            let response = try await invocation.connect().call(
-                .auth("role/grant"), ["name": .text(arguments[0]), "perm": .message(permission)])
+            let request = Etcdserverpb_AuthRoleGrantPermissionRequest.with {
+                $0.name = arguments[0]
+                $0.perm.permType = type
+                $0.perm.key = Data(range.key)
+                $0.perm.rangeEnd = Data(range.end)
+            }
+            let response = try await invocation.connect().call(.roleGrantPermission, request)
             try invocation.printer.print(done: response, "Role \(arguments[0]) updated")
         }
 
@@ -50,8 +58,12 @@ extension V3 {
                     "role revoke-permission command requires role name and key [endkey] as its argument")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst()))
-            let response = try await invocation.connect().call(
-                .auth("role/revoke"), ["role": .text(arguments[0]), "key": .bytes(range.key), "range_end": .bytes(range.end)])
+            let request = Etcdserverpb_AuthRoleRevokePermissionRequest.with {
+                $0.role = arguments[0]
+                $0.key = Data(range.key)
+                $0.rangeEnd = Data(range.end)
+            }
+            let response = try await invocation.connect().call(.roleRevokePermission, request)
             let (key, end) = (arguments[1], String(decoding: range.end, as: UTF8.self))
             let subject =
                 end.isEmpty ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
@@ -77,16 +89,18 @@ extension V3 {
 }
 
 extension V3.Printer {
-    func print(role name: String, _ response: V3.Message) throws(CommandError) {
-        let permissions = response.messages("perm")
+    func print(role name: String, _ response: Etcdserverpb_AuthRoleGetResponse) throws(CommandError) {
+        let permissions = response.perm
         try print(
-            response, as: .roleDetail,
+            response,
             simple: {
                 var lines = V3.Lines("Role \(name)")
                 // Each section excludes one permission type; READWRITE appears in both.
-                for (title, excludedType) in [("KV Read:", 1), ("KV Write:", 0)] as [(String, Int64)] {
+                for (title, excludedType) in [("KV Read:", .write), ("KV Write:", .read)]
+                    as [(String, Authpb_Permission.TypeEnum)]
+                {
                     lines.add(title)
-                    for permission in permissions where permission.int("permType") != excludedType {
+                    for permission in permissions where permission.permType != excludedType {
                         lines.add(Self.line(permission))
                     }
                 }
@@ -94,24 +108,33 @@ extension V3.Printer {
             },
             fields: {
                 var lines = V3.Lines()
-                let names: [Int64: String] = [0: "READ", 1: "WRITE", 2: "READWRITE"]
                 for permission in permissions {
-                    let type = permission.int("permType")
                     // Two spaces, as in etcdctl.
-                    lines.add("\"PermType\" :  \(names[type] ?? String(type))")
-                    lines.add("\"Key\" : \(GoFormat.quoted(permission.bytes("key")))")
-                    lines.add("\"RangeEnd\" : \(GoFormat.quoted(permission.bytes("range_end")))")
+                    lines.add("\"PermType\" :  \(permission.permType.name)")
+                    lines.add("\"Key\" : \(GoFormat.quoted(Array(permission.key)))")
+                    lines.add("\"RangeEnd\" : \(GoFormat.quoted(Array(permission.rangeEnd)))")
                 }
                 return lines
             })
     }
 
-    private static func line(_ permission: V3.Message) -> [UInt8] {
-        let (key, end) = (permission.bytes("key"), permission.bytes("range_end"))
+    private static func line(_ permission: Authpb_Permission) -> [UInt8] {
+        let (key, end) = (Array(permission.key), Array(permission.rangeEnd))
         guard !end.isEmpty else { return Array("\t".utf8) + key }
         var line = Array("\t[".utf8) + key + Array(", ".utf8)
         line += end == V3.KeyRange.zero ? Array("<open ended>".utf8) : end + Array(")".utf8)
         if V3.KeyRange.end(ofPrefix: key) == end { line += Array(" (prefix ".utf8) + key + Array(")".utf8) }
         return line
+    }
+}
+
+extension Authpb_Permission.TypeEnum {
+    fileprivate var name: String {
+        switch self {
+        case .read: "READ"
+        case .write: "WRITE"
+        case .readwrite: "READWRITE"
+        case .UNRECOGNIZED(let number): String(number)
+        }
     }
 }

@@ -1,7 +1,13 @@
 import Discovery
 import EtcdFormats
-import Foundation
+import EtcdProto
 import Recovery
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#endif
 
 /// The `snapshot` commands. A snapshot of etclite is an SQLite backup file; a snapshot of etcd is a bbolt file.
 extension V3 {
@@ -23,10 +29,11 @@ extension V3 {
             do {
                 let target = SnapshotSink(path)
                 var remainingBytes: UInt64?
-                try await gateway.stream(.snapshot, [[:]], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) {
+                try await gateway.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil)
+                {
                     chunk in
-                    try target.append(chunk.bytes("blob"))
-                    remainingBytes = chunk.unsigned("remaining_bytes")
+                    try target.append(Array(chunk.blob))
+                    remainingBytes = chunk.remainingBytes
                     return true
                 }
                 guard remainingBytes == 0 else { throw CommandError(v3: "unexpected EOF", status: CommandError.interrupted) }
@@ -47,44 +54,52 @@ extension V3 {
             /// Bytes not yet written, because the last 32 may be the digest.
             private var buffered: [UInt8] = []
             private var backup: IncomingBackup?
-            private var file: FileHandle?
+            /// The partial file of an etcd snapshot.
+            private var file: Int32?
 
             init(_ path: String) { self.path = path }
 
             deinit {
-                guard file != nil else { return }
-                try? FileManager.default.removeItem(atPath: path + ".part")
+                guard let file else { return }
+                close(file)
+                unlink(path + ".part")
             }
 
             func append(_ bytes: [UInt8]) throws {
                 buffered += bytes
                 guard buffered.count > digestBytes else { return }
-                if backup == nil, file == nil { try open() }
+                if backup == nil, file == nil { try create() }
                 let ready = buffered.count - digestBytes
-                try write(Array(buffered[..<ready]))
+                try store(Array(buffered[..<ready]))
                 buffered.removeFirst(ready)
             }
 
-            private func open() throws {
+            private func create() throws {
                 if buffered.starts(with: sqliteMagic) {
                     // As in etcdctl, an existing file is replaced, but only once the new one is complete.
                     backup = try IncomingBackup(to: path, isReplacing: true)
                 } else {
-                    guard
-                        FileManager.default.createFile(
-                            atPath: path + ".part", contents: nil, attributes: [.posixPermissions: 0o600]),
-                        let handle = FileHandle(forWritingAtPath: path + ".part")
-                    else {
-                        throw CommandError(
-                            v3: "could not open \(path).part (\(String(cString: strerror(errno)).lowercased()))",
-                            status: CommandError.interrupted)
-                    }
-                    file = handle
+                    // A file left by an earlier attempt may have wider permissions.
+                    unlink(path + ".part")
+                    let descriptor = open(path + ".part", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+                    guard descriptor >= 0 else { throw systemError(errno, "could not open \(path).part") }
+                    file = descriptor
                 }
             }
 
-            private func write(_ bytes: [UInt8]) throws {
-                if let backup { try backup.append(bytes) } else { try file?.write(contentsOf: bytes) }
+            private func store(_ bytes: [UInt8]) throws {
+                if let backup { return try backup.append(bytes) }
+                guard let file else { return }
+                var rest = bytes[...]
+                while !rest.isEmpty {
+                    let written = rest.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
+                    guard written >= 0 || errno == EINTR else { throw systemError(errno, "could not write \(path).part") }
+                    rest = rest.dropFirst(max(written, 0))
+                }
+            }
+
+            private func systemError(_ code: Int32, _ text: String) -> CommandError {
+                CommandError(v3: "\(text) (\(String(cString: strerror(code)).lowercased()))", status: CommandError.interrupted)
             }
 
             func finish() throws {
@@ -92,14 +107,12 @@ extension V3 {
                 if let backup {
                     _ = try backup.finish()
                 } else if let file {
-                    try write(buffered)
-                    try file.synchronize()
-                    try file.close()
+                    try store(buffered)
+                    guard fsync(file) == 0 else { throw systemError(errno, "could not sync \(path).part") }
                     guard rename(path + ".part", path) == 0 else {
-                        throw CommandError(
-                            v3: "could not rename \(path).part to \(path) (\(String(cString: strerror(errno)).lowercased()))",
-                            status: CommandError.interrupted)
+                        throw systemError(errno, "could not rename \(path).part to \(path)")
                     }
+                    close(file)
                     self.file = nil
                 } else {
                     throw CommandError(
@@ -130,7 +143,8 @@ extension V3 {
         ) {
             guard SnapshotSummary.isEtcdSnapshot(path) else {
                 let (manifest, revision) = try mappingRecoveryErrors { () throws(RecoveryError) in try Backup.inspect(of: path) }
-                let bytes = (try? FileManager.default.attributesOfItem(atPath: path)[.size] as? Int64) ?? 0
+                var status = stat()
+                let bytes = stat(path, &status) == 0 ? Int64(status.st_size) : 0
                 return (UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision, manifest.keys, bytes)
             }
             do throws(EtcdFormatError) {

@@ -1,3 +1,6 @@
+import EtcdProto
+import FoundationEssentials
+
 /// The `txn` command. Reads the comparisons, the success requests and the failure requests, one per line, with an empty line
 /// after each section.
 extension V3 {
@@ -7,25 +10,26 @@ extension V3 {
                 throw CommandError(v3: "txn command does not accept argument", status: CommandError.badUsage)
             }
             let gateway = try await invocation.connect()
-            func readSection(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Message) throws -> Value {
+            func readSection<Item>(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Item) throws -> [Item] {
                 if invocation.flags.bool("interactive") { invocation.console.line(prompt) }
-                var messages: [Value] = []
+                var items: [Item] = []
                 while true {
                     guard let line = invocation.console.readCompleteLine() else { throw inputError("EOF") }
                     let text = InputLine.trimmed(line)
-                    guard !text.isEmpty else { return .list(messages) }
-                    messages.append(.message(try read(text)))
+                    guard !text.isEmpty else { return items }
+                    items.append(try read(text))
                 }
             }
-            let compares = try readSection("compares:", comparison)
-            let success = try readSection("success requests (get, put, del):", operation)
-            let failure = try readSection("failure requests (get, put, del):", operation)
-            let response = try await gateway.call(.transaction, ["compare": compares, "success": success, "failure": failure])
+            var request = Etcdserverpb_TxnRequest()
+            request.compare = try readSection("compares:", comparison)
+            request.success = try readSection("success requests (get, put, del):", operation)
+            request.failure = try readSection("failure requests (get, put, del):", operation)
+            let response = try await gateway.call(.transaction, request)
             try invocation.printer.print(transaction: response)
         }
 
         /// Parses a `get`, `put` or `del` line, which accepts the same flags as the command.
-        static func operation(_ line: [UInt8]) throws(CommandError) -> Message {
+        static func operation(_ line: [UInt8]) throws(CommandError) -> Etcdserverpb_RequestOp {
             let text = String(decoding: line, as: UTF8.self)
             let words = try InputLine.words(of: line)
             guard let name = words.first, words.count > 1 else { throw inputError("invalid txn compare request: \(text)") }
@@ -41,16 +45,18 @@ extension V3 {
             }
             // Use the original bytes, because a key need not be valid UTF-8.
             let operands = parsed.operandPositions.map { words[$0 + 1] }
+            var operation = Etcdserverpb_RequestOp()
             switch command.name {
-            case "get": return ["request_range": .message(try KeyCommands.rangeRequest(parsed.flags, operands))]
-            case "put": return ["request_put": .message(try KeyCommands.putRequest(parsed.flags, operands) { [] })]
-            default: return ["request_delete_range": .message(try KeyCommands.deleteRequest(parsed.flags, operands))]
+            case "get": operation.requestRange = try KeyCommands.rangeRequest(parsed.flags, operands)
+            case "put": operation.requestPut = try KeyCommands.putRequest(parsed.flags, operands) { [] }
+            default: operation.requestDeleteRange = try KeyCommands.deleteRequest(parsed.flags, operands)
             }
+            return operation
         }
 
         /// Parses a comparison such as `value("key") = "1"`. Other targets are `version`, `create`, `mod` and `lease`; other
         /// operators are `<`, `>` and `!=`.
-        static func comparison(_ line: [UInt8]) throws(CommandError) -> Message {
+        static func comparison(_ line: [UInt8]) throws(CommandError) -> Etcdserverpb_Compare {
             let text = String(decoding: line, as: UTF8.self)
             guard let parenthesis = line.firstIndex(of: UInt8(ascii: "(")) else {
                 throw inputError("malformed comparison: \(text)")
@@ -78,23 +84,28 @@ extension V3 {
             sign = String(decoding: word, as: UTF8.self)
             rest = rest[word.endIndex...].drop(while: InputLine.isWhitespace)
             value = try quoted()
-            guard let result = ["=": 0, ">": 1, "<": 2, "!=": 3][sign] else { throw malformed() }
-            func integerOperand(radix: Int = 10) throws(CommandError) -> Value {
-                .int(
-                    try GoNumber.int(String(decoding: value, as: UTF8.self), radix: radix).get { _ in
-                        inputError("invalid txn compare request: \(text)")
-                    })
+            let results: [String: Etcdserverpb_Compare.CompareResult] = ["=": .equal, ">": .greater, "<": .less, "!=": .notEqual]
+            guard let result = results[sign] else { throw malformed() }
+            func integerOperand(radix: Int = 10) throws(CommandError) -> Int64 {
+                try GoNumber.int(String(decoding: value, as: UTF8.self), radix: radix).get { _ in
+                    inputError("invalid txn compare request: \(text)")
+                }
             }
-            let (number, field, operand): (Int64, String, Value) =
+            var compare = Etcdserverpb_Compare()
+            compare.key = Data(key)
+            compare.result = result
+            let operand: (Etcdserverpb_Compare.CompareTarget, Etcdserverpb_Compare.OneOf_TargetUnion) =
                 switch target {
-                case "ver", "version": (0, "version", try integerOperand())
-                case "c", "create": (1, "create_revision", try integerOperand())
-                case "m", "mod": (2, "mod_revision", try integerOperand())
-                case "val", "value": (3, "value", .bytes(value))
-                case "lease": (4, "lease", try integerOperand(radix: 16))
+                case "ver", "version": (.version, .version(try integerOperand()))
+                case "c", "create": (.create, .createRevision(try integerOperand()))
+                case "m", "mod": (.mod, .modRevision(try integerOperand()))
+                case "val", "value": (.value, .value(Data(value)))
+                case "lease": (.lease, .lease(try integerOperand(radix: 16)))
                 default: throw inputError("malformed comparison: \(text) (unknown target \(target))")
                 }
-            return ["key": .bytes(key), "result": .int(Int64(result)), "target": .int(number), field: operand]
+            compare.target = operand.0
+            compare.targetUnion = operand.1
+            return compare
         }
 
         private static func inputError(_ text: String) -> CommandError {

@@ -1,3 +1,6 @@
+import EtcdProto
+import SwiftProtobuf
+
 /// The v3 `auth` commands.
 extension V3 {
     enum AuthCommands {
@@ -5,19 +8,23 @@ extension V3 {
             guard invocation.arguments.isEmpty else { throw usageError("auth enable command does not accept any arguments") }
             let gateway = try await invocation.connect()
             do {
-                _ = try await gateway.call(.auth("enable"))
+                _ = try await gateway.call(.authEnable)
             } catch CallError.rejected(_, "etcdserver: root user does not have root role") {
                 // The root user exists but lacks the root role, so create and grant it.
-                _ = try await gateway.call(.auth("role/add"), ["name": .text("root")])
-                _ = try await gateway.call(.auth("user/grant"), ["user": .text("root"), "role": .text("root")])
-                _ = try await gateway.call(.auth("enable"))
+                _ = try await gateway.call(.roleAdd, .with { $0.name = "root" })
+                let grant = Etcdserverpb_AuthUserGrantRoleRequest.with {
+                    $0.user = "root"
+                    $0.role = "root"
+                }
+                _ = try await gateway.call(.userGrantRole, grant)
+                _ = try await gateway.call(.authEnable)
             }
             invocation.console.line("Authentication Enabled")
         }
 
         @Sendable static func disable(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw usageError("auth disable command does not accept any arguments") }
-            _ = try await invocation.connect().call(.auth("disable"))
+            _ = try await invocation.connect().call(.authDisable)
             invocation.console.line("Authentication Disabled")
         }
 
@@ -25,12 +32,12 @@ extension V3 {
             guard invocation.arguments.isEmpty else { throw usageError("auth status command does not accept any arguments") }
             let response = try await invocation.connect().call(.authStatus)
             let lines = {
-                Lines("Authentication Status: \(response.bool("enabled"))", "AuthRevision: \(response.unsigned("authRevision"))")
+                Lines("Authentication Status: \(response.enabled)", "AuthRevision: \(response.authRevision)")
             }
             try invocation.printer.print(
-                response, as: .authStatus, simple: lines,
+                response, simple: lines,
                 fields: {
-                    Lines("\"Enabled\" : \(response.bool("enabled"))", "\"AuthRevision\" : \(response.unsigned("authRevision"))")
+                    Lines("\"Enabled\" : \(response.enabled)", "\"AuthRevision\" : \(response.authRevision)")
                 })
         }
 
@@ -54,47 +61,53 @@ extension V3 {
                     password = try newPassword(of: name, invocation)
                 }
             }
-            let options: Value = .message(["no_password": .bool(flags.bool("no-password"))])
-            let response = try await invocation.connect().call(
-                .auth("user/add"), ["name": .text(name), "password": .text(password), "options": options])
+            let request = Etcdserverpb_AuthUserAddRequest.with {
+                $0.name = name
+                $0.password = password
+                $0.options.noPassword = flags.bool("no-password")
+            }
+            let response = try await invocation.connect().call(.userAdd, request)
             try invocation.printer.print(done: response, "User \(name) created")
         }
 
         @Sendable static func delete(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("user delete command requires user name as its argument")
             try invocation.printer.print(
-                done: await invocation.connect().call(.auth("user/delete"), ["name": .text(name)]), "User \(name) deleted")
+                done: await invocation.connect().call(.userDelete, .with { $0.name = name }), "User \(name) deleted")
         }
 
         @Sendable static func get(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("user get command requires user name as its argument")
             let gateway = try await invocation.connect()
-            let response = try await gateway.call(.auth("user/get", .userDetail), ["name": .text(name)])
+            let response = try await gateway.call(.userGet, .with { $0.name = name })
             guard invocation.flags.bool("detail") else {
                 return try invocation.printer.print(
-                    response, as: .userDetail,
-                    simple: { Lines("User: \(name)", "Roles:" + response.texts("roles").map { " " + $0 }.joined()) }, fields: nil)
+                    response,
+                    simple: { Lines("User: \(name)", "Roles:" + response.roles.map { " " + $0 }.joined()) }, fields: nil)
             }
             invocation.console.line("User: \(name)")
-            for role in response.texts("roles") {
+            for role in response.roles {
                 invocation.console.line("")
                 try invocation.printer.print(
-                    role: role, await gateway.call(.auth("role/get", .roleDetail), ["role": .text(role)]))
+                    role: role, await gateway.call(.roleGet, .with { $0.role = role }))
             }
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("user list command requires no arguments") }
-            let response = try await invocation.connect().call(.auth("user/list", .users))
+            let response = try await invocation.connect().call(.userList)
             try invocation.printer.print(
-                response, as: .users, simple: { Lines(response.texts("users").map { [$0] }) }, fields: nil)
+                response, simple: { Lines(response.users.map { [$0] }) }, fields: nil)
         }
 
         @Sendable static func changePassword(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("user passwd command requires user name as its argument")
             let password = try newPassword(of: name, invocation)
-            let response = try await invocation.connect().call(
-                .auth("user/changepw"), ["name": .text(name), "password": .text(password)])
+            let request = Etcdserverpb_AuthUserChangePasswordRequest.with {
+                $0.name = name
+                $0.password = password
+            }
+            let response = try await invocation.connect().call(.userChangePassword, request)
             try invocation.printer.print(done: response, "Password updated")
         }
 
@@ -103,8 +116,11 @@ extension V3 {
             guard names.count == 2 else {
                 throw AuthCommands.usageError("user grant command requires user name and role name as its argument")
             }
-            let response = try await invocation.connect().call(
-                .auth("user/grant"), ["user": .text(names[0]), "role": .text(names[1])])
+            let request = Etcdserverpb_AuthUserGrantRoleRequest.with {
+                $0.user = names[0]
+                $0.role = names[1]
+            }
+            let response = try await invocation.connect().call(.userGrantRole, request)
             try invocation.printer.print(done: response, "Role \(names[1]) is granted to user \(names[0])")
         }
 
@@ -113,8 +129,11 @@ extension V3 {
             guard names.count == 2 else {
                 throw AuthCommands.usageError("user revoke-role requires user name and role name as its argument")
             }
-            let response = try await invocation.connect().call(
-                .auth("user/revoke"), ["name": .text(names[0]), "role": .text(names[1])])
+            let request = Etcdserverpb_AuthUserRevokeRoleRequest.with {
+                $0.name = names[0]
+                $0.role = names[1]
+            }
+            let response = try await invocation.connect().call(.userRevokeRole, request)
             try invocation.printer.print(done: response, "Role \(names[1]) is revoked from user \(names[0])")
         }
 

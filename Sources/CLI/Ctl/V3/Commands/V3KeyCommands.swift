@@ -1,3 +1,7 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
 /// The `get`, `put`, `del` and `compaction` commands.
 extension V3 {
     enum KeyCommands {
@@ -36,14 +40,17 @@ extension V3 {
                 throw CommandError(v3: "compaction command needs 1 argument", status: CommandError.badUsage)
             }
             let revision = try GoNumber.int(invocation.arguments[0]).get { CommandError(v3: $0) }
-            _ = try await invocation.connect().call(
-                .compact, ["revision": .int(revision), "physical": .bool(invocation.flags.bool("physical"))])
+            let request = Etcdserverpb_CompactionRequest.with {
+                $0.revision = revision
+                $0.physical = invocation.flags.bool("physical")
+            }
+            _ = try await invocation.connect().call(.compact, request)
             invocation.console.line("compacted revision \(revision)")
         }
 
         // MARK: Request builders, shared with txn
 
-        static func rangeRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Message {
+        static func rangeRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Etcdserverpb_RangeRequest {
             guard !operands.isEmpty else {
                 throw usageError("get command needs one argument as key and an optional argument as range_end")
             }
@@ -56,54 +63,60 @@ extension V3 {
                     v3: "unknown consistency flag \(GoFormat.quoted(flags.string("consistency")))",
                     status: CommandError.badFeature)
             }
-            var request = try range(flags, operands).fields
-            let order = try choice(flags, "order", ["": 0, "ASCEND": 1, "DESCEND": 2], "bad sort order")
-            let target = try choice(
-                flags, "sort-by", ["": 0, "KEY": 0, "VERSION": 1, "CREATE": 2, "MODIFY": 3, "VALUE": 4], "bad sort target")
+            var request = try range(flags, operands).rangeRequest
+            let order: Etcdserverpb_RangeRequest.SortOrder = try choice(
+                flags, "order", ["": .none, "ASCEND": .ascend, "DESCEND": .descend], "bad sort order")
+            let target: Etcdserverpb_RangeRequest.SortTarget = try choice(
+                flags, "sort-by",
+                ["": .key, "KEY": .key, "VERSION": .version, "CREATE": .create, "MODIFY": .mod, "VALUE": .value],
+                "bad sort target")
             // Ascending by key is the default order. Requesting it explicitly would make the server sort all keys before applying
             // the limit.
-            request["sort_order"] = .int(target == 0 && order == 1 ? 0 : order)
-            request["sort_target"] = .int(target)
-            request["limit"] = .int(flags.int("limit"))
-            request["revision"] = .int(max(flags.int("rev"), 0))
-            request["serializable"] = .bool(flags.string("consistency") == "s")
-            request["keys_only"] = .bool(flags.bool("keys-only"))
-            request["count_only"] = .bool(flags.bool("count-only"))
+            request.sortOrder = target == .key && order == .ascend ? .none : order
+            request.sortTarget = target
+            request.limit = flags.int("limit")
+            request.revision = max(flags.int("rev"), 0)
+            request.serializable = flags.string("consistency") == "s"
+            request.keysOnly = flags.bool("keys-only")
+            request.countOnly = flags.bool("count-only")
             return request
         }
 
         /// - Parameter input: Supplies the value if it is not among the operands.
-        static func putRequest(_ flags: ParsedFlags, _ operands: [[UInt8]], input: () -> [UInt8]) throws(CommandError) -> Message
+        static func putRequest(_ flags: ParsedFlags, _ operands: [[UInt8]], input: () -> [UInt8]) throws(CommandError)
+            -> Etcdserverpb_PutRequest
         {
             let usage = "put command needs 1 argument and input from stdin or 2 arguments"
             guard let key = operands.first else { throw usageError(usage) }
-            var request: Message = ["key": .bytes(key)]
+            var request = Etcdserverpb_PutRequest()
+            request.key = Data(key)
             if flags.bool("ignore-value") {
                 guard operands.count == 1 else {
                     throw usageError("put command needs only 1 argument when 'ignore-value' is set")
                 }
-                request["ignore_value"] = .bool(true)
+                request.ignoreValue = true
             } else {
                 let value = operands.count > 1 ? operands[1] : input()
                 guard operands.count > 1 || !value.isEmpty else { throw usageError(usage) }
-                request["value"] = .bytes(value)
+                request.value = Data(value)
             }
-            let lease = try GoNumber.int(flags.string("lease"), radix: 16).get {
+            request.lease = try GoNumber.int(flags.string("lease"), radix: 16).get {
                 usageError("bad lease ID (\($0)), expecting ID in Hex")
             }
-            if lease != 0 { request["lease"] = .int(lease) }
-            request["ignore_lease"] = .bool(flags.bool("ignore-lease"))
-            request["prev_kv"] = .bool(flags.bool("prev-kv"))
+            request.ignoreLease = flags.bool("ignore-lease")
+            request.prevKv = flags.bool("prev-kv")
             return request
         }
 
-        static func deleteRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Message {
+        static func deleteRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError)
+            -> Etcdserverpb_DeleteRangeRequest
+        {
             guard operands.count == 1 || operands.count == 2 else {
                 throw usageError("del command needs one argument as key and an optional argument as range_end")
             }
             try rejectConflictingRangeFlags(flags)
-            var request = try range(flags, operands).fields
-            request["prev_kv"] = .bool(flags.bool("prev-kv"))
+            var request = try range(flags, operands).deleteRequest
+            request.prevKv = flags.bool("prev-kv")
             return request
         }
 
@@ -125,9 +138,9 @@ extension V3 {
             return flags.bool("from-key") ? .from(operands[0]) : KeyRange(key: operands[0])
         }
 
-        private static func choice(
-            _ flags: ParsedFlags, _ name: String, _ choices: [String: Int64], _ errorPrefix: String
-        ) throws(CommandError) -> Int64 {
+        private static func choice<Choice>(
+            _ flags: ParsedFlags, _ name: String, _ choices: [String: Choice], _ errorPrefix: String
+        ) throws(CommandError) -> Choice {
             guard let choice = choices[flags.string(name).uppercased()] else {
                 throw CommandError(v3: "\(errorPrefix) \(flags.string(name))", status: CommandError.badFeature)
             }

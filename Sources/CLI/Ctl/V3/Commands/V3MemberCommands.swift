@@ -1,15 +1,18 @@
+import EtcdProto
+import SwiftProtobuf
+
 /// The v3 `member` commands.
 extension V3 {
     enum MemberCommands {
         @Sendable static func list(_ invocation: Invocation) async throws {
-            let response = try await invocation.connect().call(.memberList, ["linearizable": .bool(true)])
-            let members = response.messages("members")
+            let response = try await invocation.connect().call(.memberList, .with { $0.linearizable = true })
+            let members = response.members
             let rows = members.map { member in
                 [
-                    GoFormat.hex(member.unsigned("ID")), member.text("name").isEmpty ? "unstarted" : "started",
-                    member.text("name"),
-                    member.texts("peerURLs").joined(separator: ","), member.texts("clientURLs").joined(separator: ","),
-                    "\(member.bool("isLearner"))",
+                    GoFormat.hex(member.id), member.name.isEmpty ? "unstarted" : "started",
+                    member.name,
+                    member.peerUrls.joined(separator: ","), member.clientUrls.joined(separator: ","),
+                    "\(member.isLearner)",
                 ]
             }
             try invocation.printer.print(
@@ -18,16 +21,16 @@ extension V3 {
                     fields: {
                         var lines = Printer.fields(ofHeader: response.header)
                         for member in members {
-                            lines.add("\"ID\" : \(member.unsigned("ID"))")
-                            lines.add("\"Name\" : \(GoFormat.quoted(member.text("name")))")
-                            for url in member.texts("peerURLs") { lines.add("\"PeerURL\" : \(GoFormat.quoted(url))") }
-                            for url in member.texts("clientURLs") { lines.add("\"ClientURL\" : \(GoFormat.quoted(url))") }
-                            lines.add("\"IsLearner\" : \(member.bool("isLearner"))")
+                            lines.add("\"ID\" : \(member.id)")
+                            lines.add("\"Name\" : \(GoFormat.quoted(member.name))")
+                            for url in member.peerUrls { lines.add("\"PeerURL\" : \(GoFormat.quoted(url))") }
+                            for url in member.clientUrls { lines.add("\"ClientURL\" : \(GoFormat.quoted(url))") }
+                            lines.add("\"IsLearner\" : \(member.isLearner)")
                             lines.add("")
                         }
                         return lines
                     },
-                    json: { response.goJSON(as: .members) }, protobuf: { response.protobuf(as: .members) },
+                    json: { response.goJSON }, protobuf: { response.protobuf },
                     table: { FramedTable.text(["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"], rows) }))
         }
 
@@ -38,16 +41,19 @@ extension V3 {
                 throw usageError("too many arguments" + urls.map { ", did you mean --peer-urls=\($0)" }.joined())
             }
             let urls = try peerURLs(invocation)
-            let response = try await invocation.connect().call(
-                .memberAdd, ["peerURLs": .list(urls.map { .text($0) }), "isLearner": .bool(invocation.flags.bool("learner"))])
-            let id = response.message("member")?.unsigned("ID") ?? 0
+            let request = Etcdserverpb_MemberAddRequest.with {
+                $0.peerUrls = urls
+                $0.isLearner = invocation.flags.bool("learner")
+            }
+            let response = try await invocation.connect().call(.memberAdd, request)
+            let id = response.member.id
             try invocation.printer.print(
-                response, as: .memberAdded,
-                simple: { Lines("Member \(padded(id)) added to cluster \(padded(response.header.unsigned("cluster_id")))") },
+                response,
+                simple: { Lines("Member \(padded(id)) added to cluster \(padded(response.header.clusterID))") },
                 fields: nil)
             guard invocation.printer.format == .simple else { return }
-            let cluster = response.messages("members").flatMap { member in
-                member.texts("peerURLs").map { "\(member.unsigned("ID") == id ? name : member.text("name"))=\($0)" }
+            let cluster = response.members.flatMap { member in
+                member.peerUrls.map { "\(member.id == id ? name : member.name)=\($0)" }
             }
             invocation.console.out(
                 """
@@ -60,28 +66,30 @@ extension V3 {
         }
 
         @Sendable static func remove(_ invocation: Invocation) async throws {
-            try await change(invocation, "remove", "removed from")
+            let id = try id(invocation)
+            try printChange(
+                await invocation.connect().call(.memberRemove, .with { $0.id = id }), of: id, "removed from", invocation)
         }
 
         @Sendable static func promote(_ invocation: Invocation) async throws {
-            try await change(invocation, "promote", "promoted in")
+            let id = try id(invocation)
+            try printChange(
+                await invocation.connect().call(.memberPromote, .with { $0.id = id }), of: id, "promoted in", invocation)
         }
 
         @Sendable static func update(_ invocation: Invocation) async throws {
-            _ = try id(invocation)
-            try await change(invocation, "update", "updated in", ["peerURLs": .list(peerURLs(invocation).map { .text($0) })])
+            var request = Etcdserverpb_MemberUpdateRequest()
+            request.id = try id(invocation)
+            request.peerUrls = try peerURLs(invocation)
+            try printChange(await invocation.connect().call(.memberUpdate, request), of: request.id, "updated in", invocation)
         }
 
-        private static func change(_ invocation: Invocation, _ verb: String, _ participle: String, _ fields: Message = [:])
-            async throws
-        {
-            let id = try id(invocation)
-            var request = fields
-            request["ID"] = .unsigned(id)
-            let response = try await invocation.connect().call(.member(verb), request)
+        private static func printChange(
+            _ response: some PrintableResponse, of id: UInt64, _ participle: String, _ invocation: Invocation
+        ) throws {
             try invocation.printer.print(
-                response, as: .members,
-                simple: { Lines("Member \(padded(id)) \(participle) cluster \(padded(response.header.unsigned("cluster_id")))") },
+                response,
+                simple: { Lines("Member \(padded(id)) \(participle) cluster \(padded(response.header.clusterID))") },
                 fields: nil)
         }
 

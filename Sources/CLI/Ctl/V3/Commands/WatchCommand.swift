@@ -1,3 +1,4 @@
+import EtcdProto
 import NIOPosix
 
 /// The v3 `watch` command: prints events as they arrive, and optionally runs a program for each.
@@ -14,29 +15,29 @@ extension V3 {
             mutating func run(_ invocation: Invocation, requestsProgress: Bool = false) async throws {
                 let program = program
                 try await watch.run(requestsProgress: requestsProgress) { message in
-                    if message.bool("canceled") {
+                    if message.canceled {
                         invocation.console.errorLine("watch was canceled (\(Watch.reason(ofCancellation: message)))")
-                    } else if message.messages("events").isEmpty {
-                        invocation.console.line("progress notify: \(message.revision)")
+                    } else if message.events.isEmpty {
+                        invocation.console.line("progress notify: \(message.header.revision)")
                     }
                     try invocation.printer.print(watch: message)
                     guard !program.isEmpty else { return true }
-                    for event in message.messages("events") {
-                        try await Self.start(program, event, revision: message.revision, invocation)
+                    for event in message.events {
+                        try await Self.start(program, event, revision: message.header.revision, invocation)
                     }
                     return true
                 }
             }
 
-            private static func start(_ program: [String], _ event: Message, revision: Int64, _ invocation: Invocation)
+            private static func start(_ program: [String], _ event: Mvccpb_Event, revision: Int64, _ invocation: Invocation)
                 async throws
             {
-                let pair = event.message("kv") ?? [:]
+                let pair = event.kv
                 var environment = invocation.context.environment
                 environment["ETCD_WATCH_REVISION"] = String(revision)
                 environment["ETCD_WATCH_EVENT_TYPE"] = GoFormat.quoted(Printer.name(ofEvent: event))
-                environment["ETCD_WATCH_KEY"] = GoFormat.quoted(pair.bytes("key"))
-                environment["ETCD_WATCH_VALUE"] = GoFormat.quoted(pair.bytes("value"))
+                environment["ETCD_WATCH_KEY"] = GoFormat.quoted(Array(pair.key))
+                environment["ETCD_WATCH_VALUE"] = GoFormat.quoted(Array(pair.value))
                 if let reason = await ChildProcess.run(program, environment: environment) {
                     let words = "[" + program.map { GoFormat.quoted($0) }.joined(separator: " ") + "]"
                     throw CommandError(lines: "command \(words) error (\(reason))")

@@ -1,50 +1,55 @@
+import EtcdProto
+
 /// Prints key-value responses and watch events as etcdctl does.
 extension V3.Printer {
-    func print(range: V3.Message) throws(CommandError) {
-        try print(range, as: .range, simple: { simple(range: range) }, fields: { fields(range: range) })
+    func print(range: Etcdserverpb_RangeResponse) throws(CommandError) {
+        try print(range, simple: { simple(range: range) }, fields: { fields(range: range) })
     }
 
-    func print(put: V3.Message) throws(CommandError) {
-        try print(put, as: .put, simple: { simple(put: put) }, fields: { fields(put: put) })
+    func print(put: Etcdserverpb_PutResponse) throws(CommandError) {
+        try print(put, simple: { simple(put: put) }, fields: { fields(put: put) })
     }
 
-    func print(deletion: V3.Message) throws(CommandError) {
-        try print(deletion, as: .deleteRange, simple: { simple(deletion: deletion) }, fields: { fields(deletion: deletion) })
+    func print(deletion: Etcdserverpb_DeleteRangeResponse) throws(CommandError) {
+        try print(deletion, simple: { simple(deletion: deletion) }, fields: { fields(deletion: deletion) })
     }
 
-    func print(transaction: V3.Message) throws(CommandError) {
+    func print(transaction: Etcdserverpb_TxnResponse) throws(CommandError) {
         try print(
-            transaction, as: .transaction, simple: { simple(transaction: transaction) },
+            transaction, simple: { simple(transaction: transaction) },
             fields: { fields(transaction: transaction) })
     }
 
-    private func simple(range: V3.Message) -> V3.Lines { lines(range.messages("kvs")) }
+    private func simple(range: Etcdserverpb_RangeResponse) -> V3.Lines { lines(range.kvs) }
 
-    private func simple(put: V3.Message) -> V3.Lines {
-        Self.joined(V3.Lines("OK"), lines(put.message("prev_kv").map { [$0] } ?? []))
+    private func simple(put: Etcdserverpb_PutResponse) -> V3.Lines {
+        Self.joined(V3.Lines("OK"), lines(put.hasPrevKv ? [put.prevKv] : []))
     }
 
-    private func simple(deletion: V3.Message) -> V3.Lines {
-        Self.joined(V3.Lines(String(deletion.int("deleted"))), lines(deletion.messages("prev_kvs")))
+    private func simple(deletion: Etcdserverpb_DeleteRangeResponse) -> V3.Lines {
+        Self.joined(V3.Lines(String(deletion.deleted)), lines(deletion.prevKvs))
     }
 
-    private func simple(transaction: V3.Message) -> V3.Lines {
-        var lines = V3.Lines(transaction.bool("succeeded") ? "SUCCESS" : "FAILURE")
-        for response in transaction.messages("responses") {
+    private func simple(transaction: Etcdserverpb_TxnResponse) -> V3.Lines {
+        var lines = V3.Lines(transaction.succeeded ? "SUCCESS" : "FAILURE")
+        for response in transaction.responses {
             lines.add("")
-            if let range = response.message("response_range") { lines.add(simple(range: range)) }
-            if let put = response.message("response_put") { lines.add(simple(put: put)) }
-            if let deletion = response.message("response_delete_range") { lines.add(simple(deletion: deletion)) }
+            switch response.response {
+            case .responseRange(let range): lines.add(simple(range: range))
+            case .responsePut(let put): lines.add(simple(put: put))
+            case .responseDeleteRange(let deletion): lines.add(simple(deletion: deletion))
+            case .responseTxn, nil: break
+            }
         }
         return lines
     }
 
     /// Returns a line for each key and a line for its value.
-    func lines(_ pairs: [V3.Message]) -> V3.Lines {
+    func lines(_ pairs: [Mvccpb_KeyValue]) -> V3.Lines {
         var lines = V3.Lines()
         for pair in pairs {
-            if !printsValuesOnly { lines.add(displayBytes(pair.bytes("key"))) }
-            lines.add(displayBytes(pair.bytes("value")))
+            if !printsValuesOnly { lines.add(displayBytes(Array(pair.key))) }
+            lines.add(displayBytes(Array(pair.value)))
         }
         return lines
     }
@@ -53,58 +58,59 @@ extension V3.Printer {
         isHexadecimal ? Array(bytes.map { "\\x" + GoFormat.hex(UInt64($0), width: 2) }.joined().utf8) : bytes
     }
 
-    private func fields(range: V3.Message) -> V3.Lines {
-        var lines = fields(range.messages("kvs"))
-        lines.add("\"More\" : \(range.bool("more"))")
-        lines.add("\"Count\" : \(range.int("count"))")
+    private func fields(range: Etcdserverpb_RangeResponse) -> V3.Lines {
+        var lines = fields(range.kvs)
+        lines.add("\"More\" : \(range.more)")
+        lines.add("\"Count\" : \(range.count)")
         return lines
     }
 
-    private func fields(put: V3.Message) -> V3.Lines { fields(put.message("prev_kv").map { [$0] } ?? [], prefix: "Prev") }
+    private func fields(put: Etcdserverpb_PutResponse) -> V3.Lines { fields(put.hasPrevKv ? [put.prevKv] : [], prefix: "Prev") }
 
-    private func fields(deletion: V3.Message) -> V3.Lines {
-        Self.joined(V3.Lines("\"Deleted\" : \(deletion.int("deleted"))"), fields(deletion.messages("prev_kvs"), prefix: "Prev"))
+    private func fields(deletion: Etcdserverpb_DeleteRangeResponse) -> V3.Lines {
+        Self.joined(V3.Lines("\"Deleted\" : \(deletion.deleted)"), fields(deletion.prevKvs, prefix: "Prev"))
     }
 
-    private func fields(transaction: V3.Message) -> V3.Lines {
-        var lines = V3.Lines("\"Succeeded\" : \(transaction.bool("succeeded"))")
-        for response in transaction.messages("responses") {
-            let parts: [(V3.Message, V3.Lines)] = [
-                response.message("response_range").map { ($0, fields(range: $0)) },
-                response.message("response_put").map { ($0, fields(put: $0)) },
-                response.message("response_delete_range").map { ($0, fields(deletion: $0)) },
-            ].compactMap { $0 }
-            for (part, text) in parts { lines.add(Self.joined(Self.fields(ofHeader: part.header), text)) }
+    private func fields(transaction: Etcdserverpb_TxnResponse) -> V3.Lines {
+        var lines = V3.Lines("\"Succeeded\" : \(transaction.succeeded)")
+        for response in transaction.responses {
+            switch response.response {
+            case .responseRange(let range): lines.add(Self.joined(Self.fields(ofHeader: range.header), fields(range: range)))
+            case .responsePut(let put): lines.add(Self.joined(Self.fields(ofHeader: put.header), fields(put: put)))
+            case .responseDeleteRange(let deletion):
+                lines.add(Self.joined(Self.fields(ofHeader: deletion.header), fields(deletion: deletion)))
+            case .responseTxn, nil: break
+            }
         }
         return lines
     }
 
-    func fields(_ pairs: [V3.Message], prefix: String = "") -> V3.Lines {
+    func fields(_ pairs: [Mvccpb_KeyValue], prefix: String = "") -> V3.Lines {
         var lines = V3.Lines()
         for pair in pairs {
-            lines.add("\"\(prefix)Key\" : \(GoFormat.quoted(pair.bytes("key")))")
-            lines.add("\"\(prefix)CreateRevision\" : \(pair.int("create_revision"))")
-            lines.add("\"\(prefix)ModRevision\" : \(pair.int("mod_revision"))")
-            lines.add("\"\(prefix)Version\" : \(pair.int("version"))")
-            lines.add("\"\(prefix)Value\" : \(GoFormat.quoted(pair.bytes("value")))")
-            lines.add("\"\(prefix)Lease\" : \(pair.int("lease"))")
+            lines.add("\"\(prefix)Key\" : \(GoFormat.quoted(Array(pair.key)))")
+            lines.add("\"\(prefix)CreateRevision\" : \(pair.createRevision)")
+            lines.add("\"\(prefix)ModRevision\" : \(pair.modRevision)")
+            lines.add("\"\(prefix)Version\" : \(pair.version)")
+            lines.add("\"\(prefix)Value\" : \(GoFormat.quoted(Array(pair.value)))")
+            lines.add("\"\(prefix)Lease\" : \(pair.lease)")
         }
         return lines
     }
 
     // MARK: Events
 
-    static func name(ofEvent event: V3.Message) -> String { event.int("type") == 0 ? "PUT" : "DELETE" }
+    static func name(ofEvent event: Mvccpb_Event) -> String { event.type == .put ? "PUT" : "DELETE" }
 
-    func print(watch response: V3.Message) throws(CommandError) {
-        let events = response.messages("events")
+    func print(watch response: Etcdserverpb_WatchResponse) throws(CommandError) {
+        let events = response.events
         try print(
             Renderers(
                 simple: {
                     var lines = V3.Lines()
                     for event in events {
                         lines.add(Self.name(ofEvent: event))
-                        lines.add(self.lines([event.message("prev_kv"), event.message("kv") ?? [:]].compactMap { $0 }))
+                        lines.add(self.lines(event.hasPrevKv ? [event.prevKv, event.kv] : [event.kv]))
                     }
                     return lines
                 },
@@ -112,22 +118,23 @@ extension V3.Printer {
                     var lines = Self.fields(ofHeader: response.header)
                     for event in events {
                         lines.add("\"Type\" : \(Self.name(ofEvent: event))")
-                        lines.add(self.fields(event.message("prev_kv").map { [$0] } ?? [], prefix: "Prev"))
-                        lines.add(self.fields([event.message("kv") ?? [:]]))
+                        lines.add(self.fields(event.hasPrevKv ? [event.prevKv] : [], prefix: "Prev"))
+                        lines.add(self.fields([event.kv]))
                     }
                     return lines
                 },
                 // The layout of the Go client's `WatchResponse`, not of the protobuf message.
                 json: {
-                    let list = "[" + events.map { $0.goJSON(as: .event) }.joined(separator: ",") + "]"
+                    let list = "[" + events.map { $0.goJSON }.joined(separator: ",") + "]"
                     return
-                        "{\"Header\":\(response.header.goJSON(as: .header)),\"Events\":\(list),\"CompactRevision\":\(response.int("compact_revision"))"
-                        + ",\"Canceled\":\(response.bool("canceled")),\"Created\":\(response.bool("created"))}"
+                        "{\"Header\":\(response.header.goJSON),\"Events\":\(list),\"CompactRevision\":\(response.compactRevision)"
+                        + ",\"Canceled\":\(response.canceled),\"Created\":\(response.created)}"
                 },
                 protobuf: {
                     var filtered = response
-                    for name in ["watch_id", "cancel_reason"] { filtered[name] = nil }
-                    return filtered.protobuf(as: .watch)
+                    filtered.watchID = 0
+                    filtered.cancelReason = ""
+                    return filtered.protobuf
                 }))
     }
 }

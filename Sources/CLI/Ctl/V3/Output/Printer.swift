@@ -1,3 +1,5 @@
+import EtcdProto
+
 extension V3 {
     /// Prints responses in the format that `--write-out` selects.
     struct Printer: Sendable {
@@ -33,18 +35,18 @@ extension V3 {
 
         /// - Parameter fields: The fields that follow the header's; nil if the response does not support the `fields` format.
         func print(
-            _ message: Message, as schema: MessageSchema, simple: @escaping () -> Lines, fields: (() -> Lines)? = { Lines() }
+            _ message: some PrintableResponse, simple: @escaping () -> Lines, fields: (() -> Lines)? = { Lines() }
         ) throws(CommandError) {
             try print(
                 Renderers(
                     simple: simple,
                     fields: fields.map { extraFields in { Self.joined(Self.fields(ofHeader: message.header), extraFields()) } },
-                    json: { message.goJSON(as: schema) }, protobuf: { message.protobuf(as: schema) }))
+                    json: { message.goJSON }, protobuf: { message.protobuf }))
         }
 
         /// Prints a response that has only a header, with `line` as its simple format.
-        func print(done message: Message, _ line: String) throws(CommandError) {
-            try print(message, as: .headerOnly, simple: { Lines(line) })
+        func print(done message: some PrintableResponse, _ line: String) throws(CommandError) {
+            try print(message, simple: { Lines(line) })
         }
 
         static func joined(_ first: Lines, _ second: Lines) -> Lines {
@@ -53,10 +55,10 @@ extension V3 {
             return lines
         }
 
-        static func fields(ofHeader header: Message) -> Lines {
+        static func fields(ofHeader header: Etcdserverpb_ResponseHeader) -> Lines {
             Lines(
-                "\"ClusterID\" : \(header.unsigned("cluster_id"))", "\"MemberID\" : \(header.unsigned("member_id"))",
-                "\"Revision\" : \(header.int("revision"))", "\"RaftTerm\" : \(header.unsigned("raft_term"))")
+                "\"ClusterID\" : \(header.clusterID)", "\"MemberID\" : \(header.memberID)",
+                "\"Revision\" : \(header.revision)", "\"RaftTerm\" : \(header.raftTerm)")
         }
     }
 }

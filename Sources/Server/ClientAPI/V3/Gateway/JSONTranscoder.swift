@@ -1,3 +1,4 @@
+import EtcdProto
 import HTTPTransport
 import NIOCore
 import SwiftProtobuf

@@ -5,13 +5,15 @@ import SwiftProtobuf
 ///
 /// SwiftProtobuf 1.39 accepts such a number in JSON. Its binary encoder then sizes the buffer for the lower 32 bits but writes all
 /// 64, which overflows the buffer.
-struct EnumRangeCheck: SwiftProtobuf.Visitor {
+package enum EnumRangeCheck {
     /// - Throws: `JSONDecodingError.numberRange`.
-    static func run(on message: some SwiftProtobuf.Message) throws {
-        var check = EnumRangeCheck()
-        try message.traverse(visitor: &check)
+    package static func run(on message: some SwiftProtobuf.Message) throws {
+        var visitor = EnumRangeVisitor()
+        try message.traverse(visitor: &visitor)
     }
+}
 
+private struct EnumRangeVisitor: SwiftProtobuf.Visitor {
     // The visitor's default methods forward repeated and packed fields to these two.
     func visitSingularEnumField<E: SwiftProtobuf.Enum>(value: E, fieldNumber: Int) throws {
         guard Int32(exactly: value.rawValue) != nil else { throw JSONDecodingError.numberRange }

@@ -1,0 +1,63 @@
+import EtcdProto
+import FoundationEssentials
+import SwiftProtobuf
+
+extension SwiftProtobuf.Message {
+    /// The `-w protobuf` output. Encoding fails only above 2 GiB, which is more than `Gateway` accepts in a response.
+    var protobuf: [UInt8] { (try? serializedBytes()) ?? [] }
+
+    /// The `-w json` output. As in etcdctl, this is Go's encoding of the generated structs. It differs from `numericJSON` only in
+    /// the escapes within strings, and in oneofs, which only a transaction's response has.
+    var goJSON: String {
+        let json = numericJSON
+        var result: [UInt8] = []
+        var literalStart: Int?
+        var isEscaped = false
+        for (index, byte) in json.enumerated() {
+            guard let start = literalStart else {
+                if byte == UInt8(ascii: "\"") { literalStart = index } else { result.append(byte) }
+                continue
+            }
+            if byte == UInt8(ascii: "\""), !isEscaped {
+                result += goLiteral(json[start...index])
+                literalStart = nil
+            }
+            isEscaped = byte == UInt8(ascii: "\\") && !isEscaped
+        }
+        return String(decoding: result, as: UTF8.self)
+    }
+
+    /// The members of `goJSON` without the braces, for embedding in another object; nil if there are none.
+    var goJSONMembers: String? {
+        let members = goJSON.dropFirst().dropLast()
+        return members.isEmpty ? nil : String(members)
+    }
+}
+
+/// Rewrites a JSON string literal with Go's escapes.
+private func goLiteral(_ literal: ArraySlice<UInt8>) -> [UInt8] {
+    let content = literal.dropFirst().dropLast()
+    let text =
+        content.contains(UInt8(ascii: "\\"))
+        ? (try? JSONDecoder().decode(String.self, from: Data(literal))) ?? "" : String(decoding: content, as: UTF8.self)
+    return Array(GoText.json(text).utf8)
+}
+
+extension Etcdserverpb_TxnResponse {
+    /// Go wraps each oneof in another object, named after the generated type.
+    var goJSON: String {
+        var rest = self
+        rest.responses = []
+        let operations = responses.map { operation in
+            switch operation.response {
+            case .responseRange(let range): #"{"Response":{"ResponseRange":\#(range.goJSON)}}"#
+            case .responsePut(let put): #"{"Response":{"ResponsePut":\#(put.goJSON)}}"#
+            case .responseDeleteRange(let deletion): #"{"Response":{"ResponseDeleteRange":\#(deletion.goJSON)}}"#
+            case .responseTxn(let transaction): #"{"Response":{"ResponseTxn":\#(transaction.goJSON)}}"#
+            case nil: "{}"
+            }
+        }
+        let list: String? = operations.isEmpty ? nil : #""responses":[\#(operations.joined(separator: ","))]"#
+        return "{" + [rest.goJSONMembers, list].compactMap { $0 }.joined(separator: ",") + "}"
+    }
+}

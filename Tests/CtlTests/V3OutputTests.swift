@@ -1,0 +1,47 @@
+import Testing
+
+@testable import Ctl
+
+@Suite("v3 output formats")
+struct V3OutputTests {
+    private func run(_ words: [String], input: String = "", response: String) async throws -> Outcome {
+        try await StubServer.run { _, _ in
+            .json(200, response + "\n")
+        } _: { server in
+            await etcdctl3(["--endpoints", server.url] + words, input: input)
+        }
+    }
+
+    @Test
+    func jsonUsesGoEscapes() async throws {
+        let outcome = try await run(["user", "list", "-w", "json"], response: #"{"users":["<a&b>","\b\"\\","\u0080\u2028"]}"#)
+        #expect(outcome.out == #"{"users":["\u003ca\u0026b\u003e","\u0008\"\\","\#u{80}\u2028"]}\#n"#)
+    }
+
+    @Test
+    func jsonWrapsTransactionResponsesAsGoDoes() async throws {
+        let response = #"{"succeeded":true,"responses":[{"response_put":{}},{"response_delete_range":{"deleted":"2"}}]}"#
+        let operations = #"{"Response":{"ResponsePut":{}}},{"Response":{"ResponseDeleteRange":{"deleted":2}}}"#
+        let outcome = try await run(["txn", "-w", "json"], input: "\n\n\n", response: response)
+        #expect(outcome.out == #"{"succeeded":true,"responses":[\#(operations)]}\#n"#)
+    }
+
+    @Test
+    func jsonStatusOmitsFieldsNewerThanEtcdctl34() async throws {
+        let response = #"{"dbSize":"1","storageVersion":"3.6.0","dbSizeQuota":"2","downgradeInfo":{}}"#
+        let outcome = try await run(["endpoint", "status", "-w", "json"], response: response)
+        #expect(outcome.out.hasSuffix(#","Status":{"dbSize":1}}]\#n"#), "\(outcome)")
+    }
+
+    @Test
+    func protobufIsTheBinaryEncoding() async throws {
+        let outcome = try await run(["get", "k", "-w", "protobuf"], response: #"{"header":{"revision":"7"},"count":"1"}"#)
+        #expect(Array(outcome.out.utf8) == [0x0a, 2, 0x18, 7, 0x20, 1])
+    }
+
+    @Test(arguments: [#"{"error":{"grpc_code":7,"message":"no"}}"#, #"{"error":{"code":7,"message":"no"}}"#])
+    func errorFrameIsReported(frame: String) async throws {
+        let outcome = try await run(["lease", "keep-alive", "1"], response: frame)
+        #expect(outcome == Outcome(err: "Error: rpc error: code = PermissionDenied desc = no\n", status: 2))
+    }
+}
