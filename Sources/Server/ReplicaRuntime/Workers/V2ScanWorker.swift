@@ -186,7 +186,8 @@ final class V2ScanWorker: @unchecked Sendable {
         let reader = try open()
         defer { reader.close() }
         while true {
-            if scan.cancellation.isCancelled { break }
+            // The apply thread would only submit a cancelled scan again. The refusal makes the loop unwatch the path.
+            if scan.cancellation.isCancelled { return mailbox.post([.watchRefused(scan.token, scan.path)]) }
             try reader.beginRead()
             let state = try reader.state()
             let oldest = try reader.oldestEvent() ?? state.keysIndex + 1
