@@ -4,7 +4,7 @@ import V2Store
 
 /// The MVCC table: recent changes in write buffers, everything else in the state database.
 ///
-/// Buffers and cache generations work as in `BufferedNodeTable`, but a buffer holds every change, not only the last one of each
+/// Lookups go through a `BufferCache`. Unlike in `BufferedNodeTable`, a buffer holds every change, not only the last one of each
 /// key, because all of them stay in the history. Changes are numbered consecutively across the buffers and the database, so the
 /// number locates a change. The changes of one key form a chain (`previous`) that leads from memory into the database.
 ///
@@ -26,12 +26,7 @@ package final class BufferedMVCCTable: MVCCTable {
     let reader: StateReader
     let rows: MVCCReader?
     private var existenceFilter = KeyExistenceFilter()
-    private var young = KeyCache()
-    private var old = KeyCache()
-    /// The sequence number of the active buffer.
-    private var bufferNumber: UInt64 = 1
-    /// The approximate bytes read from the database into the young generation.
-    private var bytesRead = 0
+    private var cache = BufferCache<KeyCache>()
     /// The last lookup, even if it did not fit in the cache: usually that key is changed next.
     private var lastRead: LastRead?
     private var leaseTTLs: [Int64: Int64]
@@ -56,9 +51,6 @@ package final class BufferedMVCCTable: MVCCTable {
         let key: KeyCache.Key
         let cached: CachedKey
     }
-
-    /// The limit for each cache generation.
-    private static let maxBytesRead = 2 << 20
 
     init(reader: StateReader, _ counters: MVCCCounters) throws(StorageError) {
         self.reader = reader
@@ -95,7 +87,7 @@ package final class BufferedMVCCTable: MVCCTable {
         if state.value.count < BufferedMVCCTable.maxBytesRead / 16 {
             (cached.state, cached.hasValue) = (state, true)
             lastRead = nil
-            cache(cached, at: KeyCache.Key(key))
+            addToCache(cached, at: KeyCache.Key(key))
         }
         return state
     }
@@ -118,11 +110,11 @@ package final class BufferedMVCCTable: MVCCTable {
 
     /// Caches the result if it took a database lookup.
     private func fetch(_ key: KeyCache.Key) throws(StorageError) -> CachedKey {
-        if let cached = findCached(key) { return cached }
+        if let cached = cache.find(key) { return cached }
         let absent = CachedKey(state: nil, change: MVCCChange.unknown)
         guard existenceFilter.mayContain(key.bytes.bytes) else { return absent }
         let cached = try readStoredKey(key.bytes) ?? absent
-        cache(cached, at: key)
+        addToCache(cached, at: key)
         return cached
     }
 
@@ -149,7 +141,7 @@ package final class BufferedMVCCTable: MVCCTable {
             key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease,
             previous: before.cached.change,
             time: time, client: client, value: state.value, valueSum: sum, isNew: !before.cached.exists)
-        append(change, over: before, CachedKey(state: state, valueSum: sum, change: active.end, bufferNumber: bufferNumber))
+        append(change, over: before, CachedKey(state: state, valueSum: sum, change: active.end, bufferNumber: cache.bufferNumber))
     }
 
     package func delete(_ old: KeyValue, at revision: Int64) throws(StorageError) {
@@ -160,17 +152,17 @@ package final class BufferedMVCCTable: MVCCTable {
             key: key, revision: revision, created: 0, version: 0, lease: 0, previous: before.cached.change, time: time,
             client: client, value: [],
             valueSum: 0)
-        append(change, over: before, CachedKey(state: nil, change: active.end, bufferNumber: bufferNumber))
+        append(change, over: before, CachedKey(state: nil, change: active.end, bufferNumber: cache.bufferNumber))
     }
 
     private func append(_ change: consuming MVCCChange, over read: LastRead, _ cached: consuming CachedKey) {
         let (existed, exists) = (read.cached.exists, cached.exists)
         if !existed, exists { existenceFilter.insert(change.key.bytes) }
-        if read.cached.bufferNumber != bufferNumber { active.touch(change.key, existed: existed) }
+        if read.cached.bufferNumber != cache.bufferNumber { active.touch(change.key, existed: existed) }
         if existed != exists { countIndex.recordChange(change.key, exists: exists) }
         latestRevision = change.revision
         active.append(change)
-        young.set(cached, at: read.key)
+        cache.young.set(cached, at: read.key)
         lastRead = nil
     }
 
@@ -199,7 +191,7 @@ package final class BufferedMVCCTable: MVCCTable {
         var found: [KeyBytes] = []
         // A key that is not cached has not changed since the last flush.
         for key in keys {
-            if let cached = findCached(KeyCache.Key(key)) {
+            if let cached = cache.find(KeyCache.Key(key)) {
                 if cached.state?.lease == id { found.append(key) }
             } else {
                 found.append(key)
@@ -231,12 +223,10 @@ package final class BufferedMVCCTable: MVCCTable {
     func freeze() -> MVCCWriteBuffer {
         frozen = active
         var buffer = active
-        buffer.retiredCache = old
         // Reserve slightly more than last time, because growing near the end would copy everything.
         let expected = min(buffer.changes.count, 1 << 15) / 8 * 9
-        (old, young, bytesRead) = (young, KeyCache(expected: expected), 0)
+        buffer.retiredCache = cache.startNextBuffer(expected: expected)
         active = MVCCWriteBuffer(first: buffer.end, expected: expected)
-        bufferNumber += 1
         return buffer
     }
 
@@ -250,13 +240,13 @@ package final class BufferedMVCCTable: MVCCTable {
     func resetFilterIfFull() { existenceFilter.resetIfFull() }
 
     /// As in `BufferedNodeTable`.
-    var cachedCount: Int { young.count + old.count }
+    var cachedCount: Int { cache.count }
 
     func dropCache() -> [KeyCache] {
-        defer { (young, old, bytesRead, lastRead) = (KeyCache(), KeyCache(), 0, nil) }
+        lastRead = nil
         // Also release the capacity that was reserved for the burst to continue.
         active = MVCCWriteBuffer(first: active.first)
-        return [young, old]
+        return cache.removeAll()
     }
 
     func bufferedChange(_ change: Int64) -> MVCCChange? { active[change] ?? frozen?[change] }
@@ -268,24 +258,11 @@ package final class BufferedMVCCTable: MVCCTable {
 
     // MARK: Cache
 
-    /// Every key that a write buffer has changed is in the cache.
-    private func findCached(_ key: KeyCache.Key) -> CachedKey? {
-        if let cached = young.find(key) { return cached }
-        guard let cached = old.find(key) else { return nil }
-        young.set(cached, at: key)
-        return cached
-    }
-
-    private func cache(_ cached: CachedKey, at key: KeyCache.Key) {
-        let bytes = 200 + 2 * key.bytes.bytes.count + (cached.state?.value.count ?? 0)
+    private func addToCache(_ cached: CachedKey, at key: KeyCache.Key) {
         if cached.bufferNumber == 0 {
-            if bytesRead + bytes > BufferedMVCCTable.maxBytesRead {
-                // Only entries that the database also has may be evicted.
-                guard active.isEmpty, frozen == nil else { return }
-                (old, young, bytesRead) = (young, KeyCache(), 0)
-            }
-            bytesRead += bytes
+            let bytes = 200 + 2 * key.bytes.bytes.count + (cached.state?.value.count ?? 0)
+            guard cache.admitRead(bytes: bytes, areBuffersEmpty: active.isEmpty && frozen == nil) else { return }
         }
-        young.set(cached, at: key)
+        cache.young.set(cached, at: key)
     }
 }

@@ -14,17 +14,7 @@ typealias NodeCache = [TreePath: CachedNode]
 
 /// The v2 node table: recent changes in write buffers (memtables), everything else in the state database.
 ///
-///     write buffers, for flushing            cache generations, for lookups
-///     active    collects changes             young   the changes in `active`, and reads since it began
-///     frozen    is being flushed             old     the changes in `frozen`, and earlier reads
-///     tree.db   as last committed
-///
-/// A write buffer is an ordered list of changes and is not searched. Each change is also in a cache generation, a dictionary by
-/// path that holds nodes read from the database too. A lookup tries `young`, then `old`, then the database, unless a buffer has
-/// removed the subtree (`isCleared`).
-///
-/// When `active` is frozen, `young` becomes `old`, and the previous `old` is dropped. That is safe because a buffer is frozen
-/// only after the previous one was committed. Nodes that are used again, such as parents, are promoted from `old` to `young`.
+/// Lookups go through a `BufferCache`, and then to the database unless a buffer has removed the subtree (`isCleared`).
 ///
 /// A class, because the v2 tree and the state machine that freezes the buffers share it. Confined to one thread.
 package final class BufferedNodeTable: NodeTable {
@@ -38,21 +28,13 @@ package final class BufferedNodeTable: NodeTable {
     package private(set) var hash: StateHash
     private let reader: StateReader
     private var existenceFilter = KeyExistenceFilter()
-    private var young: NodeCache = [:]
-    private var old: NodeCache = [:]
-    /// The sequence number of the active buffer.
-    private var bufferNumber: UInt64 = 1
-    /// The approximate bytes read from the database into the young generation.
-    private var bytesRead = 0
+    private var cache = BufferCache<NodeCache>()
 
     /// Stored expirations before this time are stale: those nodes have been removed.
     private var expiredBefore = Int64.min
 
     /// Whether either buffer clears a subtree. That is rare, so lookups can usually skip the check.
     private var clearsSubtrees = false
-
-    /// The limit for each cache generation.
-    private static let maxBytesRead = 2 << 20
 
     /// Removing a larger subtree leaves its stored nodes in the hash until the flush; see `WriteBuffer.deferredRemovals`. Nil
     /// means no limit.
@@ -70,13 +52,13 @@ package final class BufferedNodeTable: NodeTable {
     // MARK: NodeTable
 
     package func node(at path: TreePath) throws(StorageError) -> TreeNode? {
-        if let cached = findCached(path) { return cached.node }
+        if let cached = cache.find(path) { return cached.node }
         guard !isCleared(path), existenceFilter.mayContain(path.bytes) else { return nil }
         guard let node = try reader.node(at: path) else {
             try existenceFilter.recordMiss(reader.paths)
             return nil
         }
-        cache(node, at: path)
+        cacheRead(node, at: path)
         return node
     }
 
@@ -122,8 +104,8 @@ package final class BufferedNodeTable: NodeTable {
                 set(nil, at: path)
             }
         }
-        young = young.filter { $0.value.bufferNumber == bufferNumber || !isInside($0.key) }
-        old = old.filter { !isInside($0.key) }
+        cache.young = cache.young.filter { $0.value.bufferNumber == cache.bufferNumber || !isInside($0.key) }
+        cache.old = cache.old.filter { !isInside($0.key) }
         active.clearDeferred(path, changed: changed)
         clearsSubtrees = true
     }
@@ -251,12 +233,9 @@ package final class BufferedNodeTable: NodeTable {
     package func freeze(_ state: StateMetadata) -> WriteBuffer? {
         guard frozen == nil else { return nil }
         active.state = state
-        active.retiredCache = old
-        (old, young, bytesRead) = (young, [:], 0)
-        young.reserveCapacity(min(old.count, 1 << 15))
+        active.retiredCache = cache.startNextBuffer(expected: min(cache.young.count, 1 << 15))
         frozen = active
         active = WriteBuffer()
-        bufferNumber += 1
         return frozen
     }
 
@@ -274,50 +253,34 @@ package final class BufferedNodeTable: NodeTable {
     func resetFilterIfFull() { existenceFilter.resetIfFull() }
 
     /// The number of cached nodes.
-    var cachedCount: Int { young.count + old.count }
+    var cachedCount: Int { cache.count }
 
     /// Empties the cache and returns it so that another thread can free it. Both buffers must be empty.
-    func dropCache() -> [NodeCache] {
-        defer { (young, old, bytesRead) = ([:], [:], 0) }
-        return [young, old]
-    }
+    func dropCache() -> [NodeCache] { cache.removeAll() }
 
     // MARK: Cache
-
-    private func findCached(_ path: TreePath) -> CachedNode? {
-        if let cached = young[path] { return cached }
-        guard let cached = old[path] else { return nil }
-        young[path] = cached
-        return cached
-    }
 
     private func set(_ node: TreeNode?, at path: TreePath, isNew: Bool = false) {
         // The expiration may already be in the past.
         if let expiration = node?.expiration, expiration < expiredBefore { expiredBefore = expiration }
         active.set(node, at: path, isNew: isNew)
-        young[path] = CachedNode(node: node, bufferNumber: bufferNumber)
+        cache.young[path] = CachedNode(node: node, bufferNumber: cache.bufferNumber)
     }
 
     /// Drops a node that is removed with its subtree.
     private func evict(_ path: TreePath) {
-        if young[path]?.bufferNumber == bufferNumber {
+        if cache.young[path]?.bufferNumber == cache.bufferNumber {
             set(nil, at: path)
         } else {
-            young[path] = nil
-            old[path] = nil
+            cache.young[path] = nil
+            cache.old[path] = nil
         }
     }
 
-    private func cache(_ node: TreeNode, at path: TreePath) {
+    private func cacheRead(_ node: TreeNode, at path: TreePath) {
         let bytes = 160 + path.bytes.count + node.value.count
-        if bytesRead + bytes > BufferedNodeTable.maxBytesRead {
-            // Only entries that the database also has may be evicted.
-            guard active.changes.isEmpty, frozen == nil else { return }
-            (old, young, bytesRead) = (young, [:], 0)
-            guard bytes <= BufferedNodeTable.maxBytesRead / 4 else { return }
-        }
-        bytesRead += bytes
-        young[path] = CachedNode(node: node, bufferNumber: 0)
+        guard cache.admitRead(bytes: bytes, areBuffersEmpty: active.changes.isEmpty && !hasFrozen) else { return }
+        cache.young[path] = CachedNode(node: node, bufferNumber: 0)
     }
 
     private func isCleared(_ path: TreePath) -> Bool {
@@ -325,8 +288,8 @@ package final class BufferedNodeTable: NodeTable {
     }
 
     private func isUntouched(_ path: TreePath) -> Bool {
-        if let cached = findCached(path),
-            cached.bufferNumber == bufferNumber || frozen != nil && cached.bufferNumber == bufferNumber - 1
+        if let cached = cache.find(path),
+            cached.bufferNumber == cache.bufferNumber || frozen != nil && cached.bufferNumber == cache.bufferNumber - 1
         {
             return false
         }
