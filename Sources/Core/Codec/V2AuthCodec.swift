@@ -1,8 +1,6 @@
 import Auth
 
-/// Encodes a v2 auth command as an entry payload, version 1. The path is `/users/` or `/roles/` followed by the name. The value
-/// consists of `keyword text` lines, so that it is readable in a SQLite shell. In the text, `\n` escapes a line break and `\\` a
-/// backslash.
+/// Encodes a v2 auth command as an entry payload, version 1; see `AuthPayload`.
 package enum V2AuthCodec {
     package static let version: UInt8 = 1
 
@@ -42,9 +40,6 @@ package enum V2AuthCodec {
         ]
     }
 
-    private static let users = AuthName("/users/".utf8)
-    private static let roles = AuthName("/roles/".utf8)
-
     // MARK: Encoding
 
     package static func encode(_ command: V2AuthCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {
@@ -52,27 +47,27 @@ package enum V2AuthCodec {
         let (operation, path): (Operation, AuthName)
         switch command {
         case .createUser(let user):
-            (operation, path) = (.createUser, users + user.name)
+            (operation, path) = (.createUser, AuthPath.users + user.name)
             lines.add(Keyword.password, user.password)
             lines.add(list: Keyword.roles, Keyword.role, user.roles)
         case .setUser(let name, let password):
-            (operation, path) = (.setUser, users + name)
+            (operation, path) = (.setUser, AuthPath.users + name)
             if let password { lines.add(Keyword.password, password) }
         case .updateUser(let name, let password, let grant, let revoke):
-            (operation, path) = (.updateUser, users + name)
+            (operation, path) = (.updateUser, AuthPath.users + name)
             if let password { lines.add(Keyword.password, password) }
             for role in grant { lines.add(Keyword.grantRole, role) }
             for role in revoke { lines.add(Keyword.revokeRole, role) }
-        case .deleteUser(let name): (operation, path) = (.deleteUser, users + name)
+        case .deleteUser(let name): (operation, path) = (.deleteUser, AuthPath.users + name)
         case .createRole(let role):
-            (operation, path) = (.createRole, roles + role.name)
+            (operation, path) = (.createRole, AuthPath.roles + role.name)
             lines.add(list: Keyword.reads, Keyword.read, role.permissions.read)
             lines.add(list: Keyword.writes, Keyword.write, role.permissions.write)
         case .updateRole(let name, let grant, let revoke):
-            (operation, path) = (.updateRole, roles + name)
+            (operation, path) = (.updateRole, AuthPath.roles + name)
             lines.add(permissions: Keyword.grant, Keyword.grantRead, Keyword.grantWrite, grant)
             lines.add(permissions: Keyword.revoke, Keyword.revokeRead, Keyword.revokeWrite, revoke)
-        case .deleteRole(let name): (operation, path) = (.deleteRole, roles + name)
+        case .deleteRole(let name): (operation, path) = (.deleteRole, AuthPath.roles + name)
         case .enable: (operation, path) = (.enable, [])
         case .disable: (operation, path) = (.disable, [])
         }
@@ -89,14 +84,13 @@ package enum V2AuthCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> V2AuthCommand? {
-        guard payload.kind == EntryKind.access.rawValue, payload.version == version, payload.options.isEmpty,
-            let operation = Operation(rawValue: payload.operation), let parsed = ParsedLines(payload.value, words: Keyword.all)
-        else { return nil }
+        guard let entry = AuthPayload<Operation>(payload, kind: .access, version: version, keywords: Keyword.all) else { return nil }
+        let (operation, parsed) = (entry.operation, entry.lines)
         switch operation {
         case .enable: return .enable
         case .disable: return .disable
         case .createUser, .setUser, .updateUser, .deleteUser:
-            guard let name = name(payload.path, after: users) else { return nil }
+            guard let name = entry.user, !name.isEmpty else { return nil }
             switch operation {
             case .createUser:
                 return .createUser(
@@ -109,7 +103,7 @@ package enum V2AuthCodec {
             default: return .deleteUser(name)
             }
         case .createRole, .updateRole, .deleteRole:
-            guard let name = name(payload.path, after: roles) else { return nil }
+            guard let name = entry.role, !name.isEmpty else { return nil }
             switch operation {
             case .createRole:
                 let permissions = Permissions(
@@ -122,10 +116,6 @@ package enum V2AuthCodec {
             default: return .deleteRole(name)
             }
         }
-    }
-
-    private static func name(_ path: [UInt8], after prefix: [UInt8]) -> AuthName? {
-        path.starts(with: prefix) && path.count > prefix.count ? Array(path.dropFirst(prefix.count)) : nil
     }
 }
 

@@ -1,8 +1,7 @@
 import Auth
 import MVCC
 
-/// Encodes a v3 auth command as an entry payload, version 1. As in `V2AuthCodec`, the path is `/users/` or `/roles/` followed by
-/// the name, and the value consists of `keyword text` lines.
+/// Encodes a v3 auth command as an entry payload, version 1; see `AuthPayload`.
 package enum V3AuthCodec {
     package static let version: UInt8 = 1
 
@@ -35,8 +34,6 @@ package enum V3AuthCodec {
         static let all: Set = [password, role, acts, key, before, open, revision, mark]
     }
 
-    private static let users = AuthName("/users/".utf8)
-    private static let roles = AuthName("/roles/".utf8)
     private static let acts: [(RangePermission.Kind, AuthName)] = [
         (.read, AuthName("read".utf8)), (.write, AuthName("write".utf8)), (.readWrite, AuthName("readwrite".utf8)),
     ]
@@ -46,31 +43,31 @@ package enum V3AuthCodec {
         let (operation, path): (Operation, AuthName)
         switch command {
         case .addUser(let name, let password):
-            (operation, path) = (.addUser, users + name)
+            (operation, path) = (.addUser, AuthPath.users + name)
             if let password { lines.add(Keyword.password, password) }
         case .changePassword(let password, let name):
-            (operation, path) = (.changePassword, users + name)
+            (operation, path) = (.changePassword, AuthPath.users + name)
             lines.add(Keyword.password, password)
-        case .deleteUser(let name): (operation, path) = (.deleteUser, users + name)
+        case .deleteUser(let name): (operation, path) = (.deleteUser, AuthPath.users + name)
         case .grantRole(let role, let name):
-            (operation, path) = (.grantRole, users + name)
+            (operation, path) = (.grantRole, AuthPath.users + name)
             lines.add(Keyword.role, role)
         case .revokeRole(let role, let name):
-            (operation, path) = (.revokeRole, users + name)
+            (operation, path) = (.revokeRole, AuthPath.users + name)
             lines.add(Keyword.role, role)
-        case .addRole(let name): (operation, path) = (.addRole, roles + name)
-        case .deleteRole(let name): (operation, path) = (.deleteRole, roles + name)
+        case .addRole(let name): (operation, path) = (.addRole, AuthPath.roles + name)
+        case .deleteRole(let name): (operation, path) = (.deleteRole, AuthPath.roles + name)
         case .grantRange(let grant, let name):
-            (operation, path) = (.grantRange, roles + name)
+            (operation, path) = (.grantRange, AuthPath.roles + name)
             for (acts, text) in acts where acts == grant.kind { lines.add(Keyword.acts, text) }
             lines.add(grant.range)
         case .revokeRange(let range, let name):
-            (operation, path) = (.revokeRange, roles + name)
+            (operation, path) = (.revokeRange, AuthPath.roles + name)
             lines.add(range)
         case .enable: (operation, path) = (.enable, [])
         case .disable: (operation, path) = (.disable, [])
         case .logIn(let name, let revision, let digest):
-            (operation, path) = (.logIn, users + name)
+            (operation, path) = (.logIn, AuthPath.users + name)
             lines.add(Keyword.revision, AuthName("\(revision)".utf8))
             lines.add(Keyword.mark, digest)
         }
@@ -85,10 +82,8 @@ package enum V3AuthCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> V3AuthCommand? {
-        guard payload.kind == EntryKind.rangeAccess.rawValue, payload.version == version, payload.options.isEmpty,
-            let operation = Operation(rawValue: payload.operation), let parsed = ParsedLines(payload.value, words: Keyword.all)
-        else { return nil }
-        let (user, role) = (name(payload.path, after: users), name(payload.path, after: roles))
+        guard let entry = AuthPayload<Operation>(payload, kind: .rangeAccess, version: version, keywords: Keyword.all) else { return nil }
+        let (operation, parsed, user, role) = (entry.operation, entry.lines, entry.user, entry.role)
         switch operation {
         case .enable: return .enable
         case .disable: return .disable
@@ -119,10 +114,6 @@ package enum V3AuthCodec {
             else { return nil }
             return .logIn(user, revision: number, digest: digest)
         }
-    }
-
-    private static func name(_ path: [UInt8], after prefix: [UInt8]) -> AuthName? {
-        path.starts(with: prefix) ? Array(path.dropFirst(prefix.count)) : nil
     }
 }
 

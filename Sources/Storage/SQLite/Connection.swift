@@ -110,6 +110,13 @@ package final class Connection {
         return Statement(statement, sql: sql, connection: self)
     }
 
+    /// Runs a query without parameters and calls `body` for each row.
+    package func forEachRow(_ sql: String, _ body: (Statement) -> Void) throws(SQLiteError) {
+        let rows = try prepare(sql)
+        defer { rows.reset() }
+        while try rows.step() { body(rows) }
+    }
+
     /// Runs `body` in a transaction that commits on success and rolls back on error.
     package func transaction<Value>(_ body: () throws(SQLiteError) -> Value) throws(SQLiteError) -> Value {
         try runCached(&begin, "BEGIN IMMEDIATE")

@@ -48,33 +48,27 @@ enum V2AuthTables {
     static func read(from connection: Connection) throws(SQLiteError) -> V2AuthStore {
         let isEnabled = try connection.integer("SELECT enabled FROM access") == 1
         var granted: [AuthName: [AuthName]] = [:]
-        try forEachRow(connection, "SELECT user, role FROM user_roles ORDER BY user, position") { row in
+        try connection.forEachRow("SELECT user, role FROM user_roles ORDER BY user, position") { row in
             granted[row.bytes(0), default: []].append(row.bytes(1))
         }
         var users: [User] = []
-        try forEachRow(connection, "SELECT name, password, has_roles FROM users") { row in
+        try connection.forEachRow("SELECT name, password, has_roles FROM users") { row in
             let name = row.bytes(0)
             users.append(User(name: name, password: row.bytes(1), roles: row.integer(2) == 0 ? nil : granted[name] ?? []))
         }
         var patterns: [AuthName: Permissions] = [:]
-        try forEachRow(connection, "SELECT role, act, pattern FROM role_patterns ORDER BY role, act, position") { row in
+        try connection.forEachRow("SELECT role, act, pattern FROM role_patterns ORDER BY role, act, position") { row in
             var permissions = patterns[row.bytes(0)] ?? Permissions(read: [], write: [])
             if row.text(1) == "read" { permissions.read?.append(row.bytes(2)) } else { permissions.write?.append(row.bytes(2)) }
             patterns[row.bytes(0)] = permissions
         }
         var roles: [Role] = []
-        try forEachRow(connection, "SELECT name, has_read, has_write FROM roles") { row in
+        try connection.forEachRow("SELECT name, has_read, has_write FROM roles") { row in
             var permissions = patterns[row.bytes(0)] ?? Permissions(read: [], write: [])
             if row.integer(1) == 0 { permissions.read = nil }
             if row.integer(2) == 0 { permissions.write = nil }
             roles.append(Role(name: row.bytes(0), permissions: permissions))
         }
         return V2AuthStore(isEnabled: isEnabled, users: users, roles: roles)
-    }
-
-    static func forEachRow(_ connection: Connection, _ sql: String, _ body: (Statement) -> Void) throws(SQLiteError) {
-        let rows = try connection.prepare(sql)
-        defer { rows.reset() }
-        while try rows.step() { body(rows) }
     }
 }

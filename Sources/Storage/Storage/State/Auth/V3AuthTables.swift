@@ -49,20 +49,20 @@ enum V3AuthTables {
 
     static func read(from connection: Connection) throws(SQLiteError) -> V3AuthStore {
         var (isEnabled, revision) = (false, UInt64(1))
-        try V2AuthTables.forEachRow(connection, "SELECT enabled, revision FROM range_access") { row in
+        try connection.forEachRow("SELECT enabled, revision FROM range_access") { row in
             (isEnabled, revision) = (row.integer(0) == 1, UInt64(max(1, row.integer(1))))
         }
         var granted: [AuthName: [AuthName]] = [:]
-        try V2AuthTables.forEachRow(connection, "SELECT user, role FROM range_user_roles ORDER BY user, role") { row in
+        try connection.forEachRow("SELECT user, role FROM range_user_roles ORDER BY user, role") { row in
             granted[row.bytes(0), default: []].append(row.bytes(1))
         }
         var users: [V3User] = []
-        try V2AuthTables.forEachRow(connection, "SELECT name, password FROM range_users") { row in
+        try connection.forEachRow("SELECT name, password FROM range_users") { row in
             let name = row.bytes(0)
             users.append(V3User(name: name, password: row.optionalBytes(1), roles: granted[name] ?? []))
         }
         var grants: [AuthName: [RangePermission]] = [:]
-        try V2AuthTables.forEachRow(connection, "SELECT role, act, key, range_end FROM range_grants ORDER BY role, position") {
+        try connection.forEachRow("SELECT role, act, key, range_end FROM range_grants ORDER BY role, position") {
             row in
             // Any other value is corruption, which the state checksum detects.
             let permissionType = permissionNames.first { $0.1 == row.text(1) }?.0 ?? .read
@@ -70,7 +70,7 @@ enum V3AuthTables {
                 RangePermission(permissionType, KeyRange(key: row.bytes(2), rangeEnd: row.bytes(3))))
         }
         var roles: [V3Role] = []
-        try V2AuthTables.forEachRow(connection, "SELECT name FROM range_roles") { row in
+        try connection.forEachRow("SELECT name FROM range_roles") { row in
             roles.append(V3Role(name: row.bytes(0), grants: grants[row.bytes(0)] ?? []))
         }
         return V3AuthStore(isEnabled: isEnabled, revision: revision, users: users, roles: roles)
