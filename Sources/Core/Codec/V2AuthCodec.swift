@@ -84,7 +84,9 @@ package enum V2AuthCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> V2AuthCommand? {
-        guard let entry = AuthPayload<Operation>(payload, kind: .access, version: version, keywords: Keyword.all) else { return nil }
+        guard let entry = AuthPayload<Operation>(payload, kind: .access, version: version, keywords: Keyword.all) else {
+            return nil
+        }
         let (operation, parsed) = (entry.operation, entry.lines)
         switch operation {
         case .enable: return .enable

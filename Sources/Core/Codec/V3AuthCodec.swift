@@ -82,7 +82,9 @@ package enum V3AuthCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> V3AuthCommand? {
-        guard let entry = AuthPayload<Operation>(payload, kind: .rangeAccess, version: version, keywords: Keyword.all) else { return nil }
+        guard let entry = AuthPayload<Operation>(payload, kind: .rangeAccess, version: version, keywords: Keyword.all) else {
+            return nil
+        }
         let (operation, parsed, user, role) = (entry.operation, entry.lines, entry.user, entry.role)
         switch operation {
         case .enable: return .enable
