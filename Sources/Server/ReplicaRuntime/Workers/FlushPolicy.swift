@@ -1,9 +1,8 @@
 /// Decides when the write buffer is flushed to the state database, and which work waits for a flush. A pure function of the
 /// buffer's size and age.
 ///
-/// Adjacent keys share pages, so a larger buffer costs less CPU and I/O per change (5.3 µs instead of 8.2 in one
-/// measurement). The costs are memory, disk space and the lag
-/// that a plain SQL shell sees.
+/// Adjacent keys share pages, so a larger buffer costs less CPU and I/O per change (5.3 µs instead of 8.2 in one measurement). The
+/// costs are memory, disk space and the lag that a plain SQL shell sees.
 struct FlushPolicy {
     /// The contents of the active write buffer.
     let changes: Int

@@ -1,5 +1,5 @@
 /// One generation of a `BufferCache`: a map that is dropped as a whole.
-protocol CacheGeneration: Sendable {
+protocol CacheGeneration {
     associatedtype Key
     associatedtype Value
 
@@ -32,7 +32,7 @@ struct BufferCache<Generation: CacheGeneration> {
     private var bytesRead = 0
 
     /// The limit for each generation.
-    private static var maxBytesRead: Int { 2 << 20 }
+    static var maxBytesRead: Int { 2 << 20 }
 
     var count: Int { young.count + old.count }
 
@@ -73,7 +73,7 @@ struct BufferCache<Generation: CacheGeneration> {
     }
 }
 
-extension Dictionary: CacheGeneration where Key: Sendable, Value: Sendable {
+extension Dictionary: CacheGeneration {
     init(expected: Int) { self.init(minimumCapacity: expected) }
     func find(_ key: Key) -> Value? { self[key] }
     mutating func set(_ value: consuming Value, at key: Key) { self[key] = value }

@@ -84,7 +84,7 @@ package final class BufferedMVCCTable: MVCCTable {
         }
         if cached.hasValue { return state }
         state.value = try value(of: cached.change)
-        if state.value.count < BufferedMVCCTable.maxBytesRead / 16 {
+        if state.value.count < BufferCache<KeyCache>.maxBytesRead / 16 {
             (cached.state, cached.hasValue) = (state, true)
             lastRead = nil
             addToCache(cached, at: KeyCache.Key(key))

@@ -3,7 +3,7 @@
 /// A `Dictionary` would rehash the key for each lookup and dereference every key that it probes. Here a key is hashed once for
 /// all generations, and probing uses a compact table of hashes (open addressing, linear probing). The entries are stored
 /// separately, in insertion order.
-struct KeyCache: CacheGeneration {
+struct KeyCache: CacheGeneration, Sendable {
     /// A key with its hash. The hash is randomly seeded, so clients cannot choose colliding keys.
     struct Key {
         let bytes: KeyBytes
