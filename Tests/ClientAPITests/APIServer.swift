@@ -16,14 +16,17 @@ final class APIServer: Sendable {
 
     private let state: State
 
+    /// - Parameter hasCheapHashes: Uses the lowest cost for password hashes. The real one is very slow in a debug build.
     init(
         _ configuration: ClientAPIConfiguration = ClientAPIConfiguration(),
-        limits: HTTPServerLimits = HTTPServerLimits(), isReady: Bool = true
+        limits: HTTPServerLimits = HTTPServerLimits(), isReady: Bool = true, hasCheapHashes: Bool = true
     ) throws {
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let (state, ports) = try loop.flatSubmit { () -> EventLoopFuture<(State, [Int])> in
             let replica = FakeReplica()
+            var configuration = configuration
+            if hasCheapHashes { configuration.passwordLogRounds = 1 }
             let router = ClientRouter(configuration: configuration, loop: loop)
             if isReady { router.startServing(replica) }
             let responders: [any HTTPResponder] = [

@@ -21,7 +21,7 @@ private struct Setting: Sendable {
     }
 
     /// Both APIs have a user named root, with different passwords. A failure to hash leaves a password that never matches.
-    private static let hashes = ["two", "three"].map { (try? PasswordHash.make(Array($0.utf8))) ?? [] }
+    private static let hashes = ["two", "three"].map { (try? PasswordHash.make(Array($0.utf8), logRounds: 1)) ?? [] }
     static let secrets = ["root": "RRRRRRRRRRRRRRRR", "bob": "BBBBBBBBBBBBBBBB"]
 
     var policy: AccessPolicy {

@@ -50,7 +50,7 @@ package final class Listener {
     let endOfStream = ByteBuffer(string: "0\r\n\r\n")
     var scratch: ByteBuffer
 
-    private let start = NIODeadline.now()
+    private var start = NIODeadline.now()
     private var connections = ConnectionList<HTTPConnection>()
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
@@ -236,6 +236,12 @@ package final class Listener {
         timer = loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
             listener.value.tick()
         }
+    }
+
+    /// Lets one second pass at once, so that a test of a timeout need not wait for it.
+    package func skipSecond() {
+        start = start - .seconds(1)
+        tick()
     }
 
     private func tick() {

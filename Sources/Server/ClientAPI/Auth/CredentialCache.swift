@@ -30,7 +30,7 @@ final class CredentialCache {
     private var results: [Data32: CachedResult] = [:]
     private var waiting: [Data32: [(Verdict) -> Void]] = [:]
     /// Checked for unknown users, so that they take as long as a wrong password.
-    private let dummyHash: AuthName = Array("$scrypt$ln=14,r=8,p=1$00000000000000000000000000000000$00".utf8)
+    private let dummyHash: AuthName
     private var waitingBytes = 0
 
     private static let maxResults = 4096
@@ -41,6 +41,7 @@ final class CredentialCache {
     init(_ hasher: PasswordHasher, hashOfUser: @escaping (AuthName) -> AuthName?) {
         self.hasher = hasher
         self.hashOfUser = hashOfUser
+        dummyHash = PasswordHash.dummy(logRounds: hasher.logRounds)
     }
 
     /// Calls `then` once, before returning if the verdict is already known.
@@ -80,9 +81,10 @@ final class CredentialCache {
     /// Hashes a password for storage. Calls `then` with nil if the hasher's queue is full.
     func hash(_ password: [UInt8], from address: [UInt8], then: @escaping ([UInt8]?) -> Void) {
         let box = HashBox()
+        let logRounds = hasher.logRounds
         let isQueued = hasher.submit(from: address) {
             // Fails only when out of memory; the client is then asked to retry.
-            let hash = try? PasswordHash.make(password)
+            let hash = try? PasswordHash.make(password, logRounds: logRounds)
             box.hash.withLock { $0 = hash }
             return true
         } done: { _ in

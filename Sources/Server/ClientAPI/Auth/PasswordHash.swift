@@ -4,7 +4,7 @@ import CryptoExtras
 /// The stored form of a password: `$scrypt$ln=14,r=8,p=1$SALT$KEY`, with salt and key in hexadecimal (RFC 7914). Computing one
 /// deliberately takes tens of milliseconds and 16 MiB, so it never runs on the event loop.
 enum PasswordHash {
-    private static let logRounds = 14
+    static let defaultLogRounds = 14
     private static let blockSize = 8
     private static let parallelism = 1
     private static let saltBytes = 16
@@ -13,11 +13,16 @@ enum PasswordHash {
     private static let maxLogRounds = 18
 
     /// Hashes with a new salt.
-    static func make(_ password: [UInt8]) throws -> [UInt8] {
+    static func make(_ password: [UInt8], logRounds: Int) throws -> [UInt8] {
         var generator = SystemRandomNumberGenerator()
         let salt = (0..<saltBytes).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let key = try derive(password, salt, logRounds: logRounds, blockSize, parallelism, keyBytes)
         return Array("$scrypt$ln=\(logRounds),r=\(blockSize),p=\(parallelism)$\(hex(salt))$\(hex(key))".utf8)
+    }
+
+    /// A hash of no known password that takes as long to check as one from `make`.
+    static func dummy(logRounds: Int) -> [UInt8] {
+        Array("$scrypt$ln=\(logRounds),r=\(blockSize),p=\(parallelism)$\(String(repeating: "00", count: saltBytes))$00".utf8)
     }
 
     /// Returns false for a wrong password or an unknown hash format.

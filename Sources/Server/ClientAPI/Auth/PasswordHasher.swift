@@ -13,6 +13,8 @@ final class PasswordHasher {
         let done: (Bool) -> Void
     }
 
+    /// The cost of new hashes; see `PasswordHash`.
+    let logRounds: Int
     private let loop: any EventLoop
     private let thread = NIOThreadPool(numberOfThreads: 1)
     private var queues: [[UInt8]: Deque<Job>] = [:]
@@ -26,7 +28,10 @@ final class PasswordHasher {
     private static let maxJobsPerAddress = 16
     private static let backoffFactor = 3
 
-    init(loop: any EventLoop) { self.loop = loop }
+    init(loop: any EventLoop, logRounds: Int = PasswordHash.defaultLogRounds) {
+        self.loop = loop
+        self.logRounds = logRounds
+    }
 
     deinit { thread.shutdownGracefully { _ in } }
 

@@ -56,7 +56,7 @@ package final class ClientRouter: HTTPResponder {
         attach(replica)
         health.isReady = true
         let store = replica as? any V3Replica
-        let hasher = PasswordHasher(loop: loop)
+        let hasher = PasswordHasher(loop: loop, logRounds: configuration.passwordLogRounds)
         let accessPolicy = configuration.accessPolicy
         let services = store.map {
             V3Services(ServiceContext($0, limits: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
