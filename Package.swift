@@ -144,7 +144,7 @@ let targets: [Target] = [
     tests("ProxyTests", ["TestSupport", "Proxy", "HTTPTransport", logging] + nio),
     .target(
         name: "TestCertificates", dependencies: certificates + crypto, path: "Tests/TestCertificates", swiftSettings: settings),
-    tests("TLSTests", ["TLS", "TestCertificates"] + nio + nioTLS),
+    tests("TLSTests", ["TestSupport", "TLS", "TestCertificates"] + nio + nioTLS),
     tests("HTTPTransportTests", ["TestSupport", "TestCertificates", "HTTPTransport", "TLS"] + nio + nioTLS),
     tests(
         "GRPCTransportTests",
@@ -170,8 +170,9 @@ let targets: [Target] = [
         ["TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Codec", logging] + nio),
     tests(
         "SimulationTests",
-        ["Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
-    tests("EtcdFormatsTests", ["EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Codec"], exclude: ["etcd-3.4.tar.gz"]),
+        ["TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
+    tests(
+        "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Codec"], exclude: ["etcd-3.4.tar.gz"]),
     tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Codec"]),
     tests("CtlTests", ["TestCertificates", "Ctl", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(

@@ -91,14 +91,16 @@ struct ModuleBoundaryTests {
     func pureModuleIsDeterministic(module: String) throws {
         let files = SourceTree.files(ofModule: module)
         #expect(!files.isEmpty)
-        let banned = [
-            /\basync\b/, /\bawait\b/, /\bTask\b/, /\.random\(/, /\bshuffled?\(/, /RandomNumberGenerator/, /\bClock\b/,
-            /ContinuousClock/,
-            /\bDate\b/, /\bprint\(/, /\bDispatch/, /\bMutex\b/, /hashValue/, /@unchecked/, /nonisolated\(unsafe\)/,
+        // Each pattern, under a word that all its matches contain.
+        let banned: [String: Regex<Substring>] = [
+            "async": /\basync\b/, "await": /\bawait\b/, "Task": /\bTask\b/, "random": /\.random\(/, "shuffle": /\bshuffled?\(/,
+            "Random": /RandomNumberGenerator/, "Clock": /\bClock\b|ContinuousClock/, "Date": /\bDate\b/, "print": /\bprint\(/,
+            "Dispatch": /\bDispatch/, "Mutex": /\bMutex\b/, "hashValue": /hashValue/, "unchecked": /@unchecked/,
+            "nonisolated": /nonisolated\(unsafe\)/,
         ]
         for file in files {
-            let code = try SourceTree.code(file)
-            for word in banned {
+            let code = try SourceTree.code(file, containing: Array(banned.keys))
+            for word in banned.values {
                 if let match = code.firstMatch(of: word) { Issue.record("\(file): \(match.output)") }
             }
         }
@@ -107,7 +109,7 @@ struct ModuleBoundaryTests {
     @Test("Nothing is public: the package is an application")
     func nothingIsPublic() throws {
         for file in SourceTree.files(in: "Sources") {
-            if try SourceTree.code(file).firstMatch(
+            if try SourceTree.code(file, containing: ["public ", "open "]).firstMatch(
                 of: /(?m)^\s*(public|open) (func|struct|class|enum|protocol|let|var|init|static|final)/) != nil
             {
                 Issue.record("\(file)")

@@ -35,15 +35,36 @@ enum SourceTree {
     static func imports(of path: String) throws -> [String] {
         let pattern =
             /^\s*(?:@\w+(?:\([^)]*\))?\s+)*(?:(?:package|internal|public|private|fileprivate)\s+)?import\s+(?:(?:struct|class|enum|func|protocol|var|let|typealias)\s+)?(\w+)/
-        return try text(path).split(separator: "\n").compactMap { line in
+        return try lines(of: path, containing: ["import"]).compactMap { line in
             (try? pattern.firstMatch(in: line)).map { String($0.output.1) }
         }
     }
 
-    /// The code of a file, without comments and the contents of strings.
-    static func code(_ path: String) throws -> String {
-        try text(path).split(separator: "\n", omittingEmptySubsequences: false).map { line in
-            var code = String(line).replacing(/"(?:[^"\\]|\\.)*"/, with: "\"\"")
+    /// The lines of a file that contain one of the words. It narrows the input of a `Regex`, which is too slow for whole files.
+    private static func lines(of path: String, containing words: [String]) throws -> [String] {
+        try text(path).withCString { text in
+            var starts: Set<Int> = []
+            for word in words {
+                var rest = text
+                while let match = strstr(rest, word) {
+                    var start = UnsafePointer(match) - text
+                    while start > 0, text[start - 1] != CChar(UInt8(ascii: "\n")) { start -= 1 }
+                    starts.insert(start)
+                    rest = UnsafePointer(match) + 1
+                }
+            }
+            return starts.sorted().map { start in
+                String(
+                    decoding: UnsafeRawBufferPointer(start: text + start, count: Int(strcspn(text + start, "\n"))), as: UTF8.self)
+            }
+        }
+    }
+
+    /// The lines of a file that contain one of the words, without comments and the contents of strings.
+    static func code(_ path: String, containing words: [String]) throws -> String {
+        let string = /"(?:[^"\\]|\\.)*"/
+        return try lines(of: path, containing: words).map { line in
+            var code = line.replacing(string, with: "\"\"")
             if let comment = code.range(of: "//") { code = String(code[..<comment.lowerBound]) }
             return code
         }.joined(separator: "\n")

@@ -3,6 +3,7 @@ import Foundation
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime
+import TestSupport
 import Testing
 import V2Store
 
@@ -322,7 +323,9 @@ struct ClientRouterTests {
         #expect(try server.eventually { _ in !FileManager.default.fileExists(atPath: path) })
     }
 
-    @Test("A slow backup client is disconnected only if another is waiting for its slot", arguments: [false, true])
+    @Test(
+        "A slow backup client is disconnected only if another is waiting for its slot",
+        arguments: Soak.isEnabled ? [false, true] : [true])
     func slowBackupClientIsEvictedOnlyUnderContention(hasWaiter: Bool) throws {
         let server = try APIServer()
         let path = NSTemporaryDirectory() + "/backup-\(UUID().uuidString)"
@@ -358,7 +361,7 @@ struct ClientRouterTests {
         func text() -> String { (0..<random(9)).map { _ in words[random(words.count)] }.joined() }
         let server = try APIServer()
         let client = try server.client()
-        for _ in 0..<2000 {
+        for _ in 0..<Soak.count(200, soak: 2000) {
             let verb = ["GET", "PUT", "POST", "DELETE", "HEAD"][random(5)]
             let type = ["application/json", "application/x-www-form-urlencoded", "a/", "x; y", ";"][random(5)]
             let target = ("/v2/keys/" + text()).replacingOccurrences(of: " ", with: "")

@@ -97,7 +97,7 @@ struct NotReadyTests {
     @Test("The queue also limits its total size in bytes")
     func queueLimitsTotalBytes() throws {
         let server = try server()
-        let form = "value=" + String(repeating: "a", count: 9_000_000)
+        let form = "value=" + String(filledWith: "a", count: 9_000_000)
         let first = try server.client()
         first.send(APIServer.request("PUT", "/v2/keys/a", form: form))
         #expect(try server.eventuallyAtListener { $0.requestsTotal == 1 })

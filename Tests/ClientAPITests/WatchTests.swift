@@ -124,7 +124,7 @@ struct WatchTests {
     @Test("An event larger than the buffer limit still arrives")
     func eventLargerThanBufferLimitArrives() throws {
         let (client, _) = try watch("/big?wait=true&stream=true")
-        let value = String(repeating: "y", count: 3_000_000)
+        let value = String(filledWith: "y", count: 3_000_000)
         _ = try server.send("PUT", "/v2/keys/big?noValueOnSuccess=true", form: "value=" + value)
         #expect(try event(client).utf8.count > value.utf8.count)
         _ = try server.send("PUT", "/v2/keys/big", form: "value=small")

@@ -53,7 +53,7 @@ struct MVCCCodecTests {
         #expect(revoke.operation == 7 && revoke.value == Self.bytes("0000000000000001\n0000000000000002"))
     }
 
-    @Test("Corrupt payloads decode to a command or nil, and never trap", arguments: 1...20)
+    @Test("Corrupt payloads decode to a command or nil, and never trap", arguments: Soak.seeds(4, soak: 20))
     func corruptPayloadsDoNotTrap(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         let commands = RandomCommands()

@@ -139,7 +139,7 @@ struct PeerMessageCodecTests {
         #expect(!PeerMessageCodec.canEncode(Self.raft(.append(previous: .origin, entries: [], commit: 0), [Self.payload])))
     }
 
-    @Test("Arbitrary bytes decode to messages or nil, and never trap", arguments: 1...20)
+    @Test("Arbitrary bytes decode to messages or nil, and never trap", arguments: Soak.seeds(4, soak: 20))
     func corruptBytesDoNotTrap(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
         for _ in 0..<500 {

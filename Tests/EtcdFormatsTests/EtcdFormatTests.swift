@@ -1,5 +1,6 @@
 import Foundation
 import MVCC
+import TestSupport
 import Testing
 import V2Store
 
@@ -115,7 +116,8 @@ struct EtcdFormatTests {
     @Test("A corrupt or truncated database causes no crash or hang")
     func corruptDatabaseNeverCrashesOrHangs() throws {
         let bytes = try Data(contentsOf: URL(fileURLWithPath: directory.database))
-        for offset in stride(from: 0, to: bytes.count, by: 3) {
+        // An odd step reaches every byte of an aligned field.
+        for offset in stride(from: 0, to: bytes.count, by: Soak.count(61, soak: 3)) {
             var corrupted = bytes
             corrupted[offset] ^= UInt8(truncatingIfNeeded: 1 << (offset % 8)) | UInt8(truncatingIfNeeded: offset)
             try corrupted.write(to: URL(fileURLWithPath: directory.database))
@@ -131,7 +133,7 @@ struct EtcdFormatTests {
     func walCorruptionIsRejectedAndTornTailIsIgnored() throws {
         let whole = try directory.entries()
         let bytes = try Data(contentsOf: URL(fileURLWithPath: directory.log))
-        for offset in stride(from: 8, to: bytes.count - 32, by: 7) {
+        for offset in stride(from: 8, to: bytes.count - 32, by: Soak.count(37, soak: 7)) {
             var corrupted = bytes
             corrupted[offset] ^= 0x10
             try corrupted.write(to: URL(fileURLWithPath: directory.log))

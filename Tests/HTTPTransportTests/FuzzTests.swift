@@ -18,7 +18,7 @@ struct FuzzTests {
     func serverKeepsRespondingAfterMutatedRequests(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let server = try TestServer()
-        for round in 0..<1500 {
+        for round in 0..<Soak.count(200, soak: 1500) {
             let client = try server.client()
             var bytes = Array(Self.seeds[random.below(Self.seeds.count)].utf8)
             for _ in 0...random.below(4) { mangle(&bytes, &random) }

@@ -1,4 +1,5 @@
 import HTTPTransport
+import TestSupport
 import Testing
 
 @Suite("Invalid and oversized requests")
@@ -73,7 +74,7 @@ struct HTTPRejectionTests {
 
     @Test("An oversized body is flagged as tooLarge, and the client can read the response while still sending")
     func oversizedBodyIsFlaggedAndResponseIsReadable() throws {
-        let body = String(repeating: "b", count: 4_000_000)
+        let body = String(filledWith: "b", count: 4_000_000)
         let head = "PUT /a HTTP/1.1\r\nHost: x\r\n"
         let counted = try response("\(head)Content-Length: 4000000\r\n\r\n\(body)") { $0.maxBodyBytes = 1000 }
         #expect(counted.hasSuffix("put /a tooLarge 0"))
@@ -107,14 +108,22 @@ struct HTTPRejectionTests {
 
     @Test("The head, body and idle timeouts close the connection")
     func headBodyAndIdleTimeoutsCloseConnection() throws {
-        let texts = ["", "GET /", "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\na"]
-        for text in texts {
-            let nothing = try response(text) {
-                $0.headTimeoutSeconds = 1
-                $0.bodyTimeoutSeconds = 1
-            }
-            #expect(nothing.isEmpty)
+        var limits = HTTPServerLimits()
+        (limits.headTimeoutSeconds, limits.bodyTimeoutSeconds) = (1, 1)
+        let server = try TestServer(limits)
+        let unfinished = try ["", "GET /", "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\na"].map { text in
+            let client = try server.client()
+            client.send(text)
+            return client
         }
-        #expect(try response("GET /a HTTP/1.1\r\nHost: x\r\n\r\n") { $0.idleTimeoutSeconds = 1 }.hasSuffix("get /a none 0"))
+        limits = HTTPServerLimits()
+        limits.idleTimeoutSeconds = 1
+        let idleServer = try TestServer(limits)
+        let idle = try idleServer.client()
+        idle.send("GET /a HTTP/1.1\r\nHost: x\r\n\r\n")
+        // These timeouts run on the real clock, side by side.
+        for client in unfinished { #expect(try client.receiveAll().isEmpty) }
+        #expect(try idle.receiveAll().hasSuffix("get /a none 0"))
+        withExtendedLifetime((server, idleServer)) {}
     }
 }

@@ -1,4 +1,5 @@
 import HTTPTransport
+import TestSupport
 import Testing
 
 /// Closing while the client is still sending would reset the connection. Its next write would fail, and it would never read the
@@ -6,7 +7,7 @@ import Testing
 @Suite("Lingering close after a partly read request")
 struct LingerTests {
     private static let head = "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 100000000\r\n\r\n"
-    private static let chunk = String(repeating: "b", count: 1 << 20)
+    private static let chunk = String(filledWith: "b", count: 1 << 20)
 
     private func makeServer(_ isEncrypted: Bool) throws -> TestServer {
         var limits = HTTPServerLimits()
@@ -37,7 +38,7 @@ struct LingerTests {
         #expect(try server.onLoop { listener, _ in listener.connectionCount } == 2)
         halfClosing.endOutput()
         #expect(try server.eventually { listener, _ in listener.connectionCount == 1 })
-        #expect(try server.eventually { listener, _ in listener.connectionCount == 0 })
+        #expect(try server.afterTimeout { listener, _ in listener.connectionCount == 0 })
     }
 
     @Test("Lingering ends even if the client keeps sending", arguments: [false, true])
@@ -46,8 +47,9 @@ struct LingerTests {
         let client = try server.client()
         client.send(Self.head)
         _ = try client.receiveAll()
-        for _ in 1...400 where try server.onLoop({ listener, _ in listener.connectionCount }) > 0 {
+        for round in 1...400 where try server.onLoop({ listener, _ in listener.connectionCount }) > 0 {
             client.send(Self.chunk)
+            if round <= 10 { try server.skipSecond() }
             pause(milliseconds: 50)
         }
         #expect(try server.eventually { listener, _ in listener.connectionCount == 0 })

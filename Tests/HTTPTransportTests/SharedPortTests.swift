@@ -136,11 +136,12 @@ struct SharedPortTests {
         var limits = HTTPServerLimits()
         limits.headTimeoutSeconds = 1
         let server = isShared ? try Self.server(limits) : try TestServer(limits)
-        for _ in 0..<4 {
+        for _ in 0..<Soak.count(1, soak: 4) {
+            // Connect between two ticks of the listener's timer.
+            pause(milliseconds: 270)
             let start = ContinuousClock.now
             #expect(try server.client().receiveAll() == "")
             #expect(ContinuousClock.now - start >= .milliseconds(990))
-            pause(milliseconds: 270)
         }
     }
 

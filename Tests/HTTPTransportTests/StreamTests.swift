@@ -25,7 +25,7 @@ struct StreamTests {
         #expect(try server.onLoop { listener, _ in listener.connectionCount } == 0)
     }
 
-    @Test("Events reach hundreds of streams, each in order", arguments: [3, 600], [false, true])
+    @Test("Events reach hundreds of streams, each in order", arguments: [3, Soak.count(300, soak: 600)], [false, true])
     func eventsFanOutToHundredsOfStreamsInOrder(count: Int, isEncrypted: Bool) throws {
         let server = try TestServer(isEncrypted: isEncrypted)
         var watchers: [RawClient] = []
@@ -61,9 +61,9 @@ struct StreamTests {
             #expect(try writer.receiveResponse().hasSuffix("tick"))
         }
         for number in 1...150 {
-            let letter = String(UnicodeScalar(UInt8(ascii: "a") + UInt8(number % 26)))
-            let expected = "000186a0\r\n\(String(repeating: letter, count: 100_000))\r\n"
-            #expect(try watcher.receive(expected.utf8.count) == Array(expected.utf8), "chunk \(number)")
+            let letter = UnicodeScalar(UInt8(ascii: "a") + UInt8(number % 26))
+            let expected = "000186a0\r\n\(String(filledWith: letter, count: 100_000))\r\n"
+            #expect(try String(decoding: watcher.receive(expected.utf8.count), as: UTF8.self) == expected, "chunk \(number)")
         }
     }
 
@@ -94,11 +94,12 @@ struct StreamTests {
         let stuck = try server.client()
         stuck.send(request)
         _ = try client.receive(through: "\r\n\r\n")
-        for _ in 0..<40 {
+        // The transfer outlasts both timeouts.
+        for round in 0..<40 {
             _ = try client.receive(1_000_000)
-            pause(milliseconds: 100)
+            if round % 8 == 7 { try server.skipSecond() }
         }
-        #expect(try server.eventually { listener, _ in listener.connectionCount == 0 })
+        #expect(try server.afterTimeout { listener, _ in listener.connectionCount == 0 })
         withExtendedLifetime(stuck) {}
     }
 

@@ -179,6 +179,20 @@ final class TestServer: Sendable {
         return false
     }
 
+    /// Moves the listener's clock forward by one second.
+    func skipSecond() throws { try onLoop { listener, _ in listener.skipSecond() } }
+
+    /// Like `eventually`, but first skips up to ten seconds. The total stays below the shortest default timeout of an open
+    /// connection, so that only the timeout under test can expire.
+    func afterTimeout(_ condition: @escaping @Sendable (Listener, EchoResponder) -> Bool) throws -> Bool {
+        for _ in 0..<10 {
+            if try onLoop(condition) { return true }
+            try skipSecond()
+            pause(milliseconds: 10)
+        }
+        return try eventually(condition)
+    }
+
     func client() throws -> RawClient { try RawClient(port: port) }
 }
 

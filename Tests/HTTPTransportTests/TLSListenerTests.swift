@@ -160,7 +160,7 @@ struct TLSListenerTests {
             silent.append(client)
         }
         #expect(try await get(server, files.policy(nil)).status == 200)
-        #expect(try server.eventually { listener, _ in listener.connectionCount == 0 })
+        #expect(try server.afterTimeout { listener, _ in listener.connectionCount == 0 })
         withExtendedLifetime(silent) {}
     }
 

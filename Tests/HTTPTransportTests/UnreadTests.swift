@@ -30,9 +30,9 @@ struct UnreadTests {
     @Test("Unread small responses also apply backpressure to endless pipelining", arguments: [false, true])
     func unreadSmallResponsesApplyBackpressure(isEncrypted: Bool) throws {
         let server = try TestServer(isEncrypted: isEncrypted)
-        let client = try RawClient(port: server.port, seconds: 2)
-        // Returns when the client's send timeout expires.
-        client.send(String(repeating: Self.get("/\(String(repeating: "a", count: 2000))"), count: 20_000))
+        let client = try server.client()
+        let requests = String(repeating: Self.get("/\(String(repeating: "a", count: 2000))"), count: 20_000)
+        client.sendUntilBlocked(Array(requests.utf8), seconds: 1)
         // Less than 300,000 bytes, in buffers whose capacity is a power of two.
         #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 600_000)
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } < 20_000)
@@ -43,7 +43,7 @@ struct UnreadTests {
         let server = try TestServer()
         let client = try RawClient(port: server.port, seconds: 2)
         // NIO's adaptive allocator makes large reads only after earlier large ones.
-        let body = String(repeating: "a", count: 4_000_000)
+        let body = String(filledWith: "a", count: 4_000_000)
         client.send("POST /a HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n" + body)
         _ = try client.receiveResponse()
         client.send(Self.get("/hold") + String(repeating: Self.get("/a"), count: 2000))
@@ -54,6 +54,8 @@ struct UnreadTests {
         #expect(try server.eventually { listener, _ in listener.bufferedBytes > 64 << 10 })
         // The budget counts the capacity of the input buffer.
         #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 270_000)
+        // Ends the blocked send.
+        client.hangUp()
         sender.join()
     }
 
@@ -67,11 +69,13 @@ struct UnreadTests {
         stuck.send(Self.get("/watch"))
         _ = try stuck.receive(through: "\r\n\r\n")
         let writer = try server.client()
-        for _ in 0..<300 {
+        for round in 0..<300 {
             if try server.onLoop({ _, responder in responder.closedCount }) > 0 { break }
             writer.send(Self.get("/large-tick"))
             #expect(try writer.receiveResponse().hasSuffix("tick"))
-            pause(milliseconds: 50)
+            // The backlog grows in every second. The skipped time is less than the default write timeout.
+            if round % 5 == 4, round < 200 { try server.skipSecond() }
+            pause(milliseconds: round < 200 ? 5 : 100)
         }
         #expect(try server.onLoop { _, responder in responder.closedCount } == 1)
         withExtendedLifetime(stuck) {}
@@ -112,12 +116,15 @@ struct UnreadTests {
         _ = try stuck.receive(through: "\r\n\r\n")
         let writer = try server.client()
         var isClosed = false
+        var skippedSeconds = 0
         for _ in 0..<2000 where !isClosed {
             // Add nothing to an existing backlog. The kernel may accept a little of it later, although the client reads nothing.
             if try server.onLoop({ listener, _ in listener.bufferedBytes }) == 0 {
                 writer.send(Self.get("/large-tick"))
                 _ = try writer.receiveResponse()
             } else {
+                if skippedSeconds < 20 { try server.skipSecond() }
+                skippedSeconds += 1
                 pause(milliseconds: 10)
             }
             isClosed = try server.onLoop { _, responder in responder.closedCount } == 1
@@ -140,7 +147,7 @@ struct UnreadTests {
         client.send(Self.get("/large"))
         #expect(try client.receiveAll().hasPrefix("HTTP/1.1 503"))
         #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 130_000_000)
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes < 60_000_000 })
+        #expect(try server.afterTimeout { listener, _ in listener.bufferedBytes < 60_000_000 })
         #expect(try server.onLoop { listener, _ in listener.evictedConnectionsTotal } > 0)
         let late = try server.client()
         late.send(Self.get("/large"))
@@ -189,8 +196,12 @@ struct UnreadTests {
             clients.append(client)
             #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 3_000_000)
         }
-        // The first ones were admitted, so the last is the most likely to have been rejected.
-        let isRejected = clients.reversed().contains { (try? $0.receiveAll())?.hasPrefix("HTTP/1.1 503") == true }
+        // An admitted client gets no response, so read only from those that have one.
+        var isRejected = false
+        for _ in 0..<1500 where !isRejected {
+            pause(milliseconds: 10)
+            isRejected = clients.contains { $0.isReadable && (try? $0.receiveAll())?.hasPrefix("HTTP/1.1 503") == true }
+        }
         #expect(isRejected)
     }
 

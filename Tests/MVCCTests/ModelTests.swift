@@ -4,7 +4,8 @@ import Testing
 
 @Suite("MVCC store against a naive model")
 struct ModelTests {
-    @Test("Random commands produce the same outcomes, events, history and leases as the model", arguments: 1...60)
+    @Test(
+        "Random commands produce the same outcomes, events, history and leases as the model", arguments: Soak.seeds(8, soak: 60))
     func randomCommandsMatchModel(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         let commands = RandomCommands()
@@ -50,7 +51,7 @@ struct ModelTests {
         return .count(Int64(min(3, found.count)), next: found.count == 4 ? found[3].key : nil)
     }
 
-    @Test("A paged read during concurrent writes equals an atomic read", arguments: 1...20)
+    @Test("A paged read during concurrent writes equals an atomic read", arguments: Soak.seeds(5, soak: 20))
     func pagedReadMatchesAtomicReadDuringWrites(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         let commands = RandomCommands()

@@ -53,7 +53,7 @@ struct HostileTests {
         directory.write("mine", [1])
         let server = try TestMember(2, directory: directory.path)
         try server.setPeers([(MemberID(1), ["http://127.0.0.1:1"])])
-        for round in 0..<600 {
+        for round in 0..<Soak.count(100, soak: 600) {
             let samples = Self.samples(server)
             var bytes = samples[random.below(samples.count)]
             for _ in 0..<random.below(4) { mangle(&bytes, &random) }

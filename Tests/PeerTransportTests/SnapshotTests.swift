@@ -34,7 +34,9 @@ struct SnapshotTests {
         return try one.onLoop { $0.record.outcomes.last }
     }
 
-    @Test("Two snapshots in a row arrive intact, whatever their size", arguments: [5_000_003, 1, 0, 256 << 10, 512 << 10])
+    @Test(
+        "Two snapshots in a row arrive intact, whatever their size",
+        arguments: [Soak.count(1_000_003, soak: 5_000_003), 1, 0, 256 << 10, 512 << 10])
     func snapshotsArriveIntact(size: Int) throws {
         var random = SeededGenerator(seed: UInt64(size))
         let bytes = random.bytes(size)

@@ -4,11 +4,9 @@ import Testing
 
 @Suite("Raft thesis figure 3.2: safety of a simulated cluster under faults")
 struct ClusterTests {
-    static let seeds: UInt64 = 300
-
     @Test("Safety and liveness hold under loss, duplication, delay, partitions, crashes, changes, transfers, snapshots and reads")
     func safetyAndLivenessHoldUnderRandomFaults() {
-        for seed in 1...Self.seeds {
+        for seed in Soak.seeds(60, soak: 300) {
             let cluster = runScenario(seed)
             #expect(cluster.violations.isEmpty, "seed \(seed)")
             if !cluster.violations.isEmpty { return }
@@ -36,7 +34,7 @@ struct ClusterTests {
 
     @Test("A stale or empty disk may violate safety but crashes no member")
     func lostOrStaleDiskDoesNotCrashAnyMember() {
-        for seed in 1...60 as ClosedRange<UInt64> {
+        for seed in Soak.seeds(20, soak: 60) {
             let cluster = SmallCluster(seed: seed, voters: 3)
             cluster.checksSafety = false
             var chaos = Chaos(cluster: cluster)

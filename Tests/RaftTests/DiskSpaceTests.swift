@@ -1,4 +1,5 @@
 import Raft
+import TestSupport
 import Testing
 
 @Suite("Raft with a full disk")
@@ -159,7 +160,7 @@ struct FullDiskClusterTests {
 
     @Test("A leader with a full disk is replaced, and the remaining quorum commits")
     func leaderWithFullDiskIsReplaced() {
-        for seed in 1...40 as ClosedRange<UInt64> {
+        for seed in Soak.seeds(10, soak: 40) {
             let cluster = SmallCluster(seed: seed, voters: 3)
             cluster.run(milliseconds: 5000)
             guard let full = cluster.leader else { return #expect(Bool(false), "no leader") }
@@ -186,7 +187,7 @@ struct FullDiskClusterTests {
 
     @Test("With all disks full the term and pending writes stay bounded, and space on any two of three restores service")
     func clusterWithAllDisksFullIsStableAndRecovers() {
-        for seed in 1...40 as ClosedRange<UInt64> {
+        for seed in Soak.seeds(3, soak: 40) {
             let cluster = SmallCluster(seed: seed, voters: 3)
             cluster.run(milliseconds: 5000)
             let term = highestTerm(cluster)

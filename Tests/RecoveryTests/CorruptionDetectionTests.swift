@@ -56,12 +56,13 @@ struct CorruptionDetectionTests {
         let seed = UInt64.random(in: 0...UInt64.max)
         var generator = SeededGenerator(seed: seed)
         var detected = 0
-        // Half of the flips target nonzero bytes.
-        let used = bytes.indices.filter { bytes[$0] != 0 }
         for number in 0..<flips {
-            let position =
-                number % 2 == 0
-                ? Int.random(in: bytes.indices, using: &generator) : used.randomElement(using: &generator) ?? 0
+            var position = Int.random(in: bytes.indices, using: &generator)
+            // Half of the flips target nonzero bytes. The bound is for a file that has none.
+            for _ in 0..<1_000_000 {
+                if number % 2 == 0 || bytes[position] != 0 { break }
+                position = Int.random(in: bytes.indices, using: &generator)
+            }
             let bit = UInt8(1) << UInt8.random(in: 0...7, using: &generator)
             var corrupted = bytes
             corrupted[position] ^= bit
@@ -97,17 +98,17 @@ struct CorruptionDetectionTests {
     func bitFlipsAfterCleanStopAreDetectedOrHarmless(name: String) throws {
         // SQLite reads pages from the WAL even after a checkpoint. Without the WAL, every read goes to the main file.
         #expect(try flipBits(name, .init(unapplied: 0), withoutWAL: true, flips: 80) > 10)
-        _ = try flipBits(name, .init(unapplied: 0), flips: 20)
+        _ = try flipBits(name, .init(unapplied: 0), flips: Soak.count(4, soak: 20))
     }
 
     @Test("Bit flips after a kill are detected or harmless", arguments: ["log.db", "log.db-wal", "tree.db", "tree.db-wal"])
     func bitFlipsAfterKillAreDetectedOrHarmless(name: String) throws {
-        _ = try flipBits(name, .init(killed: true), flips: 80)
+        _ = try flipBits(name, .init(killed: true), flips: Soak.count(8, soak: 80))
     }
 
     @Test("Bit flips in a directory with a compacted log are detected or harmless", arguments: ["log.db", "tree.db"])
     func bitFlipsWithCompactedLogAreDetectedOrHarmless(name: String) throws {
-        _ = try flipBits(name, .init(unapplied: 10, compactedUpTo: 200), flips: 80)
+        _ = try flipBits(name, .init(unapplied: 10, compactedUpTo: 200), flips: Soak.count(12, soak: 80))
     }
 
     @Test("A backup with a flipped bit is rejected or restores the same tree")
@@ -148,11 +149,12 @@ struct CorruptionDetectionTests {
         let clean = try Check.run(sample.path)
         let file = sample.directory.member + "/" + name
         let bytes = try #require(FileManager.default.contents(atPath: file))
-        for part in 0..<16 {
-            try write(bytes.prefix(bytes.count * part / 16), to: file)
+        let parts = Soak.count(4, soak: 16)
+        for part in 0..<parts {
+            try write(bytes.prefix(bytes.count * part / parts), to: file)
             let check = try Check.run(sample.path)
             if check.findings.isEmpty, check.notes == clean.notes {
-                #expect(try ServedState(sample.path) == original, "\(name) at \(part)/16")
+                #expect(try ServedState(sample.path) == original, "\(name) at \(part)/\(parts)")
             }
             _ = try? ServedState(sample.path)
         }

@@ -13,6 +13,9 @@ private let endlessQuery = "WITH RECURSIVE r(x) AS (VALUES(1) UNION ALL SELECT x
 
 @Suite("Hostile files are rejected with an error and never cause a crash")
 struct HostileFileTests {
+    private static let sample = Result { try SampleImage() }
+    private static let compactedSample = Result { try SampleImage(compactedUpTo: 200) }
+
     /// Runs every operation that reads a directory, and returns the errors and findings.
     @discardableResult
     private func runAllCommands(_ path: String, _ scratch: TestDirectory) -> [String] {
@@ -35,6 +38,12 @@ struct HostileFileTests {
         let connection = try Connection(file, as: .scratch)
         try connection.execute(sql)
         connection.close()
+    }
+
+    @Test("Every command accepts the sample that the other tests edit")
+    func uneditedSampleIsAccepted() throws {
+        let scratch = TestDirectory()
+        #expect(runAllCommands(try Self.sample.get().copy(to: scratch("d")).path, scratch) == [])
     }
 
     @Test(
@@ -65,12 +74,12 @@ struct HostileFileTests {
         ])
     func invalidLogRowsAreRejected(sql: String) throws {
         let scratch = TestDirectory()
-        let sample = try SampleDirectory(scratch("d"))
-        try edit(sample.directory.log, sql)
+        let sample = try Self.sample.get().copy(to: scratch("d"))
+        try edit(sample.log, sql)
         #expect(!runAllCommands(sample.path, scratch).isEmpty)
         // Opening the log as a server does must not crash either.
-        _ = try? LogStore.hasIdentity(sample.directory.log)
-        _ = try? LogStore(sample.directory.log)
+        _ = try? LogStore.hasIdentity(sample.log)
+        _ = try? LogStore(sample.log)
     }
 
     @Test(
@@ -99,13 +108,13 @@ struct HostileFileTests {
         ])
     func invalidStateRowsAreRejected(sql: String) throws {
         let scratch = TestDirectory()
-        let sample = try SampleDirectory(scratch("d"))
-        try edit(sample.directory.stateDatabase, sql)
+        let sample = try Self.sample.get().copy(to: scratch("d"))
+        try edit(sample.stateDatabase, sql)
         #expect(!runAllCommands(sample.path, scratch).isEmpty)
-        let compacted = try SampleDirectory(scratch("cut"), .init(compactedUpTo: 200))
-        try edit(compacted.directory.stateDatabase, sql)
+        let compacted = try Self.compactedSample.get().copy(to: scratch("cut"))
+        try edit(compacted.stateDatabase, sql)
         runAllCommands(compacted.path, scratch)
-        _ = try? StateWriter(compacted.directory.stateDatabase, historyEvents: 1000)
+        _ = try? StateWriter(compacted.stateDatabase, historyEvents: 1000)
     }
 
     @Test("A huge event history limit is harmless")
@@ -124,7 +133,7 @@ struct HostileFileTests {
         func bytes(_ count: ClosedRange<Int>) -> [UInt8] {
             (0..<Int.random(in: count, using: &generator)).map { _ in .random(in: 0...255, using: &generator) }
         }
-        for round in 0..<28 {
+        for round in 0..<Soak.count(8, soak: 28) {
             let scratch = TestDirectory()
             let sample = try SampleDirectory(scratch("d"), .init(entries: 30, unapplied: 5))
             let log = try LogStore(sample.directory.log)
@@ -174,7 +183,7 @@ struct HostileFileTests {
         let sample = try SampleDirectory(scratch("d"), .init(entries: 60, unapplied: 5, killed: true))
         let file = sample.directory.member + "/" + name
         let original = try #require(FileManager.default.contents(atPath: file))
-        for round in 0..<12 {
+        for round in 0..<Soak.count(3, soak: 12) {
             let count = Int.random(in: 0...20_000, using: &generator)
             var bytes = Data((0..<count).map { _ in .random(in: 0...255, using: &generator) })
             // With a valid header, parsing gets further.
@@ -232,7 +241,7 @@ struct HostileFileTests {
         ])
     func tamperedBackupIsRejected(sql: String) throws {
         let scratch = TestDirectory()
-        let sample = try SampleDirectory(scratch("d"))
+        let sample = try Self.sample.get().copy(to: scratch("d"))
         _ = try Backup.make(of: sample.path, to: scratch("b"))
         try edit(scratch("b"), sql)
         let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], token: "t")

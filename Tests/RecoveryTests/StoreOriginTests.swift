@@ -20,7 +20,7 @@ struct StoreOriginTests {
     private let commands = RandomCommands(keys: 8, valueBytes: 300)
     private static let bump: Int64 = 1000
 
-    @Test(arguments: Origin.allCases, [1, 2] as [UInt64])
+    @Test(arguments: Origin.allCases, Soak.seeds(1, soak: 2))
     func readsAndHistoryMatchModelAtEveryRevision(origin: Origin, seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         var model = Model(table: MemoryMVCCTable())

@@ -1,6 +1,7 @@
 import Codec
 import Foundation
 import Raft
+import SQLite
 import Storage
 import TestSupport
 import Testing
@@ -35,6 +36,8 @@ struct SampleDirectory {
         /// Leaves the WAL files without a final checkpoint, as a killed process does.
         var killed = false
         var historyEvents = 1000
+        /// If false, the log's WAL has no preallocated space, which every reader would scan.
+        var isWALPreallocated = true
     }
 
     static let member = MemberID(0x8e9e_05c5_2164_694d)
@@ -56,6 +59,12 @@ struct SampleDirectory {
         try LogStore.create(
             directory.log,
             identity: Identity(member: SampleDirectory.member, cluster: SampleDirectory.cluster, origin: "new cluster"))
+        if !options.isWALPreallocated {
+            let connection = try Connection(directory.log, as: .durableWriter)
+            try connection.execute("VACUUM")
+            try connection.checkpoint(.truncate)
+            connection.close()
+        }
         let log = try LogStore(directory.log)
         let tree = try StateWriter(directory.stateDatabase, historyEvents: options.historyEvents)
         let stateMachine = try StateMachine(reader: tree.reader(), historyEvents: options.historyEvents)
@@ -159,6 +168,24 @@ struct SampleDirectory {
             command.value = value
         }
         return command
+    }
+}
+
+/// The files of a `SampleDirectory`, for tests that need many copies of it.
+struct SampleImage: Sendable {
+    private let files: [String: Data]
+
+    init(compactedUpTo: UInt64? = nil) throws {
+        let scratch = TestDirectory()
+        let sample = try SampleDirectory(scratch("d"), .init(compactedUpTo: compactedUpTo, isWALPreallocated: false))
+        files = withExtendedLifetime(scratch) { contents(sample.directory.member) }
+    }
+
+    func copy(to path: String) throws -> DataDirectory {
+        let directory = DataDirectory(path: path)
+        try FileOperations.makeDirectories(directory.member)
+        for (name, bytes) in files { try Files.write(Array(bytes), to: directory.member + "/" + name) }
+        return directory
     }
 }
 

@@ -1,12 +1,14 @@
 import Codec
 import Raft
 import ReplicaCore
+import TestSupport
 import Testing
 
 @Suite("ReplicaMachine under crashes and message loss")
 struct ChaosTests {
     @Test(
-        "Each proposal is applied at most once, exactly once if its member stays up, and all members converge", arguments: 1...60)
+        "Each proposal is applied at most once, exactly once if its member stays up, and all members converge",
+        arguments: Soak.seeds(6, soak: 60))
     func proposalsApplyAtMostOnceAndMembersConverge(seed: UInt64) {
         let size = UInt64([1, 2, 3, 3, 5][Int(seed % 5)])
         var settings = ReplicaSettings()
@@ -61,7 +63,9 @@ struct ChaosTests {
         #expect((cluster.cachedCommitCount > 0) == (size > 1), "seed \(seed)")
     }
 
-    @Test("Under random membership changes, the Raft configuration matches the applied membership", arguments: 1...40)
+    @Test(
+        "Under random membership changes, the Raft configuration matches the applied membership",
+        arguments: Soak.seeds(4, soak: 40))
     func raftConfigurationMatchesAppliedMembership(seed: UInt64) {
         var cluster = Cluster(3, joiners: 3, seed: seed, retainedEntries: seed % 3 == 0 ? 15 : 5000)
         cluster.isLossy = seed % 2 == 0

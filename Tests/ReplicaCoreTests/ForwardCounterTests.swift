@@ -1,6 +1,7 @@
 import Codec
 import Raft
 import ReplicaCore
+import TestSupport
 import Testing
 
 @Suite("Exhaustion of the forward counter")
@@ -64,7 +65,8 @@ struct ForwardCounterTests {
         #expect(cluster.violations.isEmpty)
     }
 
-    @Test("With lost, duplicated and reordered messages, each proposal is applied exactly once", arguments: UInt64(1)...10)
+    @Test(
+        "With lost, duplicated and reordered messages, each proposal is applied exactly once", arguments: Soak.seeds(3, soak: 10))
     func proposalsApplyExactlyOnceOnLossyNetwork(seed: UInt64) {
         var cluster = Self.makeCluster(limit: 1 + seed % 3, seed: seed)
         _ = cluster.elect()

@@ -99,7 +99,7 @@ struct LoadTests {
         }
     }
 
-    @Test("The read cache matches the tree at every index", arguments: 1...4)
+    @Test("The read cache matches the tree at every index", arguments: Soak.seeds(1, soak: 4))
     func readCacheMatchesTreeAtEveryIndex(seed: UInt64) async throws {
         let host = try await TestReplica(path)
         let done = host.loop.makePromise(of: Void.self)

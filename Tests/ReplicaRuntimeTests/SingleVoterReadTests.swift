@@ -14,7 +14,9 @@ struct SingleVoterReadTests {
 
     /// After a crash, or after the other of two members has removed itself, the log can hold entries that are committed and
     /// perhaps acknowledged, but not known to be.
-    @Test("A quorum read waits until the opening entry, and thus every acknowledged write, is applied", arguments: 1...5)
+    @Test(
+        "A quorum read waits until the opening entry, and thus every acknowledged write, is applied",
+        arguments: 1...Soak.count(2, soak: 5))
     func quorumReadWaitsForOpeningEntry(round: Int) async throws {
         let host = try await TestReplica(directory.file("data"))
         try await host.write(.set, "/key", "old")

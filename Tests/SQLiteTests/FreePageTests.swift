@@ -15,7 +15,7 @@ struct FreePageTests {
     /// A reader keeps its snapshot until it ends, regardless of concurrent checkpoints.
     @Test(
         "Readers keep their snapshots across random writes, rollbacks and checkpoints, and the file has the final state",
-        arguments: 1...12)
+        arguments: Soak.seeds(2, soak: 12))
     func readersKeepSnapshotsAcrossRandomWritesAndCheckpoints(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         let writer = try Connection(path, as: .durableWriter)

@@ -1,5 +1,6 @@
 import Raft
 import Simulation
+import TestSupport
 import Testing
 
 @Suite("Simulated clusters")
@@ -14,7 +15,7 @@ struct SimulationTests {
         return settings
     }
 
-    @Test("A few sample seeds have no violations", arguments: UInt64(1)...6)
+    @Test("A few sample seeds have no violations", arguments: Soak.seeds(3, soak: 6))
     func sampleSeedsHaveNoViolations(seed: UInt64) {
         let outcome = World.run(seed: seed, settings: settings(of: seed))
         #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
@@ -24,7 +25,7 @@ struct SimulationTests {
     @Test("A disk rollback is safe when the other members have the lost state")
     func diskRollbackIsSafeWhenOthersHaveTheLostState() {
         var rollbacks = 0
-        for seed in UInt64(1)...4 {
+        for seed in UInt64(1)...4 where Soak.isEnabled || rollbacks <= 1 {
             var settings = settings(of: seed)
             settings.members = 3
             settings.safetyPhase = 120_000_000
@@ -38,6 +39,7 @@ struct SimulationTests {
 
     @Test(
         "With the leader's disk or all disks full, a majority with space serves clients and there is no election storm",
+        .enabled(if: Soak.isEnabled),
         arguments: [
             (FaultKind.fullLeader, "full leaders that had detected it"), (.allFull, "periods with all disks full"),
         ])
@@ -59,7 +61,7 @@ struct SimulationTests {
     @Test("With readers that block checkpoints and with deleted WALs, a member recovers everything or refuses to start")
     func deletedWALIsRecoveredOrReported() {
         var (recovered, refused) = (0, 0)
-        for seed in UInt64(1)...8 {
+        for seed in UInt64(1)...8 where Soak.isEnabled || recovered == 0 || refused == 0 {
             var settings = SimulationSettings()
             settings.safetyPhase = 20_000_000
             settings.thinkTime = 1_000...200_000
@@ -99,7 +101,9 @@ struct SimulationTests {
 
 @Suite("Simulated clusters: liveness and failover time")
 struct SimulatedProgressTests {
-    @Test("After a silent leader failure with healthy followers, the median failover takes less than half a second")
+    @Test(
+        "After a silent leader failure with healthy followers, the median failover takes less than half a second",
+        .enabled(if: Soak.isEnabled))
     func silentLeaderFailureFailsOverQuickly() {
         var failoverTimes: [UInt64] = []
         for seed in UInt64(1)...3 {
@@ -116,7 +120,7 @@ struct SimulatedProgressTests {
 
     @Test("Values of 1 MB on links of 1 MB/s cause no further elections, and clients make progress")
     func largeValuesOnSlowLinksCauseNoElections() {
-        for seed in UInt64(1)...2 {
+        for seed in Soak.seeds(1, soak: 2) {
             var settings = SimulationSettings()
             settings.bytesPerSecond = 1_000_000
             settings.maxValueBytes = 1_200_000
@@ -129,7 +133,9 @@ struct SimulatedProgressTests {
         }
     }
 
-    @Test("A member whose snapshots take longer than the log is retained catches up under load after a few of them")
+    @Test(
+        "A member whose snapshots take longer than the log is retained catches up under load after a few of them",
+        .enabled(if: Soak.isEnabled))
     func memberCatchesUpDespiteSlowSnapshots() {
         var settings = SimulationSettings(faults: [.crash])
         settings.snapshotTime = 10_000_000...10_000_000
@@ -153,7 +159,7 @@ struct SimulatedProgressTests {
         settings.core = CoreSettings(electionMilliseconds: 3_600_000)
         settings.faultPause = 30_000_000...40_000_000
         settings.safetyPhase = 600_000_000
-        let outcomes = (1...3).map { World.run(seed: $0, settings: settings) }
-        #expect(outcomes.contains { $0.violation?.property == "progress" })
+        let isDetected = (UInt64(1)...3).contains { World.run(seed: $0, settings: settings).violation?.property == "progress" }
+        #expect(isDetected)
     }
 }

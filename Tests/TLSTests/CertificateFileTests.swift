@@ -2,6 +2,7 @@ import Foundation
 import NIOSSL
 import TLS
 import TestCertificates
+import TestSupport
 import Testing
 
 /// A temporary directory of certificate files, removed on deinit.
@@ -75,11 +76,11 @@ struct CertificateFileTests {
         }
         // Each kind of file has a larger size limit than the previous one.
         for (count, part) in [(2, \TLSSettings.certificateFile), (5, \.trustedCAFile), (17, \.revocationFile)] {
-            try certificates.write(String(repeating: "a", count: (count - 1) << 20), "bad.pem")
+            try certificates.write(String(filledWith: "a", count: (count - 1) << 20), "bad.pem")
             settings = certificates.settings
             settings[keyPath: part] = certificates.path + "/bad.pem"
             #expect(!failure(settings).contains("larger than"), "\(part)")
-            try certificates.write(String(repeating: "a", count: count << 20), "bad.pem")
+            try certificates.write(String(filledWith: "a", count: count << 20), "bad.pem")
             #expect(failure(settings).contains("bad.pem is larger than"), "\(part)")
         }
         settings = certificates.settings

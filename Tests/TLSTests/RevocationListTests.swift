@@ -1,6 +1,7 @@
 import Foundation
 import NIOSSL
 import TestCertificates
+import TestSupport
 import Testing
 
 @testable import TLS
@@ -68,7 +69,8 @@ struct RevocationListTests {
         }
         let certificate = try info(bad)
         for offset in der.indices {
-            for change in [UInt8(0x01), 0x80, 0xff] {
+            let changes: [UInt8] = [0x01, 0x80, 0xff]
+            for change in Soak.isEnabled ? changes : [changes[offset % 3]] {
                 var changed = der
                 changed[offset] ^= change
                 try changed.write(to: URL(fileURLWithPath: path))

@@ -86,6 +86,30 @@ package final class RawClient {
 
     package func endOutput() { shutdown(descriptor, Int32(SHUT_WR)) }
 
+    /// Whether a read would return at once.
+    package var isReadable: Bool {
+        var request = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        return poll(&request, 1, 0) > 0
+    }
+
+    /// Sends until the peer has accepted nothing for `seconds`. A blocking `send` would wait that long several times.
+    ///
+    /// - Returns: Whether all bytes were sent.
+    @discardableResult
+    package func sendUntilBlocked(_ bytes: [UInt8], seconds: Int32) -> Bool {
+        var sent = 0
+        while sent < bytes.count {
+            var request = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+            guard poll(&request, 1, seconds * 1000) > 0 else { return false }
+            let count = bytes[sent...].withUnsafeBytes {
+                Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL | MSG_DONTWAIT))
+            }
+            if count < 0, errno != EAGAIN { return false }
+            sent += max(0, count)
+        }
+        return true
+    }
+
     /// Reads more bytes into `received`. Returns false at the end of the stream.
     package func fill() throws -> Bool {
         var chunk = [UInt8](repeating: 0, count: 65536)

@@ -8,4 +8,7 @@ package enum Soak {
 
     /// The number of seeds, rounds or items for this run.
     package static func count(_ normal: Int, soak: Int) -> Int { isEnabled ? soak : normal }
+
+    /// The seeds for this run, from 1.
+    package static func seeds(_ normal: UInt64, soak: UInt64) -> ClosedRange<UInt64> { 1...(isEnabled ? soak : normal) }
 }

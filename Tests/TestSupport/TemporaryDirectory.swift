@@ -4,8 +4,17 @@ import Glibc
 package final class TemporaryDirectory: Sendable {
     package let path: String
 
+    /// A tmpfs if one has room, because waiting for fsync would take most of the time of the storage tests. The soak run uses
+    /// the disk.
+    private static let root: String = {
+        let memory = "/dev/shm"
+        var status = statvfs()
+        guard !Soak.isEnabled, access(memory, W_OK) == 0, statvfs(memory, &status) == 0 else { return "/tmp" }
+        return UInt64(status.f_bavail) * UInt64(status.f_frsize) >= 4 << 30 ? memory : "/tmp"
+    }()
+
     package init() throws {
-        var template = Array("/tmp/etclite-test-XXXXXX".utf8CString)
+        var template = Array("\(Self.root)/etclite-test-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { throw SystemCallError(call: "mkdtemp", code: errno) }
         path = String(decoding: template.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }

@@ -4,7 +4,7 @@ import V2Store
 
 @Suite("v2 store compared with a naive model")
 struct ModelTests {
-    @Test("Random commands have the same outcome, events and tree as in the model", arguments: 1...40)
+    @Test("Random commands have the same outcome, events and tree as in the model", arguments: Soak.seeds(6, soak: 40))
     func randomCommandsMatchModel(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         var fixture = TreeFixture()

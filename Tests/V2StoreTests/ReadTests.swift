@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 import V2Store
 
@@ -76,9 +77,10 @@ struct ReadTests {
     @Test("A very deep tree can be listed and removed")
     func veryDeepTreeCanBeListedAndRemoved() throws {
         var fixture = TreeFixture()
-        let path = TreePath(String(repeating: "/a", count: 1500))
+        let depth = Soak.count(500, soak: 1500)
+        let path = TreePath(String(repeating: "/a", count: depth))
         try fixture.set(path, "x")
-        #expect(try fixture.listing("/", recursive: true).count == 1500)
+        #expect(try fixture.listing("/", recursive: true).count == depth)
         try fixture.expectSuccess(.delete, "/a") { $0.isRecursive = true }
         #expect(fixture.paths == [])
     }

@@ -30,7 +30,7 @@ struct JSONLimitTests {
 
     @Test func oversizedBodyIsRejectedUnparsed() throws {
         let server = try APIServer()
-        #expect(try post(server, "kv/range", String(repeating: "x", count: 5_000_000)).contains("larger than max"))
+        #expect(try post(server, "kv/range", String(filledWith: "x", count: 5_000_000)).contains("larger than max"))
         #expect(try post(server, "watch", String(repeating: "{}", count: 100_001)).contains("request is too large"))
     }
 

@@ -90,7 +90,7 @@ struct WebSocketTests {
         let client = try connect(to: server, receiveBytes: 4096, seconds: 2)
         let pings = Array([[UInt8]](repeating: frame(9, String(repeating: "x", count: 125)), count: 8000).joined())
         var megabytes = 0
-        while megabytes < 64, client.send(pings) { megabytes += 1 }
+        while megabytes < 64, client.sendUntilBlocked(pings, seconds: 2) { megabytes += 1 }
         #expect(megabytes < 64)
         #expect(try server.eventuallyAtListener { (1..<1 << 20).contains($0.bufferedBytes) })
     }

@@ -1,4 +1,5 @@
 import Auth
+import TestSupport
 import Testing
 
 @testable import ReplicaRuntime
@@ -28,7 +29,7 @@ struct SimpleTokenStoreTests {
     @Test("A full store evicts unused tokens and keeps those in use")
     func fullStoreEvictsUnusedTokens() {
         var tokens = SimpleTokenStore(timeToLive: 1 << 40)
-        for number in 0..<200_000 {
+        for number in 0..<Soak.count(70_000, soak: 200_000) {
             let digest = withUnsafeBytes(of: number) { Array($0) }
             tokens.add(V3User(name: [1], password: [9]), digest: digest, at: Int64(number))
             if number % 1000 == 0 {

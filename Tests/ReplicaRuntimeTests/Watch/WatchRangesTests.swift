@@ -1,11 +1,12 @@
 import MVCC
+import TestSupport
 import Testing
 
 @testable import ReplicaRuntime
 
 @Suite("Index of watched ranges")
 struct WatchRangesTests {
-    @Test("Lookups match a linear scan under random insertions and removals", arguments: 1...20)
+    @Test("Lookups match a linear scan under random insertions and removals", arguments: Soak.seeds(4, soak: 20))
     func lookupMatchesLinearScan(seed: UInt64) {
         var state = seed &* 0x9E37_79B9_7F4A_7C15
         func draw(_ count: Int) -> Int {

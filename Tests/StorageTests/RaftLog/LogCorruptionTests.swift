@@ -104,7 +104,8 @@ struct TornTailTests {
 
     @Test("With garbage from any offset on, complete transactions survive or corruption is reported", arguments: [0x00, 0x5a])
     func garbageTailKeepsCompleteTransactionsOrIsReported(byte: UInt8) throws {
-        for position in offsets.dropFirst(4) {
+        // Each frame has six offsets, so a step of five reaches all kinds.
+        for (number, position) in offsets.dropFirst(4).enumerated() where number % Soak.count(5, soak: 1) == 0 {
             let wal = Array(log.image.wal[..<position]) + [UInt8](repeating: byte, count: log.image.wal.count - position)
             let durable = log.lastDurableIndex(position)
             do {
@@ -255,7 +256,9 @@ struct FlippedByteTests {
         }
     }
 
-    @Test("A bit flip in the WAL header or in any frame is detected, even in the last transaction", arguments: 1...2)
+    @Test(
+        "A bit flip in the WAL header or in any frame is detected, even in the last transaction",
+        arguments: Soak.seeds(1, soak: 2))
     func bitFlipAnywhereInWALIsDetected(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         let frames = (log.image.wal.count - 32) / Logs.frameBytes
@@ -285,7 +288,7 @@ struct FlippedByteTests {
         }
     }
 
-    @Test("A bit flip in the database file is reported with the file name, or changes nothing", arguments: 1...3)
+    @Test("A bit flip in the database file is reported with the file name, or changes nothing", arguments: Soak.seeds(1, soak: 3))
     func bitFlipInDatabaseFileIsReportedOrHarmless(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         var found = 0

@@ -104,7 +104,7 @@ struct LogStartupQueryTests {
         try Logs.createSmall(path)
     }
 
-    @Test("Term runs agree with a linear scan", arguments: 1...20)
+    @Test("Term runs agree with a linear scan", arguments: Soak.seeds(6, soak: 20))
     func termRunsAgreeWithLinearScan(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         let store = try LogStore(path)

@@ -90,7 +90,7 @@ struct BackupTests {
         #expect(!FileOperations.exists(file) && !FileOperations.exists(file + ".partial"))
     }
 
-    @Test("A bit flip anywhere, or truncation, fails verification", arguments: 1...3)
+    @Test("A bit flip anywhere, or truncation, fails verification", arguments: Soak.seeds(1, soak: 3))
     func bitFlipOrTruncationFailsVerification(seed: UInt64) throws {
         _ = try backUp()
         let intact = try Files.read(file)

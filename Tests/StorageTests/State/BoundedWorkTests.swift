@@ -30,7 +30,7 @@ struct BoundedWorkTests {
         try apply(command, at: time)
     }
 
-    @Test("The listing cursor agrees with a get, including hidden and empty directories", arguments: 1...12)
+    @Test("The listing cursor agrees with a get, including hidden and empty directories", arguments: Soak.seeds(4, soak: 12))
     func listingCursorAgreesWithGet(seed: UInt64) throws {
         var source = CommandSource(seed: seed)
         for _ in 0..<400 { _ = try fixture.stateMachine.apply(source.entry()) }

@@ -57,7 +57,9 @@ struct BufferedNodeTableTests {
         }
     }
 
-    @Test("Random commands agree with the model when buffers are frozen, written and dropped at random points", arguments: 1...36)
+    @Test(
+        "Random commands agree with the model when buffers are frozen, written and dropped at random points",
+        arguments: Soak.seeds(6, soak: 36))
     func randomCommandsAgreeWithModelAcrossFlushes(seed: UInt64) throws {
         let directory = try TemporaryDirectory()
         // Also defer hashing removed subtrees to the writer: for all of them, and for the larger ones.
@@ -105,7 +107,8 @@ struct BufferedNodeTableTests {
     }
 
     @Test(
-        "A directory that is removed and recreated agrees with the model for every flush pattern", arguments: 0..<81, [nil, 0, 2])
+        "A directory that is removed and recreated agrees with the model for every flush pattern",
+        arguments: Array(stride(from: 0, to: 81, by: Soak.count(4, soak: 1))), [nil, 0, 2])
     func recreatedDirectoryAgreesWithModelForEveryFlushPattern(pattern: Int, maxHashedSubtreeNodes: Int?) throws {
         let directory = try TemporaryDirectory()
         let fixture = try StateFixture(directory.file("tree.db"), maxHashedSubtreeNodes: maxHashedSubtreeNodes)
@@ -192,7 +195,7 @@ struct BufferedNodeTableTests {
         #expect(summary.nodes == 1 && summary.hash == fixture.store.state.hash && summary.hash == fixture.stateMachine.state.hash)
     }
 
-    @Test("The same log gives the same rows regardless of flush boundaries", arguments: 1...6)
+    @Test("The same log gives the same rows regardless of flush boundaries", arguments: Soak.seeds(2, soak: 6))
     func sameLogGivesSameRowsRegardlessOfFlushes(seed: UInt64) throws {
         let directory = try TemporaryDirectory()
         var source = CommandSource(seed: seed &* 7919)

@@ -136,7 +136,7 @@ struct HistoryTests {
         #expect(stored == events, "seed \(seed)")
     }
 
-    @Test("Random history searches agree with a list of all events", arguments: 1...6)
+    @Test("Random history searches agree with a list of all events", arguments: Soak.seeds(2, soak: 6))
     func randomHistorySearchesAgreeWithModel(seed: UInt64) throws {
         let limit = 80
         let fixture = try StateFixture(directory.file("tree.db"), historyEvents: limit)

@@ -22,7 +22,7 @@ struct LeaseCheckpointTests {
         #expect(MVCCCodec.decode(payload) == nil)
     }
 
-    @Test(arguments: 1...4)
+    @Test(arguments: Soak.seeds(2, soak: 4))
     func randomCheckpointsAgreeWithModelAcrossRestarts(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let store = try MVCCFixture(path)

@@ -91,7 +91,7 @@ struct MVCCStorageTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    @Test("Random histories agree with the model across flushes, compactions and restarts", arguments: 1...40)
+    @Test("Random histories agree with the model across flushes, compactions and restarts", arguments: Soak.seeds(6, soak: 40))
     func randomHistoriesAgreeWithModel(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let commands = RandomCommands(keys: seed % 2 == 0 ? 8 : 40, valueBytes: 300)
@@ -126,7 +126,9 @@ struct MVCCStorageTests {
         try store.fixture.close()
     }
 
-    @Test("Large counts stay exact while keys are created and deleted, in counted and uncounted buckets", arguments: 1...3)
+    @Test(
+        "Large counts stay exact while keys are created and deleted, in counted and uncounted buckets",
+        arguments: Soak.seeds(1, soak: 3))
     func largeCountsStayExactUnderChanges(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let store = try MVCCFixture(path)

@@ -164,7 +164,7 @@ struct ValueLogTests {
         #expect(try count() == 0 && value("/a") == "short")
     }
 
-    @Test("Random commands leave no orphaned or missing values", arguments: 1...20)
+    @Test("Random commands leave no orphaned or missing values", arguments: Soak.seeds(5, soak: 20))
     func randomCommandsLeaveNoOrphanedOrMissingValues(seed: UInt64) throws {
         var source = CommandSource(seed: seed)
         for round in 0..<12 {
