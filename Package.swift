@@ -72,6 +72,8 @@ let targets: [Target] = [
     .target(name: "CCRC32C", path: "Sources/Core/CCRC32C"),
     module("Core/Codec", ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"]),
     module("Core/ReplicaCore", ["Raft", "V2Store", "Codec", deque]),
+    // Text formats that must match Go's, and so etcd's.
+    module("Core/GoCompat"),
     // Storage.
     .systemLibrary(name: "CSQLite", path: "Sources/Storage/CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
     .target(name: "CVFS", dependencies: ["CSQLite"], path: "Sources/Storage/CVFS"),
@@ -87,16 +89,19 @@ let targets: [Target] = [
             "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", logging, deque,
             .product(name: "HeapModule", package: "swift-collections"),
         ] + nio),
-    module("Net/TLS", nio + nioTLS + certificates + crypto),
-    module("Net/HTTPTransport", ["TLS", logging] + nio + [nioHTTP] + nioTLS),
+    module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
+    module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     module("Net/GRPCTransport", ["HTTPTransport"] + nio + http2),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
-    module("Net/Discovery", ["CResolver", "HTTPTransport", "Codec"]),
-    module("Net/Proxy", ["HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
+    module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "Codec"]),
+    module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module("Net/PeerTransport", ["HTTPTransport", "TLS", "Raft", "Codec", logging, deque] + nio + nioTLS),
     module(
         "Server/ClientAPI",
-        ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf, logging, jwt] + nio
+        [
+            "GoCompat", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf,
+            logging, jwt,
+        ] + nio
             + [
                 nioHTTP
             ] + crypto
@@ -104,7 +109,8 @@ let targets: [Target] = [
     module(
         "Server/Server",
         [
-            "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport",
+            "GoCompat", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
+            "HTTPTransport",
             "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual", logging,
         ]
             + nio + [.product(name: "Yams", package: "Yams"), .product(name: "Crypto", package: "swift-crypto")]),
@@ -112,12 +118,15 @@ let targets: [Target] = [
     module("CLI/ProcessStart"),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),
     module("Testing/Simulation", ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"]),
-    module("Storage/EtcdFormats", ["EtcdProto", "V2Store", "MVCC", "Codec", protobuf] + crypto),
-    module("Storage/Recovery", ["Storage", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
+    module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Codec", protobuf] + crypto),
+    module("Storage/Recovery", ["GoCompat", "Storage", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
     module("CLI/Manual"),
     module(
         "CLI/Ctl",
-        ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store", "Manual", protobuf, subprocess]
+        [
+            "GoCompat", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store", "Manual",
+            protobuf, subprocess,
+        ]
             + nio),
     program("etclite", ["Server", "ProcessStart"], path: "Sources/CLI/etclite"),
     program("etclitectl", ["Ctl", "ProcessStart"], path: "Sources/CLI/etclitectl"),
@@ -135,6 +144,7 @@ let targets: [Target] = [
     tests("MVCCTests", ["TestSupport", "MVCC"]),
     tests("CodecTests", ["TestSupport", "Codec", "Raft", "V2Store", "MVCC", "Auth"]),
     tests("ReplicaCoreTests", ["TestSupport", "ReplicaCore", "Raft", "V2Store", "MVCC", "Codec"]),
+    tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests("StorageTests", ["TestSupport", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
     tests(
@@ -161,20 +171,24 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "TestSupport", "ClientAPI", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf,
+            "GoCompat", "TestSupport", "ClientAPI", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+            protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,
         exclude: ["Transcripts"]),
     tests(
         "ServerTests",
-        ["TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Codec", logging] + nio),
+        [
+            "GoCompat", "TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Codec",
+            logging,
+        ] + nio),
     tests(
         "SimulationTests",
         ["TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
     tests(
         "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Codec"], exclude: ["etcd-3.4.tar.gz"]),
     tests("RecoveryTests", ["TestSupport", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Codec"]),
-    tests("CtlTests", ["TestCertificates", "Ctl", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
+    tests("CtlTests", ["GoCompat", "TestCertificates", "Ctl", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",
         [

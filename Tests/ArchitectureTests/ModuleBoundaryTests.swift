@@ -13,7 +13,7 @@ private enum Boundaries {
 
     static let modules: [String: Set<String>] = pure.merging(
         [
-            "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
+            "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
             "Storage": ["SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "ReplicaRuntime": ["ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Codec"], "TLS": [], "HTTPTransport": ["TLS"],
@@ -37,8 +37,14 @@ private enum Boundaries {
     /// Data structures and algorithms without I/O, which every module may import.
     static let collections: Set<String> = ["Algorithms", "DequeModule"]
 
+    /// Modules that may also import `GoCompat`.
+    static let goCompatUsers: Set<String> = [
+        "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl",
+    ]
+
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
+        "GoCompat": system,
         "ReplicaCore": ["DequeModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["Foundation"]),
         "EtcdFormats": system.union(["Foundation", "SwiftProtobuf", "Crypto"]), "SQLite": system,
@@ -62,6 +68,7 @@ struct ModuleBoundaryTests {
     func moduleImportsOnlyWhatIsAllowed(module: String) throws {
         let own = try #require(Boundaries.modules[module], "the module \(module) is not in the table")
         let allowed = own.union(Boundaries.collections).union(Boundaries.outside[module] ?? [])
+            .union(Boundaries.goCompatUsers.contains(module) ? ["GoCompat"] : [])
         let files = SourceTree.files(ofModule: module)
         for file in files {
             for imported in try SourceTree.imports(of: file) {

@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import NIOCore
 import Testing
@@ -105,25 +106,13 @@ struct KeysQueryTests {
         }
     }
 
-    @Test("Durations are formatted as in Go")
-    func durationsAreFormattedLikeGo() {
-        for (nanoseconds, text) in [
-            (Int64(0), "0s"), (7, "7ns"), (1_500, "1.5µs"), (12_300_000, "12.3ms"), (59_100_000_000, "59.1s"),
-            (60_000_000_000, "1m0s"), (17_365_913_009_175, "4h49m25.913009175s"), (3_600_000_000_001, "1h0m0.000000001s"),
-        ] {
-            var buffer = ByteBuffer()
-            buffer.writeDuration(nanoseconds)
-            #expect(String(buffer: buffer) == text)
-        }
-    }
-
     @Test("Paths are cleaned as in Go")
     func pathsAreCleanedLikeGo() {
         for (path, clean) in [
             ("", "/"), ("/", "/"), ("//", "/"), ("/a//b/", "/a/b/"), ("/a/./b/..", "/a"), ("/../..", "/"),
             ("/a/../", "/"), ("/.../..a/", "/.../..a/"), ("a", "/a"),
         ] {
-            #expect(String(decoding: RequestPath.cleaned(Array(path.utf8)), as: UTF8.self) == clean, "\(path)")
+            #expect(GoText.cleaned(path: path) == clean, "\(path)")
             let bytes = Array(clean.utf8)
             #expect(RequestPath.decode(bytes.span)?.isClean == true)
         }

@@ -77,26 +77,8 @@ struct RenderingTests {
                 + #""prevNode":null}"# + "\n")
     }
 
-    @Test("JSON strings are escaped as in Go")
-    func jsonStringsAreEscapedAsInGo() {
-        #expect(GoText.json("<a>&\"\\\n\t\u{1}\u{2028}é😀") == #""\u003ca\u003e\u0026\"\\\n\t\u0001\u2028é😀""#)
-    }
-
-    @Test("Paths are cleaned and cannot escape the root")
-    func cleanedPathCannotEscapeRoot() {
-        #expect(GoText.cleaned(path: "/a//b/../c") == "/a/c")
-        #expect(GoText.cleaned(path: "a") == "/a")
-        #expect(GoText.cleaned(path: "/a/") == "/a/")
-        #expect(GoText.cleaned(path: "../../members") == "/members")
-        #expect(GoText.cleaned(path: "/") == "/")
-        #expect(GoText.cleaned(path: "/..") == "/")
-    }
-
-    @Test("Request targets and forms are escaped as in Go")
-    func targetsAndFormsAreEscapedAsInGo() {
-        #expect(GoText.pathEscaped("/a b?x%/é*$&+,:;=@~") == "/a%20b%3Fx%25/%C3%A9%2A$&+,:;=@~")
-        #expect(GoText.queryEscaped("a b&c+d%\n~*".utf8) == "a+b%26c%2Bd%25%0A~%2A")
-        #expect(GoText.queryEscaped([0xff, 0x00]) == "%FF%00")
+    @Test("A request target has the base path and sorted parameters")
+    func targetHasBasePathAndSortedParameters() {
         let request = ClusterRequest.get("k", sorted: true, quorum: false)
         #expect(request.target(below: "/") == "/v2/keys/k?quorum=false&recursive=false&sorted=true")
         #expect(ClusterRequest.members.target(below: "/base") == "/base/v2/members")

@@ -1,4 +1,5 @@
 import Foundation
+import GoCompat
 import Testing
 
 @testable import Ctl

@@ -102,17 +102,6 @@ struct EtcdFormatTests {
         #expect(found.nodes.first?.node.value == Array("\u{fffd}A".utf8))
     }
 
-    @Test(
-        "Go timestamps are parsed with their time zone",
-        arguments: [
-            ("0001-01-01T00:00:00Z", nil), ("2030-02-23T19:24:11.888644848Z", 1_898_105_051_888_644_848),
-            ("2030-02-23T21:24:11.5+02:00", 1_898_105_051_500_000_000),
-            ("2030-02-23T19:24:11Z", 1_898_105_051_000_000_000), ("9999999-", nil), ("", nil),
-        ] as [(String, Int64?)])
-    func goTimestampsParseWithTimeZone(text: String, expected: Int64?) throws {
-        #expect(V2StoreSnapshot.nanoseconds(text) == expected)
-    }
-
     @Test("A corrupt or truncated database causes no crash or hang")
     func corruptDatabaseNeverCrashesOrHangs() throws {
         let bytes = try Data(contentsOf: URL(fileURLWithPath: directory.database))

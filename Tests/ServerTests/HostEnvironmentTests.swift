@@ -1,5 +1,6 @@
 import Discovery
 import Glibc
+import GoCompat
 import Testing
 
 @testable import Server
@@ -39,7 +40,7 @@ struct HostEnvironmentTests {
         #expect(!live.isLocalAddress("node1"))
         #expect(live.resolve("127.0.0.1") == "127.0.0.1")
         #expect(live.resolve("no host") == nil)
-        if let address = live.defaultAddress() { #expect(EndpointURL.isAddress(address)) }
+        if let address = live.defaultAddress() { #expect(HostAndPort.isAddress(address)) }
     }
 
     @Test("The descriptor limit and the clock have plausible values")

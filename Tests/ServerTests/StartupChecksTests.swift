@@ -1,6 +1,7 @@
 import ClientAPI
 import Codec
 import Discovery
+import GoCompat
 import PeerTransport
 import Testing
 
@@ -117,7 +118,7 @@ struct StartupChecksTests {
     func invalidURLIsRejected(text: String, problem: String) {
         let outcome = LaunchResult(["--advertise-client-urls=\(text)"])
         #expect(outcome.code == 2)
-        #expect(outcome.lines.first == "invalid value \(Quoted.go(text)) for flag -advertise-client-urls: \(problem)")
+        #expect(outcome.lines.first == "invalid value \(GoFormat.quoted(text)) for flag -advertise-client-urls: \(problem)")
     }
 
     @Test("Unix socket URLs accept etcd's form and an absolute path")

@@ -39,14 +39,4 @@ struct TokenOptionTests {
         let outcome = LaunchResult(["--auth-token=\(text)"])
         #expect(outcome.code == 1 && outcome.lines.last?.hasSuffix("auth: invalid auth options") == true, "\(outcome.lines)")
     }
-
-    @Test("Durations are parsed as in Go")
-    func durationsParseAsInGo() {
-        let cases: [(String, Int64?)] = [
-            ("0", 0), ("1.5s", 1_500_000_000), (".5s", 500_000_000), ("1.s", 1_000_000_000), ("1h2m", 3_720_000_000_000),
-            ("-1ms", -1_000_000), ("5", nil),
-            ("", nil), ("s", nil), ("10µs", 10_000), ("50ns", 50),
-        ]
-        for (text, nanoseconds) in cases { #expect(OptionValue.nanoseconds(text) == nanoseconds, "\(text)") }
-    }
 }

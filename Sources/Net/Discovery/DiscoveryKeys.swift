@@ -1,4 +1,5 @@
 import Foundation
+import GoCompat
 import HTTPTransport
 
 /// A v2 API client for the keys under a discovery URL.
@@ -78,7 +79,7 @@ struct DiscoveryKeys: Sendable {
 
     /// - Returns: False if the key already existed.
     func register(_ id: String, _ value: String) async throws -> Bool {
-        let (decoded, _) = try await fetch("PUT", "/\(id)?prevExist=false", form: "value=\(Self.escaped(value))")
+        let (decoded, _) = try await fetch("PUT", "/\(id)?prevExist=false", form: "value=\(GoText.queryEscaped(value.utf8))")
         if decoded.errorCode == 105 { return false }
         guard decoded.errorCode == nil else { throw decoded.rejection }
         return true
@@ -130,19 +131,5 @@ struct DiscoveryKeys: Sendable {
             // The task was cancelled, so the error is never reported.
             throw .connectionBroken(reason: "\(error)")
         }
-    }
-
-    /// Percent-encodes everything except letters, digits and `-._` for a form body.
-    private static func escaped(_ text: String) -> String {
-        let digits = Array("0123456789ABCDEF")
-        return text.utf8.map { byte in
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"),
-                UInt8(ascii: "-"), UInt8(ascii: "."), UInt8(ascii: "_"):
-                String(UnicodeScalar(byte))
-            default: "%\(digits[Int(byte >> 4)])\(digits[Int(byte & 0xf)])"
-            }
-        }.joined()
     }
 }

@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 
 /// A discovery URL: a directory in another cluster's v2 store where the initial members of a new cluster register and find each
@@ -95,15 +96,10 @@ package struct DiscoveryToken: Sendable {
                 failures += 1
                 let seconds = 1 << min(failures, Self.maxBackoffExponent)
                 let step = progress.isRegistered ? "waiting for other nodes" : "cluster status check"
-                log("\(step): error connecting to \(text), retrying in \(Self.duration(seconds)) (\(error.reason))")
+                log("\(step): error connecting to \(text), retrying in \(GoFormat.duration(.seconds(seconds))) (\(error.reason))")
                 try await Task.sleep(for: .seconds(seconds))
             }
         }
-    }
-
-    /// As Go prints it: `4s`, `1m4s`.
-    private static func duration(_ seconds: Int) -> String {
-        seconds < 60 ? "\(seconds)s" : "\(seconds / 60)m\(seconds % 60)s"
     }
 }
 

@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import NIOCore
 import NIOHTTP1
@@ -46,18 +47,9 @@ enum ForwardedFields {
     /// like their escapes.
     private static func target(of request: HTTPRequest) -> String {
         request.withTarget { bytes in
-            var text: [UInt8] = []
-            text.reserveCapacity(bytes.count)
-            for index in bytes.indices {
-                let byte = bytes[index]
-                if byte > 0x20, byte < 0x7f, !"\"<>\\^`{|}".utf8.contains(byte) {
-                    text.append(byte)
-                } else {
-                    text.append(UInt8(ascii: "%"))
-                    for digit in [byte >> 4, byte & 15] { text.append(digit < 10 ? 48 + digit : 55 + digit) }
-                }
+            bytes.withUnsafeBufferPointer { target in
+                GoText.percentEncoded(target) { $0 > 0x20 && $0 < 0x7f && !"\"<>\\^`{|}".utf8.contains($0) }
             }
-            return String(decoding: text, as: UTF8.self)
         }
     }
 

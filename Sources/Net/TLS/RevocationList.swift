@@ -1,3 +1,4 @@
+import GoCompat
 import NIOSSL
 import SwiftASN1
 import X509
@@ -20,7 +21,7 @@ struct RevocationList: Sendable {
     /// The log message for a revoked certificate; nil when it is not revoked.
     func rejectionMessage(of certificate: CertificateInfo) -> String? {
         guard contains(certificate) else { return nil }
-        let serial = certificate.serial.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        let serial = Hex.encoded(certificate.serial)
         return "transport: certificate \(certificate.subject) with serial number \(serial) revoked"
     }
 

@@ -1,4 +1,5 @@
 import Glibc
+import GoCompat
 import NIOSSL
 
 /// Size-limited reading, atomic writing and change detection for certificate and key files.
@@ -116,15 +117,7 @@ package enum SecretFile {
 enum CertificateTime {
     /// Formats a time as RFC 3339: `2026-11-28T13:00:00Z`.
     static func format(_ seconds: Int) -> String {
-        var time = time_t(seconds)
-        var parts = tm()
-        guard gmtime_r(&time, &parts) != nil else { return "\(seconds)" }
-        let digits = { (number: Int32, width: Int) in
-            let text = String(number)
-            return String(repeating: "0", count: max(0, width - text.count)) + text
-        }
-        return "\(digits(parts.tm_year + 1900, 4))-\(digits(parts.tm_mon + 1, 2))-\(digits(parts.tm_mday, 2))T"
-            + "\(digits(parts.tm_hour, 2)):\(digits(parts.tm_min, 2)):\(digits(parts.tm_sec, 2))Z"
+        RFC3339(seconds: Int64(seconds)).text()
     }
 
     static func now() -> Int {

@@ -1,6 +1,7 @@
 import Codec
 import EtcdProto
 import Foundation
+import GoCompat
 import V2Store
 
 /// The tree of etcd's v2 store, parsed from a snapshot. The format is Go's JSON encoding of the store's types, unchanged since
@@ -12,8 +13,8 @@ package struct V2StoreSnapshot: Sendable {
 
     /// Parses the JSON. The error gives the offset of the first problem.
     package init(_ json: [UInt8]) throws(EtcdFormatError) {
-        var reader = JSONPullParser(json)
-        do throws(JSONPullParser.MalformedJSON) {
+        var reader = JSONReader(json)
+        do throws(JSONValue.Malformed) {
             try reader.expect("{")
             var isFirst = true
             var hasRoot = false
@@ -23,12 +24,12 @@ package struct V2StoreSnapshot: Sendable {
                 case "Root":
                     try readTree(&reader)
                     hasRoot = true
-                case "CurrentIndex": index = try reader.number()
+                case "CurrentIndex": index = try reader.unsigned()
                 default: try reader.skipValue()
                 }
             }
             // The index must leave headroom for further writes.
-            if !hasRoot || index > UInt64(Int64.max) / 2 { throw JSONPullParser.MalformedJSON(offset: 0) }
+            if !hasRoot || index > UInt64(Int64.max) / 2 { throw JSONValue.Malformed(message: "no root or no valid index") }
         } catch {
             throw .corrupt(file: "the v2 store", location: "offset \(error.offset)", reason: "invalid JSON for a v2 store")
         }
@@ -43,7 +44,7 @@ package struct V2StoreSnapshot: Sendable {
     }
 
     /// Uses an explicit stack instead of recursion, because clients control the depth of the tree.
-    private mutating func readTree(_ reader: inout JSONPullParser) throws(JSONPullParser.MalformedJSON) {
+    private mutating func readTree(_ reader: inout JSONReader) throws(JSONValue.Malformed) {
         try reader.expect("{")
         var stack = [OpenNode(path: .root)]
         while var open = stack.popLast() {
@@ -65,10 +66,12 @@ package struct V2StoreSnapshot: Sendable {
                 continue
             }
             switch String(decoding: name, as: UTF8.self) {
-            case "CreatedIndex": open.node.created = try reader.number()
-            case "ModifiedIndex": open.node.modified = try reader.number()
+            case "CreatedIndex": open.node.created = try reader.unsigned()
+            case "ModifiedIndex": open.node.modified = try reader.unsigned()
             case "Value": open.node.value = try reader.string()
-            case "ExpireTime": open.node.expiration = Self.nanoseconds(String(decoding: try reader.string(), as: UTF8.self))
+            // Go's zero time means no expiry. It is out of range, and so becomes nil like an invalid time.
+            case "ExpireTime":
+                open.node.expiration = RFC3339.nanoseconds(parsing: String(decoding: try reader.string(), as: UTF8.self))
             case "Children" where reader.consume("{"):
                 (open.node.isDirectory, open.isInChildren, open.isFirst) = (true, true, true)
             default: try reader.skipValue()
@@ -76,22 +79,6 @@ package struct V2StoreSnapshot: Sendable {
             stack.append(open)
         }
     }
-
-    /// Parses an expiration time. Returns nil (no expiry) for Go's zero time, which is in the year 1, and for an invalid time.
-    static func nanoseconds(_ text: String) -> Int64? {
-        guard !text.hasPrefix("0001-") else { return nil }
-        // The fraction of up to nine digits is parsed separately, because Foundation would round it.
-        let parts = text.split(separator: ".", maxSplits: 1)
-        let digits = parts.count == 2 ? parts[1].prefix { $0.isNumber } : ""
-        let whole = parts.count == 2 ? parts[0] + parts[1].dropFirst(digits.count) : parts.first ?? ""
-        guard let date = try? style.parse(String(whole)), let seconds = Int64(exactly: date.timeIntervalSince1970.rounded(.down))
-        else { return nil }
-        let (nanoseconds, multiplyOverflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
-        let (time, addOverflow) = nanoseconds.addingReportingOverflow(Int64((digits + "000000000").prefix(9)) ?? 0)
-        return multiplyOverflow || addOverflow ? nil : time
-    }
-
-    private static let style = Date.ISO8601FormatStyle(timeZoneSeparator: .colon)
 }
 
 /// The latest valid snapshot in etcd's `member/snap` directory.

@@ -1,11 +1,12 @@
+import GoCompat
+
 /// Formats and parses v3 keys, which are arbitrary bytes. Printable keys appear as text and all others as `X'00FF'`, as in the
 /// `v3_keys` view.
 package enum KeyFormat {
     /// Returns a single line that `parse` converts back to the same bytes.
     package static func format(_ key: [UInt8]) -> String {
         if isText(key), unquoted(key) == nil { return String(decoding: key, as: UTF8.self) }
-        let digits = key.map { (byte: UInt8) -> String in (byte < 16 ? "0" : "") + String(byte, radix: 16, uppercase: true) }
-        return "X'\(digits.joined())'"
+        return "X'\(Hex.encoded(key, uppercase: true))'"
     }
 
     /// Accepts both the text form and the hexadecimal form.
@@ -23,12 +24,6 @@ package enum KeyFormat {
 
     private static func unquoted(_ text: [UInt8]) -> [UInt8]? {
         guard text.starts(with: "X'".utf8), text.last == UInt8(ascii: "'"), !text.count.isMultiple(of: 2) else { return nil }
-        func digit(_ offset: Int) -> Int? { Character(Unicode.Scalar(text[offset])).hexDigitValue }
-        var bytes: [UInt8] = []
-        for offset in stride(from: 2, to: text.count - 1, by: 2) {
-            guard let high = digit(offset), let low = digit(offset + 1) else { return nil }
-            bytes.append(UInt8(high * 16 + low))
-        }
-        return bytes
+        return Hex.decoded(text.dropFirst(2).dropLast())
     }
 }

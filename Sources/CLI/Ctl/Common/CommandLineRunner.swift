@@ -1,3 +1,5 @@
+import GoCompat
+
 /// Resolves a command line to a command, parses its flags and runs it, or prints help.
 struct CommandLineRunner: Sendable {
     let context: ControlContext

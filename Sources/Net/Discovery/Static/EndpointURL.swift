@@ -1,16 +1,11 @@
 import Codec
-import Glibc
+import GoCompat
 
 /// A URL to listen on or to advertise: only scheme, host and port, or the path of a Unix socket.
 ///
 /// Two values are equal if their canonical forms are, however they were written.
 package struct EndpointURL: Sendable {
-    package enum Scheme: String, Sendable {
-        case http, https, unix, unixs
-
-        package var isEncrypted: Bool { self == .https || self == .unixs }
-        package var isSocketFile: Bool { self == .unix || self == .unixs }
-    }
+    package typealias Scheme = MemberURL.Scheme
 
     package let scheme: Scheme
     /// A name or an address, IPv6 without brackets. Empty for `http://:2379` and for socket paths.
@@ -30,12 +25,7 @@ package struct EndpointURL: Sendable {
     package var hostAndPort: String { String(text.dropFirst(scheme.rawValue.count + 3)) }
 
     /// Whether a listener can bind to it without a DNS lookup.
-    package var isBindable: Bool { scheme.isSocketFile || host == "localhost" || Self.isAddress(host) }
-
-    package static func isAddress(_ host: String) -> Bool {
-        var scratch = in6_addr()
-        return inet_pton(AF_INET, host, &scratch) == 1 || inet_pton(AF_INET6, host, &scratch) == 1
-    }
+    package var isBindable: Bool { scheme.isSocketFile || host == "localhost" || HostAndPort.isAddress(host) }
 }
 
 extension EndpointURL: Hashable {
@@ -69,52 +59,29 @@ extension EndpointURL {
 
     package init(parsing source: some StringProtocol, needsPort: Bool = true) throws(EndpointURLError) {
         let text = Blanks.trimmed(source)
-        if text.utf8.contains(where: { $0 < 0x20 || $0 == 0x7f }) {
-            throw EndpointURLError(text: "parse \(Quoted.go(text)): net/url: invalid control character in URL")
+        do throws(MemberURL.Invalid) {
+            self = try Self.endpoint(MemberURL(parsing: text), needsPort: needsPort)
+        } catch {
+            throw EndpointURLError(text: error.text)
         }
-        let (schemeText, rest) = try Self.splitScheme(text)
-        guard let scheme = Scheme(rawValue: schemeText) else {
-            throw EndpointURLError(text: "URL scheme must be http, https, unix, or unixs: \(text)")
-        }
-        let formError = EndpointURLError(text: "URL address does not have the form \"host:port\": \(text)")
-        guard rest.hasPrefix("//") else { throw formError }
-        let afterSlashes = rest.dropFirst(2)
-        if scheme.isSocketFile, afterSlashes.hasPrefix("/"), afterSlashes.count > 1 {
-            (self.scheme, host, port, self.text) = (scheme, "", 0, "\(scheme.rawValue)://\(afterSlashes)")
-            return
-        }
-        let authority = afterSlashes.prefix { $0 != "/" && $0 != "?" && $0 != "#" }
-        let tail = afterSlashes.dropFirst(authority.count)
-        guard let parsed = HostAndPort(authority) else {
-            throw EndpointURLError(text: "parse \(Quoted.go(text)): invalid character or port in host name")
-        }
-        let defaultPort = needsPort || parsed.portText != nil ? nil : scheme.isEncrypted ? "443" : "80"
-        guard let portText = parsed.portText ?? defaultPort, !portText.isEmpty else { throw formError }
-        guard let port = parsed.port ?? defaultPort.flatMap({ UInt16($0) }) else {
-            throw EndpointURLError(text: "parse \(Quoted.go(text)): invalid port \(Quoted.go(":" + portText)) after host")
-        }
-        guard tail.isEmpty else {
-            throw EndpointURLError(text: "URL must not contain a path: \(text)")
-        }
-        (self.scheme, host, self.port, self.text) = (scheme, parsed.host, port, "\(scheme.rawValue)://\(authority)")
     }
 
-    /// Splits off the scheme by Go's rules: a string that starts with a digit has none.
-    private static func splitScheme(_ text: String) throws(EndpointURLError) -> (String, Substring) {
-        let isSchemeByte = { (character: Character) in
-            character.isASCII && (character.isLetter || character.isNumber || "+-.".contains(character))
+    /// Returns etcd's error message, or nil if the URL is valid.
+    package static func validationError(_ text: String) -> String? {
+        do { _ = try EndpointURL(parsing: text) } catch { return error.text }
+        return nil
+    }
+
+    private static func endpoint(_ url: MemberURL, needsPort: Bool) throws(MemberURL.Invalid) -> EndpointURL {
+        let scheme = url.scheme
+        if scheme.isSocketFile, url.authority.isEmpty, url.tail.hasPrefix("/"), url.tail.count > 1 {
+            return EndpointURL(scheme: scheme, host: "", port: 0, text: "\(scheme.rawValue)://\(url.tail)")
         }
-        let candidate = text.prefix(while: isSchemeByte)
-        let rest = text.dropFirst(candidate.count)
-        if rest.hasPrefix(":"), let first = candidate.first, first.isLetter {
-            return (candidate.lowercased(), rest.dropFirst())
-        }
-        if text.hasPrefix(":") {
-            throw EndpointURLError(text: "parse \(Quoted.go(text)): missing protocol scheme")
-        }
-        if !text.hasPrefix("/"), text.prefix(while: { $0 != "/" }).contains(":") {
-            throw EndpointURLError(text: "parse \(Quoted.go(text)): first path segment in URL cannot contain colon")
-        }
-        return ("", text[...])
+        guard let parsed = HostAndPort(url.authority) else { throw url.syntaxError("invalid character or port in host name") }
+        let defaultPort = needsPort ? nil : scheme.isEncrypted ? "443" : "80"
+        guard let portText = parsed.portText ?? defaultPort, !portText.isEmpty else { throw url.formError }
+        guard let port = HostAndPort.port(portText) else { throw url.portError(portText) }
+        guard url.tail.isEmpty else { throw url.pathError }
+        return EndpointURL(scheme: scheme, host: parsed.host, port: port, text: "\(scheme.rawValue)://\(url.authority)")
     }
 }

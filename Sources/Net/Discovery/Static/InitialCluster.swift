@@ -1,4 +1,5 @@
 import Codec
+import GoCompat
 
 /// The members listed in `--initial-cluster`: `a=http://…,b=http://…`, with a name repeated for each of its URLs.
 package struct InitialCluster: Equatable, Sendable {
@@ -54,7 +55,8 @@ package struct InitialCluster: Equatable, Sendable {
         name: String, advertised: [EndpointURL]?, resolve: (String) -> String?
     ) throws(InitialClusterError) {
         guard let local = members.first(where: { $0.name == name }) else {
-            throw InitialClusterError(text: "couldn't find local name \(Quoted.go(name)) in the initial cluster configuration")
+            throw InitialClusterError(
+                text: "couldn't find local name \(GoFormat.quoted(name)) in the initial cluster configuration")
         }
         if let advertised, let difference = Self.difference(advertised, local.peerURLs, resolve: resolve) {
             try Self.throwMismatch(difference, local: local, advertised: advertised)
@@ -96,12 +98,12 @@ package struct InitialCluster: Equatable, Sendable {
     ) -> String? {
         if left == right { return nil }
         guard left.count == right.count else {
-            return "len(\(Quoted.list(left.map(\.text)))) != len(\(Quoted.list(right.map(\.text))))"
+            return "len(\(GoFormat.quoted(list: left.map(\.text)))) != len(\(GoFormat.quoted(list: right.map(\.text))))"
         }
         let left = left.map { Resolved($0, resolve) }.sorted { $0.canonical < $1.canonical }
         let right = right.map { Resolved($0, resolve) }.sorted { $0.canonical < $1.canonical }
         return zip(left, right).first { $0.canonical != $1.canonical }.map { one, other in
-            "resolved urls: \(Quoted.go(one.text)) != \(Quoted.go(other.text))"
+            "resolved urls: \(GoFormat.quoted(one.text)) != \(GoFormat.quoted(other.text))"
         }
     }
 
@@ -112,7 +114,7 @@ package struct InitialCluster: Equatable, Sendable {
         let canonical: String
 
         init(_ url: EndpointURL, _ resolve: (String) -> String?) {
-            if !url.scheme.isSocketFile, CanonicalHost.canonical(host: url.host) != "localhost", !EndpointURL.isAddress(url.host),
+            if !url.scheme.isSocketFile, CanonicalHost.canonical(host: url.host) != "localhost", !HostAndPort.isAddress(url.host),
                 let address = resolve(url.host)
             {
                 text = "\(url.scheme.rawValue)://\(HostAndPort.bracketed(address)):\(url.port)"

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// A server address and a request target.
 ///
 /// Accepts `http://host[:port][/path][?query]`, with IPv6 addresses in brackets, and `unix://` followed by a socket path. The
@@ -34,9 +36,8 @@ package struct HTTPURL: Equatable, Sendable {
         isEncrypted = scheme == "https" || scheme == "unixs"
         switch scheme {
         case "http", "https":
-            let authorityEnd = rest.firstIndex { $0 == "/" || $0 == "?" || $0 == "#" } ?? rest.endIndex
-            let authority = rest[..<authorityEnd]
-            let target = rest[authorityEnd...].prefix { $0 != "#" }
+            let (authority, tail) = MemberURL.splitAuthority(rest)
+            let target = tail.prefix { $0 != "#" }
             self.address = try Self.hostAndPort(authority, in: text, defaultPort: isEncrypted ? 443 : 80)
             self.hostHeader = String(authority)
             self.target = target.hasPrefix("?") ? "/" + target : String(target)
@@ -96,26 +97,14 @@ package struct HTTPURL: Equatable, Sendable {
         guard !authority.contains("@") else {
             throw .malformedURL(text, reason: "user information in a URL is not supported")
         }
-        let host: Substring
-        let portText: Substring
-        if authority.hasPrefix("[") {
-            guard let close = authority.firstIndex(of: "]") else {
-                throw .malformedURL(text, reason: "missing ']' in host")
-            }
-            host = authority[authority.index(after: authority.startIndex)..<close]
-            portText = authority[authority.index(after: close)...]
-        } else {
-            let colon = authority.firstIndex(of: ":") ?? authority.endIndex
-            host = authority[..<colon]
-            portText = authority[colon...]
+        guard let (host, portText) = HostAndPort.split(authority) else {
+            throw .malformedURL(text, reason: "missing ']' in host")
         }
         guard !host.isEmpty else { throw .malformedURL(text, reason: "no host in request URL") }
         if portText.isEmpty || portText == ":" { return .host(String(host), port: defaultPort) }
-        guard portText.hasPrefix(":"), portText.dropFirst().utf8.allSatisfy({ (0x30...0x39).contains($0) }),
-            let port = Int(portText.dropFirst()), port <= 65535
-        else {
+        guard portText.hasPrefix(":"), let port = HostAndPort.port(portText.dropFirst()) else {
             throw .malformedURL(text, reason: "invalid port \"\(portText)\" after host")
         }
-        return .host(String(host), port: port)
+        return .host(String(host), port: Int(port))
     }
 }

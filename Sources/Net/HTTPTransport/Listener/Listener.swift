@@ -1,3 +1,4 @@
+import GoCompat
 import NIOCore
 import NIOPosix
 import TLS

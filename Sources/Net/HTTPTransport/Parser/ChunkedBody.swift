@@ -1,3 +1,4 @@
+import GoCompat
 import NIOCore
 
 /// Decodes a chunked request body (RFC 9112 §7.1). Chunk extensions and trailers are discarded.
@@ -84,7 +85,7 @@ struct ChunkedBody {
     private static func parseSize(_ line: Span<UInt8>) -> Int? {
         var size = 0
         var index = 0
-        while index < line.count, let digit = Token.hexValue(line[index]) {
+        while index < line.count, let digit = Hex.value(line[index]) {
             // Fifteen digits cannot overflow, and no body is that long.
             if index >= 15 { return nil }
             size = size << 4 | Int(digit)
@@ -92,6 +93,6 @@ struct ChunkedBody {
         }
         while index < line.count, Token.isBlank(line[index]) { index += 1 }
         guard index > 0, index == line.count || line[index] == UInt8(ascii: ";") else { return nil }
-        return line.isEmpty || Token.hexValue(line[0]) == nil ? nil : size
+        return line.isEmpty || Hex.value(line[0]) == nil ? nil : size
     }
 }

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// Parses the lines of a request head: the request line, and the fields that control the connection and the body framing.
 ///
 /// Strict wherever leniency would allow request smuggling: it rejects whitespace before a colon, folded lines, conflicting

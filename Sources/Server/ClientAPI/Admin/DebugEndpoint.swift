@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime

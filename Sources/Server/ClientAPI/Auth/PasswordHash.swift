@@ -1,5 +1,6 @@
 import Crypto
 import CryptoExtras
+import GoCompat
 
 /// The stored form of a password: `$scrypt$ln=14,r=8,p=1$SALT$KEY`, with salt and key in hexadecimal (RFC 7914). Computing one
 /// deliberately takes tens of milliseconds and 16 MiB, so it never runs on the event loop.
@@ -17,7 +18,7 @@ enum PasswordHash {
         var generator = SystemRandomNumberGenerator()
         let salt = (0..<saltBytes).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let key = try derive(password, salt, logRounds: logRounds, blockSize, parallelism, keyBytes)
-        return Array("$scrypt$ln=\(logRounds),r=\(blockSize),p=\(parallelism)$\(hex(salt))$\(hex(key))".utf8)
+        return Array("$scrypt$ln=\(logRounds),r=\(blockSize),p=\(parallelism)$\(Hex.encoded(salt))$\(Hex.encoded(key))".utf8)
     }
 
     /// A hash of no known password that takes as long to check as one from `make`.
@@ -28,7 +29,9 @@ enum PasswordHash {
     /// Returns false for a wrong password or an unknown hash format.
     static func matches(_ password: [UInt8], _ hash: [UInt8]) -> Bool {
         let parts = String(decoding: hash, as: UTF8.self).split(separator: "$", omittingEmptySubsequences: true)
-        guard parts.count == 4, parts[0] == "scrypt", let salt = bytes(parts[2]), let key = bytes(parts[3]), !key.isEmpty else {
+        guard parts.count == 4, parts[0] == "scrypt", let salt = Hex.decoded(parts[2].utf8), let key = Hex.decoded(parts[3].utf8),
+            !key.isEmpty
+        else {
             return false
         }
         var numbers: [Substring: Int] = [:]
@@ -52,17 +55,5 @@ enum PasswordHash {
             from: password, salt: salt, outputByteCount: count, rounds: 1 << logRounds, blockSize: blockSize,
             parallelism: parallelism)
         return key.withUnsafeBytes { Array($0) }
-    }
-
-    private static func hex(_ bytes: [UInt8]) -> String {
-        let digits = Array("0123456789abcdef")
-        return String(bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 0xf)]] })
-    }
-
-    private static func bytes(_ hex: Substring) -> [UInt8]? {
-        let digits = hex.utf8.map { Character(UnicodeScalar($0)).hexDigitValue }
-        guard digits.count % 2 == 0, !digits.contains(nil) else { return nil }
-        let values = digits.compactMap { $0 }
-        return stride(from: 0, to: values.count, by: 2).map { UInt8(values[$0] << 4 | values[$0 + 1]) }
     }
 }

@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 
 /// Parses the path of a request target as etcd does: it is percent-decoded once, and redirected unless it is clean.
@@ -17,7 +18,7 @@ enum RequestPath {
         let (path, query) = split(target, from: start)
         guard let decoded = decode(target.extracting(path)) else { return .malformed }
         if decoded.isClean, !decoded.bytes.isEmpty { return .clean(decoded.bytes, query: query) }
-        var location = escaped(cleaned(decoded.bytes))
+        var location = Array(GoText.pathEscaped(GoText.cleaned(path: decoded.bytes)).utf8)
         if let query, !query.isEmpty {
             location.append(UInt8(ascii: "?"))
             location.append(contentsOf: target.extracting(query).array)
@@ -43,7 +44,7 @@ enum RequestPath {
         }
         var bytes = text.extracting(..<escape).array
         while escape < text.count {
-            guard escape + 2 < text.count, let high = Token.hexValue(text[escape + 1]), let low = Token.hexValue(text[escape + 2])
+            guard escape + 2 < text.count, let high = Hex.value(text[escape + 1]), let low = Hex.value(text[escape + 2])
             else { return nil }
             bytes.append(high << 4 | low)
             let next = text.firstIndex(percent, from: escape + 3) ?? text.count
@@ -78,44 +79,6 @@ enum RequestPath {
         index += 3
         while index < target.count, target[index] != slash, target[index] != UInt8(ascii: "?") { index += 1 }
         return index
-    }
-
-    /// Like Go's `path.Clean`, but keeps a trailing slash. `..` never goes above the root.
-    static func cleaned(_ path: [UInt8]) -> [UInt8] {
-        var segments: [ArraySlice<UInt8>] = []
-        for segment in path.split(separator: slash) {
-            if segment.elementsEqual(".".utf8) { continue }
-            if segment.elementsEqual("..".utf8) {
-                _ = segments.popLast()
-            } else {
-                segments.append(segment)
-            }
-        }
-        var clean: [UInt8] = []
-        for segment in segments {
-            clean.append(slash)
-            clean.append(contentsOf: segment)
-        }
-        if clean.isEmpty || path.last == slash { clean.append(slash) }
-        return clean
-    }
-
-    /// Escapes a path as Go does: letters, digits and `-_.~$&+,/:;=@` are left as they are.
-    static func escaped(_ path: [UInt8]) -> [UInt8] {
-        var text: [UInt8] = []
-        let digits = Array("0123456789ABCDEF".utf8)
-        for byte in path {
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."),
-                UInt8(ascii: "~"), UInt8(ascii: "$"), UInt8(ascii: "&"), UInt8(ascii: "+"), UInt8(ascii: ","),
-                UInt8(ascii: "/"), UInt8(ascii: ":"), UInt8(ascii: ";"), UInt8(ascii: "="), UInt8(ascii: "@"):
-                text.append(byte)
-            default:
-                text.append(contentsOf: [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 0xf)]])
-            }
-        }
-        return text
     }
 }
 

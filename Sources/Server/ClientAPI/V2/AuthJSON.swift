@@ -1,4 +1,5 @@
 import Auth
+import GoCompat
 import HTTPTransport
 
 /// Parses `/v2/auth` request bodies as etcd does: unknown fields are ignored, null means absent, and a field of the wrong type

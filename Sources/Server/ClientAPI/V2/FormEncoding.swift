@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 
 /// Parses `application/x-www-form-urlencoded` data such as `a=1&b=2`, in bodies and queries.
@@ -41,8 +42,8 @@ enum FormEncoding {
             case UInt8(ascii: "+"):
                 decoded.append(UInt8(ascii: " "))
             case UInt8(ascii: "%"):
-                guard index + 1 < text.count, let high = Token.hexValue(text[index]),
-                    let low = Token.hexValue(text[index + 1])
+                guard index + 1 < text.count, let high = Hex.value(text[index]),
+                    let low = Hex.value(text[index + 1])
                 else { throw badEscape(text.extracting((index - 1)..<min(index + 2, text.count))) }
                 decoded.append(high << 4 | low)
                 index += 2
@@ -65,30 +66,6 @@ enum FormEncoding {
 
     /// Builds `invalid URL escape "%zz"`, with Go's quoting.
     private static func badEscape(_ escape: Span<UInt8>) -> SyntaxError {
-        var cause = [UInt8]("invalid URL escape \"")
-        let digits = [UInt8]("0123456789abcdef")
-        var index = 0
-        while index < escape.count {
-            let byte = escape[index]
-            let length = UTF8Sequence.length(escape, at: index)
-            if byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") {
-                cause.append(contentsOf: [UInt8(ascii: "\\"), byte])
-            } else if byte == UInt8(ascii: "\n") {
-                cause.append(contentsOf: "\\n".utf8)
-            } else if byte == UInt8(ascii: "\r") {
-                cause.append(contentsOf: "\\r".utf8)
-            } else if byte == UInt8(ascii: "\t") {
-                cause.append(contentsOf: "\\t".utf8)
-            } else if length == 0 || byte < 0x20 || byte == 0x7f {
-                cause.append(contentsOf: [
-                    UInt8(ascii: "\\"), UInt8(ascii: "x"), digits[Int(byte >> 4)], digits[Int(byte & 0xf)],
-                ])
-            } else {
-                cause.append(contentsOf: escape.extracting(index..<(index + length)).array)
-            }
-            index += max(length, 1)
-        }
-        cause.append(UInt8(ascii: "\""))
-        return SyntaxError(cause: cause)
+        SyntaxError(cause: Array("invalid URL escape \(GoFormat.quoted(escape.array))".utf8))
     }
 }

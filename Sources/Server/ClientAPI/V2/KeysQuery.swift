@@ -1,4 +1,5 @@
 import Auth
+import GoCompat
 import HTTPTransport
 import V2Store
 
@@ -125,18 +126,10 @@ enum KeysQuery {
     /// Accepts exactly the strings that Go's `strconv.ParseBool` accepts.
     private static func flag(_ text: [UInt8]?, _ cause: StaticString) throws(V2Error) -> Bool? {
         guard let text else { return nil }
-        let span = text.span
-        if span.equals("true") || span.equals("1") || span.equals("t") || span.equals("T") || span.equals("TRUE")
-            || span.equals("True")
-        {
-            return true
+        guard text.count <= "false".utf8.count, let value = GoLiteral.bool(String(decoding: text, as: UTF8.self)) else {
+            throw .field(cause)
         }
-        if span.equals("false") || span.equals("0") || span.equals("f") || span.equals("F") || span.equals("FALSE")
-            || span.equals("False")
-        {
-            return false
-        }
-        throw .field(cause)
+        return value
     }
 }
 

@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime
@@ -52,21 +53,8 @@ final class MachinesEndpoint {
 
     /// `etcd=CLIENTURL&raft=PEERURL`, both URLs as form values.
     private static func value(_ member: MemberRecord) -> [UInt8] {
-        let client = formEncoded(member.clientURLs.first ?? "")
-        let peer = formEncoded(member.peerURLs.first ?? "")
-        return Array("etcd=".utf8) + client + Array("&raft=".utf8) + peer
-    }
-
-    private static func formEncoded(_ text: String) -> [UInt8] {
-        let digits = Array("0123456789ABCDEF".utf8)
-        return text.utf8.flatMap { byte -> [UInt8] in
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."),
-                UInt8(ascii: "~"):
-                [byte]
-            default: [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 0xf)]]
-            }
-        }
+        let client = GoText.queryEscaped((member.clientURLs.first ?? "").utf8)
+        let peer = GoText.queryEscaped((member.peerURLs.first ?? "").utf8)
+        return Array("etcd=\(client)&raft=\(peer)".utf8)
     }
 }

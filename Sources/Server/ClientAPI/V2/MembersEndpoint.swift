@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime
@@ -110,7 +111,7 @@ final class MembersEndpoint {
 
     /// Hexadecimal, up to 64 bits.
     private static func id(_ name: [UInt8]) -> UInt64? {
-        guard !name.isEmpty, name.allSatisfy({ Token.hexValue($0) != nil }) else { return nil }
+        guard !name.isEmpty, name.allSatisfy({ Hex.value($0) != nil }) else { return nil }
         return UInt64(String(decoding: name, as: UTF8.self), radix: 16)
     }
 
@@ -145,7 +146,7 @@ final class MembersEndpoint {
             guard case .string(let bytes) = url else {
                 throw .badRequest("json: cannot unmarshal \(url.kind) into Go struct field .peerURLs of type string")
             }
-            let text = PeerURL.trimmed(String(decoding: bytes, as: UTF8.self))
+            let text = Blanks.trimmed(String(decoding: bytes, as: UTF8.self))
             if let reason = PeerURL.validationError(text) { throw .badRequest(reason) }
             texts.append(text)
         }

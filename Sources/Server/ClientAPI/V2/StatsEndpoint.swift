@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime
@@ -21,7 +22,7 @@ final class StatsEndpoint {
         body.writeStaticString("\",\"leaderInfo\":{\"leader\":\"")
         body.writeHexadecimal(status.leader)
         body.writeStaticString("\",\"uptime\":\"")
-        body.writeDuration(status.leader == 0 ? 0 : max(0, status.now - status.leaderSince))
+        body.writeString(GoFormat.duration(.nanoseconds(status.leader == 0 ? 0 : max(0, status.now - status.leaderSince))))
         body.writeStaticString("\",\"startTime\":\"")
         body.writeTime(status.leaderSince)
         let appends = replica.appendCounts
@@ -84,50 +85,5 @@ final class StatsEndpoint {
         add("watchers", statistics.watchers)
         body.writeStaticString("}")
         exchange.respond(.ok, .json, body: body)
-    }
-}
-
-extension ByteBuffer {
-    /// Writes a duration in Go's format: `4h49m25.913009175s`, `12.3ms`, `0s`.
-    ///
-    /// - Parameter nanoseconds: Not negative.
-    mutating func writeDuration(_ nanoseconds: Int64) {
-        let total = nanoseconds.magnitude
-        switch total {
-        case 0: writeStaticString("0s")
-        case 1..<1_000:
-            writeDecimal(total)
-            writeStaticString("ns")
-        case 1_000..<1_000_000:
-            writeFraction(total, unit: 1_000)
-            writeStaticString("µs")
-        case 1_000_000..<1_000_000_000:
-            writeFraction(total, unit: 1_000_000)
-            writeStaticString("ms")
-        default:
-            let minutes = total / 60_000_000_000
-            if minutes >= 60 {
-                writeDecimal(minutes / 60)
-                writeStaticString("h")
-            }
-            if minutes > 0 {
-                writeDecimal(minutes % 60)
-                writeStaticString("m")
-            }
-            writeFraction(total % 60_000_000_000, unit: 1_000_000_000)
-            writeStaticString("s")
-        }
-    }
-
-    private mutating func writeFraction(_ number: UInt64, unit: UInt64) {
-        writeDecimal(number / unit)
-        var rest = number % unit
-        if rest > 0 { writeStaticString(".") }
-        var divisor = unit / 10
-        while rest > 0, divisor > 0 {
-            writeDecimal(rest / divisor)
-            rest %= divisor
-            divisor /= 10
-        }
     }
 }

@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime
@@ -90,45 +91,7 @@ extension ByteBuffer {
 
     /// Writes RFC 3339 in UTC, with up to nine fractional digits and no trailing zeros.
     mutating func writeTime(_ nanoseconds: Int64) {
-        var seconds = nanoseconds / 1_000_000_000
-        var fraction = nanoseconds % 1_000_000_000
-        if fraction < 0 {
-            seconds -= 1
-            fraction += 1_000_000_000
-        }
-        let time = CivilTime(unixSeconds: seconds)
-        writePadded(time.year, digits: 4)
-        writeStaticString("-")
-        writePadded(time.month, digits: 2)
-        writeStaticString("-")
-        writePadded(time.day, digits: 2)
-        writeStaticString("T")
-        writePadded(time.hour, digits: 2)
-        writeStaticString(":")
-        writePadded(time.minute, digits: 2)
-        writeStaticString(":")
-        writePadded(time.second, digits: 2)
-        if fraction > 0 {
-            var digits = 9
-            while fraction % 10 == 0 {
-                fraction /= 10
-                digits -= 1
-            }
-            writeStaticString(".")
-            writePadded(Int(fraction), digits: digits)
-        }
-        writeStaticString("Z")
-    }
-
-    /// Pads with leading zeros; a longer number is not truncated.
-    private mutating func writePadded(_ number: Int, digits: Int) {
-        var bound = 1
-        for _ in 1..<digits { bound *= 10 }
-        while bound > 1, number < bound {
-            writeStaticString("0")
-            bound /= 10
-        }
-        writeDecimal(UInt64(number.magnitude))
+        RFC3339(nanoseconds: nanoseconds).write { writeBytes(UnsafeRawBufferPointer($0)) }
     }
 }
 

@@ -1,4 +1,5 @@
 import Discovery
+import GoCompat
 import HTTPTransport
 import Logging
 
@@ -68,7 +69,7 @@ extension ServerConfiguration {
         [
             StartupLogEvent(
                 .error, "etcdmain",
-                "member \(Quoted.go(name)) has previously registered with discovery service token (\(discovery.url))."),
+                "member \(GoFormat.quoted(name)) has previously registered with discovery service token (\(discovery.url))."),
             StartupLogEvent(
                 .error, "etcdmain",
                 "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),

@@ -1,6 +1,6 @@
 import Codec
-import Discovery
 import Foundation
+import GoCompat
 import HTTPTransport
 import NIOCore
 import ReplicaRuntime
@@ -115,11 +115,11 @@ struct PeersJoin: Sendable {
             guard let namesake = cluster.members.first(where: { $0.name == name }) else { return nil }
             let id = MemberIdentity.text(namesake.id)
             throw .fatal(
-                "the cluster has a member named \(Quoted.go(name)) at \(namesake.peerURLs.joined(separator: ",")); choose another "
+                "the cluster has a member named \(GoFormat.quoted(name)) at \(namesake.peerURLs.joined(separator: ",")); choose another "
                     + "-name, or remove that one with 'etcdctl member remove \(id)' first")
         }
         if let other = own.name, other != name {
-            throw .fatal("\(own.peerURLs.joined(separator: ",")) belongs to the member named \(Quoted.go(other))")
+            throw .fatal("\(own.peerURLs.joined(separator: ",")) belongs to the member named \(GoFormat.quoted(other))")
         }
         try ServerConfiguration.requireUnpublished(own)
         let members = cluster.members.sorted { $0.id < $1.id }.map { member in

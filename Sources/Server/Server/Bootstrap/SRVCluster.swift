@@ -1,4 +1,5 @@
 import Discovery
+import GoCompat
 import Logging
 import NIOPosix
 
@@ -83,7 +84,7 @@ extension ServerConfiguration {
         for notice in cluster.notices { Logger(label: notice.label).log(level: notice.level, "\(notice.text)") }
         let found = try cluster.parse()
         guard !isMember || found.members.contains(where: { $0.name == name }) else {
-            throw SRVCluster.failure("cannot find local etcd member \(Quoted.go(name)) in SRV records")
+            throw SRVCluster.failure("cannot find local etcd member \(GoFormat.quoted(name)) in SRV records")
         }
         return found
     }

@@ -1,4 +1,5 @@
 import Discovery
+import GoCompat
 import NIOCore
 import ReplicaRuntime
 
@@ -68,7 +69,7 @@ extension ServerConfiguration {
             members.append(BootstrapCluster.Member(id: member.id, name: matched.name, peerURLs: member.peerURLs))
         }
         guard let local else {
-            throw .fatal("couldn't find local name \(Quoted.go(name)) in the initial cluster configuration")
+            throw .fatal("couldn't find local name \(GoFormat.quoted(name)) in the initial cluster configuration")
         }
         try Self.requireUnpublished(local)
         guard ClusterVersion.accepts(running.version, server: BuildVersion.etcdCompatibility) else {

@@ -1,65 +1,43 @@
-import Discovery
+import GoCompat
 
 /// Parses the command line by the rules of Go's flag package.
 struct ArgumentReader {
     private(set) var settings = Settings()
     private(set) var notices: [StartupLogEvent] = []
     private(set) var isHelpRequested = false
-    private var rest: ArraySlice<String>
 
     /// - Parameter arguments: The command line without the program name.
     /// - Throws: `.usage` for a syntax error, `.verification` for a positional argument.
     init(_ arguments: [String]) throws(StartupError) {
-        rest = arguments[...]
-        if rest.first == "grpc-proxy" { throw .unsupported("'grpc-proxy'") }
-        while !isHelpRequested, try readFlag() {}
-        if !isHelpRequested, let word = rest.first {
+        if arguments.first == "grpc-proxy" { throw .unsupported("'grpc-proxy'") }
+        var scanner = FlagScanner(arguments)
+        do throws(FlagError) { try readFlags(from: &scanner) } catch { throw .usage(error.text) }
+        if !isHelpRequested, let word = scanner.rest.first {
             throw .verification("'\(word)' is not a valid flag")
         }
     }
 
-    /// Consumes one flag. Returns false when there are no more flags.
-    private mutating func readFlag() throws(StartupError) -> Bool {
-        guard let argument = rest.first, argument.utf8.count > 1, argument.hasPrefix("-") else { return false }
-        rest = rest.dropFirst()
-        if argument == "--" { return false }
-        let word = argument.hasPrefix("--") ? argument.dropFirst(2) : argument.dropFirst()
-        guard let start = word.first, start != "-", start != "=" else {
-            throw .usage("bad flag syntax: \(argument)")
+    /// Stops at a request for help.
+    private mutating func readFlags(from scanner: inout FlagScanner) throws(FlagError) {
+        while let word = try scanner.next() {
+            if word.name == "h" || word.name == "help" {
+                isHelpRequested = true
+                return
+            }
+            guard let option = OptionTable.option(word.name) else {
+                throw FlagError(text: FlagError.undefined(word.name).text + FlagSuggestions.hint(for: word.name))
+            }
+            try store(option, typedAs: word.name, value: scanner.value(of: word, isBool: option.kind == .boolean))
         }
-        let name = String(word.prefix { $0 != "=" })
-        let inline = name.count < word.count ? String(word.dropFirst(name.count + 1)) : nil
-        if name == "h" || name == "help" {
-            isHelpRequested = true
-            return true
-        }
-        guard let option = OptionTable.option(name) else {
-            throw .usage("flag provided but not defined: -\(name)" + FlagSuggestions.hint(for: name))
-        }
-        try store(option, typedAs: name, value: value(of: option, typedAs: name, inline: inline))
-        return true
     }
 
-    private mutating func value(of option: Option, typedAs name: String, inline: String?) throws(StartupError)
-        -> String
-    {
-        if let inline { return inline }
-        // A boolean flag never takes the next argument as its value.
-        if option.kind == .boolean { return "true" }
-        guard let next = rest.popFirst() else { throw .usage("flag needs an argument: -\(name)") }
-        return next
-    }
-
-    private mutating func store(_ option: Option, typedAs name: String, value: String) throws(StartupError) {
+    private mutating func store(_ option: Option, typedAs name: String, value: String) throws(FlagError) {
         if option.support == .retired {
             notices.append(.ignoredFlag(name))
             return
         }
         if let problem = OptionValue.validationError(value, option.kind) {
-            throw .usage(
-                option.kind == .boolean
-                    ? "invalid boolean value \(Quoted.go(value)) for -\(name): \(problem)"
-                    : "invalid value \(Quoted.go(value)) for flag -\(name): \(problem)")
+            throw .invalid(value, for: name, isBool: option.kind == .boolean, reason: problem)
         }
         if option.name != name {
             notices.append(StartupLogEvent(.warning, "pkg/flags", "[deprecated] use -\(option.name), not -\(name)"))

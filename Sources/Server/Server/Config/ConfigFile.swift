@@ -1,4 +1,4 @@
-import Discovery
+import GoCompat
 import Yams
 
 /// The YAML config file: a mapping from flag names to values, plus etcd's two nested security blocks.
@@ -85,7 +85,7 @@ enum ConfigFile {
                     continue
                 }
                 throw .verification(
-                    "unknown key \(Quoted.go("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))"
+                    "unknown key \(GoFormat.quoted("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))"
                 )
             }
             try mergeValue(
@@ -103,9 +103,9 @@ enum ConfigFile {
         else {
             guard !looksLikeSecuritySetting(key) else {
                 throw .verification(
-                    "unknown key \(Quoted.go(key)) in the config file. Check its spelling and indentation, or remove it")
+                    "unknown key \(GoFormat.quoted(key)) in the config file. Check its spelling and indentation, or remove it")
             }
-            notices.append(StartupLogEvent(.warning, "etcdmain", "unknown key \(Quoted.go(key)) in the config file"))
+            notices.append(StartupLogEvent(.warning, "etcdmain", "unknown key \(GoFormat.quoted(key)) in the config file"))
             return
         }
         if node.null != nil { return }
@@ -138,7 +138,8 @@ enum ConfigFile {
             }
             let items = sequence.compactMap { $0.scalar?.string }
             if isNames, let name = items.first(where: { $0.isEmpty || $0.contains(",") }) {
-                throw .verification("\(option.name) lists \(Quoted.go(name)). Use names that are not empty and have no comma")
+                throw .verification(
+                    "\(option.name) lists \(GoFormat.quoted(name)). Use names that are not empty and have no comma")
             }
             return items.joined(separator: ",")
         }
@@ -176,7 +177,7 @@ enum ConfigFile {
 
     private static func badChoice(_ option: Option, _ text: String) -> StartupError {
         switch option.name {
-        case "initial-cluster-state": .verification("unexpected clusterState \(Quoted.go(text))")
+        case "initial-cluster-state": .verification("unexpected clusterState \(GoFormat.quoted(text))")
         case "proxy": .plain("unexpected error setting up proxyFlag: invalid value")
         default: .plain("unexpected error setting up \(option.name): invalid value")
         }

@@ -1,4 +1,4 @@
-import Discovery
+import GoCompat
 
 /// The result of inspecting the data directory before anything in it is opened.
 struct DataDirectorySurvey {
@@ -46,7 +46,7 @@ struct DataDirectorySurvey {
             guard let mode = hostEnvironment.mode(directory), mode & 0o077 != 0 else { return nil }
             return StartupLogEvent(
                 .warning, "pkg/fileutil",
-                "check file permission: directory \(Quoted.go(directory)) exist, but the permission is \"d\(Self.text(mode))\". "
+                "check file permission: directory \(GoFormat.quoted(directory)) exist, but the permission is \"d\(Self.text(mode))\". "
                     + "The recommended permission is \"-rwx------\" to prevent possible unprivileged access to the data.")
         }
     }

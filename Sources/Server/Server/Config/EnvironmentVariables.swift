@@ -1,4 +1,4 @@
-import Discovery
+import GoCompat
 
 /// The `ETCD_*` variables: each flag's name in upper case, with `_` for `-`.
 struct EnvironmentVariables {
@@ -59,7 +59,7 @@ struct EnvironmentVariables {
             return
         }
         if let problem = OptionValue.validationError(value, option.kind) {
-            throw .verification("invalid value \(Quoted.go(value)) for \(option.variable): \(problem)")
+            throw .verification("invalid value \(GoFormat.quoted(value)) for \(option.variable): \(problem)")
         }
         settings.set(option.name, to: value, from: .environment)
         notices.append(

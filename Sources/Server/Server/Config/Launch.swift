@@ -1,4 +1,4 @@
-import Discovery
+import GoCompat
 import Logging
 
 /// The result of parsing the options: run the server, or print a text and exit.
@@ -97,7 +97,7 @@ private struct LaunchAttempt {
         notices.append(
             StartupLogEvent(
                 .info, "etcdmain",
-                "Loading server configuration from \(Quoted.go(path)). "
+                "Loading server configuration from \(GoFormat.quoted(path)). "
                     + "Other configuration command line flags and environment variables will be ignored if provided."))
         var settings = Settings()
         switch hostEnvironment.readFile(path) {
@@ -141,7 +141,7 @@ private struct LaunchAttempt {
         let configured = settings.urls("initial-advertise-peer-urls") + settings.urls("advertise-client-urls")
         if let url = advertised.first(where: { !configured.contains($0) }) {
             lines.append(
-                StartupLogEvent(.info, "etcdmain", "advertising using detected default host \(Quoted.go(url.host))"))
+                StartupLogEvent(.info, "etcdmain", "advertising using detected default host \(GoFormat.quoted(url.host))"))
         }
         return lines
     }

@@ -1,4 +1,5 @@
 import Discovery
+import GoCompat
 
 /// Translates the four address flags of etcd 0.4.6 into the current URL flags.
 enum LegacyAddresses {
@@ -67,7 +68,7 @@ enum LegacyAddresses {
         for item in items {
             guard let address = HostAndPort(withoutScheme(item)), let port = address.port, !address.host.isEmpty,
                 let url = try? EndpointURL(parsing: self.url(address.host, port, isEncrypted: settings.isGiven("peer-cert-file")))
-            else { throw .verification("-peers has \(Quoted.go(item)), which does not have the form host:port") }
+            else { throw .verification("-peers has \(GoFormat.quoted(item)), which does not have the form host:port") }
             if !own.contains(url), !peers.contains(url) { peers.append(url) }
         }
         return peers
@@ -82,7 +83,7 @@ enum LegacyAddresses {
     /// The documentation of 0.4.6 says that it listens on the advertised host, but its code listens on all interfaces. Use the
     /// host if it is local, else all interfaces: an address behind NAT cannot be bound.
     private static func listenHost(_ host: String, _ hostEnvironment: HostEnvironment) -> String {
-        host == "localhost" || (EndpointURL.isAddress(host) && hostEnvironment.isLocalAddress(host)) ? host : "0.0.0.0"
+        host == "localhost" || (HostAndPort.isAddress(host) && hostEnvironment.isLocalAddress(host)) ? host : "0.0.0.0"
     }
 
     private static func url(_ host: String, _ port: UInt16, isEncrypted: Bool) -> String {

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// One server flag: its name, value syntax, default, help text and level of support.
 struct Option: Sendable {
     /// The syntax of a value. Each case mirrors the Go flag type that etcd uses, so that the same strings are accepted.
@@ -77,7 +79,7 @@ struct Option: Sendable {
     func differsFromDefault(value text: String) -> Bool {
         switch kind {
         case .boolean:
-            OptionValue.boolean(text) != OptionValue.boolean(defaultValue)
+            GoLiteral.bool(text) != GoLiteral.bool(defaultValue)
         default:
             text != defaultValue && !(text.isEmpty)
         }

@@ -1,5 +1,6 @@
 import ClientAPI
 import Discovery
+import GoCompat
 import ReplicaRuntime
 import TLS
 
@@ -196,13 +197,13 @@ extension ServerConfiguration {
             settings.boolean("experimental-initial-corrupt-check")
             || settings.isGateEnabled("InitialCorruptCheck")
         // As in etcd, 0 selects the default and the minimum is 100 ms.
-        let progress = OptionValue.nanoseconds(text("experimental-watch-progress-notify-interval")) ?? 0
+        let progress = GoLiteral.duration(text("experimental-watch-progress-notify-interval")) ?? 0
         if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }
         checkpointsLeases =
             settings.boolean("experimental-enable-lease-checkpoint")
             || settings.boolean("experimental-enable-lease-checkpoint-persist")
             || settings.isGateEnabled("LeaseCheckpoint") || settings.isGateEnabled("LeaseCheckpointPersist")
-        func seconds(_ name: String) -> Int { Int((Double(OptionValue.nanoseconds(text(name)) ?? 0) / 1e9).rounded(.up)) }
+        func seconds(_ name: String) -> Int { Int((Double(GoLiteral.duration(text(name)) ?? 0) / 1e9).rounded(.up)) }
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")
         enableV2 = settings.boolean("enable-v2")

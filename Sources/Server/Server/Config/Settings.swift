@@ -1,4 +1,5 @@
 import Discovery
+import GoCompat
 
 /// The raw option values by name: from the config file if there is one, else from flags and then environment variables.
 struct Settings: Sendable {
@@ -24,12 +25,12 @@ struct Settings: Sendable {
         values[name] = (text, source)
     }
 
-    func boolean(_ name: String) -> Bool { OptionValue.boolean(text(name)) ?? false }
+    func boolean(_ name: String) -> Bool { GoLiteral.bool(text(name)) ?? false }
 
     /// Whether `--feature-gates` turns this gate on, as in `LeaseCheckpoint=true`.
     func isGateEnabled(_ gate: String) -> Bool {
         let value = Blanks.items(text("feature-gates")).last { $0.hasPrefix(gate + "=") }?.dropFirst(gate.count + 1)
-        return value.flatMap { OptionValue.boolean(String($0)) } ?? false
+        return value.flatMap { GoLiteral.bool(String($0)) } ?? false
     }
 
     func unsigned(_ name: String) -> UInt64 { OptionValue.unsigned(text(name)) ?? 0 }

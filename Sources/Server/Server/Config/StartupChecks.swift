@@ -1,4 +1,4 @@
-import Discovery
+import GoCompat
 import PeerTransport
 
 /// The configuration checks that etcd runs at startup, in its order and with its messages.
@@ -21,7 +21,7 @@ enum StartupChecks {
             if let url = urls.first(where: { $0.host.isEmpty && !$0.scheme.isSocketFile }) {
                 let all = urls.map(\.text).joined(separator: ",")
                 throw .verification(
-                    "--\(name) \(Quoted.go(all)) must be \"host:port\" (unexpected empty host (\(url.text)))")
+                    "--\(name) \(GoFormat.quoted(all)) must be \"host:port\" (unexpected empty host (\(url.text)))")
             }
         }
         if ["initial-cluster", "discovery", "discovery-srv"].count(where: { settings.isGiven($0) }) > 1 {
@@ -33,12 +33,12 @@ enum StartupChecks {
         try verifyAdvertising(settings)
         let mode = settings.text("auto-compaction-mode")
         guard ["periodic", "revision", ""].contains(mode) else {
-            throw .verification("unknown auto-compaction-mode \(Quoted.go(mode))")
+            throw .verification("unknown auto-compaction-mode \(GoFormat.quoted(mode))")
         }
         let version = settings.text("etcd-version")
         let parts = version.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 3, parts.allSatisfy({ $0.allSatisfy(\.isNumber) && UInt16($0) != nil }) else {
-            throw .verification("--etcd-version must be like 3.5.24 (set to \(Quoted.go(version)))")
+            throw .verification("--etcd-version must be like 3.5.24 (set to \(GoFormat.quoted(version)))")
         }
         try verifyLimits(settings)
     }
@@ -46,23 +46,23 @@ enum StartupChecks {
     private static func verifyLogging(_ settings: Settings) throws(StartupError) {
         let logger = settings.text("logger")
         guard ["capnslog", "zap", ""].contains(logger) else {
-            throw .verification("unknown logger option \(Quoted.go(logger))")
+            throw .verification("unknown logger option \(GoFormat.quoted(logger))")
         }
         let outputs = Blanks.items(settings.text("log-outputs"))
         for output in outputs where !["default", "stderr", "stdout"].contains(output) && !output.contains("/") {
             throw .verification(
-                "unknown log-output \(Quoted.go(output)) (only supports \"default\", \"stderr\", \"stdout\")")
+                "unknown log-output \(GoFormat.quoted(output)) (only supports \"default\", \"stderr\", \"stdout\")")
         }
         guard Set(outputs).count <= 1 || !outputs.contains("default") else {
-            throw .verification("multi logoutput for \(Quoted.go("default")) is not supported yet")
+            throw .verification("multi logoutput for \(GoFormat.quoted("default")) is not supported yet")
         }
         guard outputs.count <= maxLogOutputs else {
             throw .verification("--log-outputs lists \(outputs.count) outputs, but at most \(maxLogOutputs) are supported")
         }
         let level = settings.text("log-level")
         guard level.isEmpty || ServerConfiguration.LogLevel(rawValue: level) != nil else {
-            let known = ServerConfiguration.LogLevel.allCases.map { Quoted.go($0.rawValue) }.joined(separator: ", ")
-            throw .verification("unknown log-level \(Quoted.go(level)) (only supports \(known))")
+            let known = ServerConfiguration.LogLevel.allCases.map { GoFormat.quoted($0.rawValue) }.joined(separator: ", ")
+            throw .verification("unknown log-level \(GoFormat.quoted(level)) (only supports \(known))")
         }
     }
 
@@ -194,7 +194,7 @@ enum StartupChecks {
         return StartupLogEvent(
             .warning, "etcdserver",
             "\(subject) ignored since a cluster has already been initialized. "
-                + "Valid log found at \(Quoted.go(memberDirectory))")
+                + "Valid log found at \(GoFormat.quoted(memberDirectory))")
     }
 
     private static func verifyCompaction(_ settings: Settings) throws(StartupError) {
@@ -204,11 +204,11 @@ enum StartupChecks {
         if settings.text("auto-compaction-mode") == "revision" {
             guard isNumber || retention.isEmpty else {
                 throw .fatal(
-                    "error parsing CompactionRetention: strconv.ParseInt: parsing \(Quoted.go(retention)): invalid syntax"
+                    "error parsing CompactionRetention: strconv.ParseInt: parsing \(GoFormat.quoted(retention)): invalid syntax"
                 )
             }
-        } else if !isNumber, !retention.isEmpty, !OptionValue.isDuration(retention) {
-            throw .fatal("error parsing CompactionRetention: time: invalid duration \(Quoted.go(retention))")
+        } else if !isNumber, !retention.isEmpty, GoLiteral.duration(retention) == nil {
+            throw .fatal("error parsing CompactionRetention: time: invalid duration \(GoFormat.quoted(retention))")
         }
     }
 }

@@ -1,4 +1,5 @@
 import Discovery
+import GoCompat
 import TLS
 
 /// Reads and validates the TLS options: unprefixed for clients, prefixed with `peer-` for peers.
@@ -61,7 +62,7 @@ enum TLSOptions {
     /// The checks that need no file contents.
     static func verify(_ settings: Settings) throws(StartupError) {
         for name in Blanks.items(settings.text("cipher-suites")) where CipherSuite(name) == nil {
-            throw .fatal("unexpected TLS cipher suite \(Quoted.go(name))")
+            throw .fatal("unexpected TLS cipher suite \(GoFormat.quoted(name))")
         }
         let (minVersion, maxVersion) = (settings.text("tls-min-version"), settings.text("tls-max-version"))
         if minVersion == "TLS1.3", maxVersion == "TLS1.2" {
@@ -80,7 +81,8 @@ enum TLSOptions {
             let (name, host) = (settings.text(kind + "-cert-allowed-cn"), settings.text(kind + "-cert-allowed-hostname"))
             guard !name.isEmpty, !host.isEmpty else { continue }
             throw .fatal(
-                "AllowedCN and AllowedHostname are mutually exclusive (cn=\(Quoted.go(name)), hostname=\(Quoted.go(host)))")
+                "AllowedCN and AllowedHostname are mutually exclusive (cn=\(GoFormat.quoted(name)), hostname=\(GoFormat.quoted(host)))"
+            )
         }
         if !hasServerCertificate("peer-", settings),
             let url = settings.urls("listen-peer-urls").first(where: \.scheme.isEncrypted)

@@ -1,4 +1,5 @@
 import ClientAPI
+import GoCompat
 import TLS
 
 /// The value of `--auth-token`: `simple`, or JWT options such as `jwt,pub-key=/a.pem,priv-key=/b.pem,sign-method=RS256,ttl=10m`.
@@ -28,7 +29,7 @@ package struct TokenOptions: Equatable, Sendable {
         self.method = method
         (publicKeyFile, privateKeyFile) = (values["pub-key"], values["priv-key"])
         if let time = values["ttl"], !time.isEmpty {
-            guard let nanoseconds = OptionValue.nanoseconds(time) else { throw Self.invalid }
+            guard let nanoseconds = GoLiteral.duration(time) else { throw Self.invalid }
             secondsToLive = nanoseconds / 1_000_000_000
         }
     }

@@ -1,4 +1,4 @@
-import Discovery
+import GoCompat
 import NIOCore
 
 /// The options of `etclite gateway start`. The flags are the same as etcd's.
@@ -58,40 +58,19 @@ enum GatewayLaunch: Equatable {
             self = .exit(code: 0, stdout: Self.usage, stderr: "")
             return
         }
-        var options = GatewayOptions()
-        var rest = arguments[...]
+        var rest = arguments
         rest.remove(at: command)
-        while let argument = rest.popFirst() {
-            if argument == "-h" || argument == "--help" {
-                self = .exit(code: 0, stdout: "start the gateway\n\n" + Self.startUsage, stderr: "")
-                return
-            }
+        do throws(FlagError) {
             // As in etcd, positional arguments are ignored.
-            guard argument.hasPrefix("-"), argument != "-", argument != "--" else { continue }
-            let name = argument.drop { $0 == "-" }.prefix { $0 != "=" }
-            let inline = argument.firstIndex(of: "=").map { String(argument[argument.index(after: $0)...]) }
-            if name == "insecure-discovery" {
-                guard let value = OptionValue.boolean(inline ?? "true") else {
-                    self = Self.usageError("invalid argument \(Quoted.go(inline ?? "")) for \"--insecure-discovery\" flag")
-                    return
-                }
-                options.isInsecureDiscoveryAllowed = value
-                continue
+            let flags = try LongFlagParser(flags: Self.flags).parse(rest).flags
+            if flags.bool("help") {
+                self = .exit(code: 0, stdout: "start the gateway\n\n" + Self.startUsage, stderr: "")
+            } else {
+                self = .run(try GatewayOptions(flags))
             }
-            guard Self.valueFlags.contains(String(name)) else {
-                self = Self.usageError("unknown flag: --\(name)")
-                return
-            }
-            guard let value = inline ?? rest.popFirst() else {
-                self = Self.usageError("flag needs an argument: --\(name)")
-                return
-            }
-            if let problem = options.set(String(name), value) {
-                self = Self.usageError("invalid argument \(Quoted.go(value)) for \"--\(name)\" flag: \(problem)")
-                return
-            }
+        } catch {
+            self = Self.usageError(error.text)
         }
-        self = .run(options)
     }
 
     /// The index of the first argument that is neither a flag nor a flag's value. Flags may precede or follow it.
@@ -108,27 +87,30 @@ enum GatewayLaunch: Equatable {
         "endpoints", "listen-addr", "retry-delay", "discovery-srv", "discovery-srv-name", "trusted-ca-file",
     ]
 
+    private static let flags =
+        valueFlags.map { Flag($0, kind: .string(), usage: "") } + [Flag("insecure-discovery", kind: .bool, usage: ""), Flag.help]
+
     private static func usageError(_ reason: String) -> GatewayLaunch {
         .exit(code: 1, stdout: "", stderr: "Error: \(reason)\n\(startUsage)\n\(reason)\n")
     }
 }
 
 extension GatewayOptions {
-    /// - Returns: An error message if the value is invalid.
-    fileprivate mutating func set(_ name: String, _ value: String) -> String? {
-        switch name {
-        case "endpoints": endpoints = Blanks.items(value)
-        case "listen-addr": listenAddress = value
-        case "discovery-srv": discoveryDomain = value
-        case "discovery-srv-name": discoveryServiceName = value
-        case "trusted-ca-file": trustedCAFile = value
-        default:
-            guard let milliseconds = GoDuration.milliseconds(value), (1...86_400_000).contains(milliseconds) else {
-                return "not a duration between 1ms and 24h"
-            }
-            retryMilliseconds = milliseconds
+    fileprivate init(_ flags: ParsedFlags) throws(FlagError) {
+        self.init()
+        if flags.given.contains("endpoints") { endpoints = Blanks.items(flags.string("endpoints")) }
+        if flags.given.contains("listen-addr") { listenAddress = flags.string("listen-addr") }
+        discoveryDomain = flags.string("discovery-srv")
+        discoveryServiceName = flags.string("discovery-srv-name")
+        isInsecureDiscoveryAllowed = flags.bool("insecure-discovery")
+        trustedCAFile = flags.string("trusted-ca-file")
+        guard flags.given.contains("retry-delay") else { return }
+        let delay = flags.string("retry-delay")
+        retryMilliseconds = (GoLiteral.duration(delay) ?? 0) / 1_000_000
+        guard (1...86_400_000).contains(retryMilliseconds) else {
+            throw FlagError(
+                text: "invalid argument \(GoFormat.quoted(delay)) for \"--retry-delay\" flag: not a duration between 1ms and 24h")
         }
-        return nil
     }
 
     /// The endpoints as host and port. A scheme is accepted and ignored, because etcd's endpoints are URLs elsewhere.
@@ -144,32 +126,10 @@ extension GatewayOptions {
             }
             if bare.hasSuffix("/") { bare = bare.dropLast() }
             guard let address = HostAndPort(bare), let port = address.port, port != 0, !address.host.isEmpty else {
-                throw .plain("error parsing endpoint \(Quoted.go(endpoint))")
+                throw .plain("error parsing endpoint \(GoFormat.quoted(endpoint))")
             }
             remotes.append((address.host, Int(port)))
         }
         return remotes
-    }
-}
-
-/// Go's `time.ParseDuration`, to the millisecond.
-enum GoDuration {
-    static func milliseconds(_ text: String) -> Int64? {
-        guard OptionValue.isDuration(text), !text.hasPrefix("-") else { return nil }
-        let units: [(String, Double)] = [
-            ("ns", 1e-6), ("us", 1e-3), ("µs", 1e-3), ("μs", 1e-3), ("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000),
-        ]
-        var total = 0.0
-        var rest = text.hasPrefix("+") ? text.dropFirst() : text[...]
-        if rest == "0" { return 0 }
-        while !rest.isEmpty {
-            let number = rest.prefix { $0.isNumber || $0 == "." }
-            rest = rest.dropFirst(number.count)
-            let unit = rest.prefix { $0.isLetter }
-            rest = rest.dropFirst(unit.count)
-            guard let value = Double(number), let scale = units.first(where: { $0.0 == unit })?.1 else { return nil }
-            total += value * scale
-        }
-        return total < 1e15 ? Int64(total) : nil
     }
 }

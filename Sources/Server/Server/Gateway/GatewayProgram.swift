@@ -1,5 +1,6 @@
 import Discovery
 import Glibc
+import GoCompat
 import HTTPTransport
 import Logging
 import NIOCore

@@ -1,5 +1,5 @@
 import ClientAPI
-import Discovery
+import GoCompat
 import HTTPTransport
 import Logging
 import NIOCore
@@ -21,10 +21,10 @@ extension ServerLifecycle {
             ]
             where !flag.isEmpty {
                 log.warning(
-                    "\(source) ignored since the proxy has already been initialized. Valid cluster file found at \(Quoted.go(file.path))"
+                    "\(source) ignored since the proxy has already been initialized. Valid cluster file found at \(GoFormat.quoted(file.path))"
                 )
             }
-            log.info("proxy: using peer urls [\(peers.joined(separator: " "))] from cluster file \(Quoted.go(file.path))")
+            log.info("proxy: using peer urls [\(peers.joined(separator: " "))] from cluster file \(GoFormat.quoted(file.path))")
             return peers
         }
         let peers: [String]
@@ -76,7 +76,7 @@ extension ServerLifecycle {
             )
         }
         for url in configuration.listenClientURLs {
-            Logger(label: "etcdmain").info("v2 proxy started listening on client requests on \(Quoted.go(url.text))")
+            Logger(label: "etcdmain").info("v2 proxy started listening on client requests on \(GoFormat.quoted(url.text))")
         }
         notifyReady()
     }

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// A client command: its help text, flags and action.
 struct Command: Sendable {
     enum Action: Sendable {

@@ -1,3 +1,4 @@
+import GoCompat
 import Manual
 
 /// The `completion` command: generates shell completion scripts and the manual page from the flag and command tables.

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 
 /// A v2 API request, independent of the endpoint.
@@ -20,7 +21,7 @@ struct ClusterRequest: Equatable, Sendable {
 
     /// Returns the request target: the endpoint's base path, this path, and the query sorted by name.
     func target(below base: String) -> String {
-        let joined = GoText.pathEscaped(path)
+        let joined = GoText.pathEscaped(path.utf8)
         let prefix = base.hasSuffix("/") ? String(base.dropLast()) : base
         let parameters = query.sorted { $0.key < $1.key }
         guard !parameters.isEmpty else { return prefix + joined }

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// The v2 commands, in the order of the help page.
 enum CommandTable {
     static let commands: [Command] =

@@ -1,3 +1,4 @@
+import GoCompat
 import TLS
 
 /// The global v2 options, from the flags before the command or from their environment variables.
@@ -60,7 +61,7 @@ struct GlobalOptions: Sendable {
         discoveryDomain = firstNonEmpty(flags.string("discovery-srv"), environment["ETCDCTL_DISCOVERY_SRV"])
         isInsecureDiscoveryAllowed =
             flags.bool("insecure-discovery")
-            || ["1", "t", "T", "true", "TRUE", "True"].contains(environment["ETCDCTL_INSECURE_DISCOVERY"] ?? "")
+            || GoLiteral.bool(environment["ETCDCTL_INSECURE_DISCOVERY"] ?? "") == true
         let list =
             firstNonEmpty(
                 flags.string("endpoints"), flags.string("endpoint"), flags.string("peers"),

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// The v2 help pages, in etcdctl's layout.
 struct HelpText: Sendable {
     /// The name under which the program was invoked.

@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 
 /// Helpers for the `user`, `role` and `auth` commands, whose failed requests exit with status 1.

@@ -1,3 +1,5 @@
+import Discovery
+
 /// The v2 `member` commands.
 enum MemberCommands {
     @Sendable static func list(_ invocation: Invocation) async throws {
@@ -53,7 +55,7 @@ enum MemberCommands {
         guard invocation.arguments.count == 2, let name = invocation.arguments.first, let url = invocation.arguments.last else {
             throw CommandError(lines: "Provide a name and a single member peerURL")
         }
-        if let problem = GoText.validationError(ofMemberURL: url) { throw CommandError(lines: problem) }
+        if let problem = EndpointURL.validationError(url) { throw CommandError(lines: problem) }
         var client = try await invocation.connect()
         let added: Member
         let members: [Member]
@@ -112,7 +114,7 @@ enum MemberCommands {
                 lines: "Provide an ID and a list of comma separated peerURL (0xabcd http://example.com,http://example1.com)")
         }
         let urls = list.split(separator: ",", omittingEmptySubsequences: false).map { String($0) }
-        if let problem = urls.lazy.compactMap({ GoText.validationError(ofMemberURL: $0) }).first {
+        if let problem = urls.lazy.compactMap({ EndpointURL.validationError($0) }).first {
             throw CommandError(lines: problem)
         }
         var client = try await invocation.connect()

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// The output formats for a v2 key response.
 enum ResponseFormat {
     /// - Returns: Newline-terminated lines, or nil for an unknown format.

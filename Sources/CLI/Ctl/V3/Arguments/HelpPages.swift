@@ -1,3 +1,5 @@
+import GoCompat
+
 extension V3 {
     /// The v3 help pages, in etcdctl's layout. Columns are aligned to multiples of eight.
     struct HelpPages: Sendable {

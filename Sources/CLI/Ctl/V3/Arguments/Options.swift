@@ -1,5 +1,6 @@
 import Discovery
 import EtcdProto
+import GoCompat
 import HTTPTransport
 import NIOPosix
 import SwiftProtobuf

@@ -1,3 +1,5 @@
+import GoCompat
+
 extension V3 {
     /// Resolves a v3 command line to a command and runs it. Flags may appear anywhere.
     struct Runner: Sendable {

@@ -1,3 +1,5 @@
+import GoCompat
+
 extension V3.CommandTable {
     /// Returns true if the flag that API 2 rejected is valid for the same command in API 3.
     ///

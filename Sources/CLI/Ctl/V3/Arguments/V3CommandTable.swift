@@ -1,3 +1,5 @@
+import GoCompat
+
 extension V3 {
     /// The v3 commands, in etcdctl's order.
     enum CommandTable {

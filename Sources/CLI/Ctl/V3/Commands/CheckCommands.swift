@@ -1,5 +1,6 @@
 import EtcdProto
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 import SwiftProtobuf
 import Synchronization

@@ -1,4 +1,5 @@
 import EtcdProto
+import GoCompat
 import SwiftProtobuf
 
 /// The `alarm`, `defrag` and `move-leader` commands.

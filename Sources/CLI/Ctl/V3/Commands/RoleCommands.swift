@@ -1,5 +1,6 @@
 import EtcdProto
 import FoundationEssentials
+import GoCompat
 import SwiftProtobuf
 
 /// The v3 `role` commands.

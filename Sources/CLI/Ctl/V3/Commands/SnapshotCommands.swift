@@ -1,6 +1,7 @@
 import Discovery
 import EtcdFormats
 import EtcdProto
+import GoCompat
 import Recovery
 
 #if canImport(Glibc)

@@ -1,5 +1,6 @@
 import EtcdProto
 import FoundationEssentials
+import GoCompat
 
 /// The `txn` command. Reads the comparisons, the success requests and the failure requests, one per line, with an empty line
 /// after each section.

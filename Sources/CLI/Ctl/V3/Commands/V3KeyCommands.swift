@@ -1,5 +1,6 @@
 import EtcdProto
 import FoundationEssentials
+import GoCompat
 import SwiftProtobuf
 
 /// The `get`, `put`, `del` and `compaction` commands.
@@ -171,19 +172,16 @@ enum GoNumber {
     }
 
     static func int(_ text: String, radix: Int = 10) -> Result<Int64> {
-        read(text, "ParseInt", Int64(text, radix: radix), radix, isSigned: true)
+        read(text, "ParseInt", radix)
     }
-    static func unsigned(_ text: String, radix: Int = 10) -> Result<UInt64> {
-        read(text, "ParseUint", text.hasPrefix("+") ? nil : UInt64(text, radix: radix), radix, isSigned: false)
-    }
+    static func unsigned(_ text: String, radix: Int = 10) -> Result<UInt64> { read(text, "ParseUint", radix) }
 
-    private static func read<Value>(_ text: String, _ function: String, _ value: Value?, _ radix: Int, isSigned: Bool) -> Result<
+    private static func read<Value: FixedWidthInteger & Sendable>(_ text: String, _ function: String, _ radix: Int) -> Result<
         Value
     > {
-        if let value { return .value(value) }
-        let digits = isSigned && (text.hasPrefix("-") || text.hasPrefix("+")) ? text.dropFirst() : text[...]
-        let isNumber = !digits.isEmpty && digits.allSatisfy { Int(String($0), radix: radix) != nil }
-        return .invalid(
-            "strconv.\(function): parsing \(GoFormat.quoted(text)): \(isNumber ? "value out of range" : "invalid syntax")")
+        let result = GoLiteral.integer(text, as: Value.self, radix: radix)
+        if let value = result.number { return .value(value) }
+        let reason = result == .outOfRange ? "value out of range" : "invalid syntax"
+        return .invalid("strconv.\(function): parsing \(GoFormat.quoted(text)): \(reason)")
     }
 }

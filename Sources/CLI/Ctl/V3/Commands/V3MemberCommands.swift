@@ -1,4 +1,6 @@
+import Discovery
 import EtcdProto
+import GoCompat
 import SwiftProtobuf
 
 /// The v3 `member` commands.
@@ -104,7 +106,7 @@ extension V3 {
             let text = invocation.flags.string("peer-urls")
             guard !text.isEmpty else { throw usageError("member peer urls not provided") }
             let urls = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
-            if let problem = urls.lazy.compactMap(GoText.validationError).first { throw CommandError(v3: problem) }
+            if let problem = urls.lazy.compactMap(EndpointURL.validationError).first { throw CommandError(v3: problem) }
             return urls
         }
 

@@ -1,4 +1,5 @@
 import EtcdProto
+import GoCompat
 import NIOPosix
 
 /// The v3 `watch` command: prints events as they arrive, and optionally runs a program for each.

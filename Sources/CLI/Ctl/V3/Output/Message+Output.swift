@@ -1,5 +1,6 @@
 import EtcdProto
 import FoundationEssentials
+import GoCompat
 import SwiftProtobuf
 
 extension SwiftProtobuf.Message {

@@ -1,4 +1,5 @@
 import EtcdProto
+import GoCompat
 
 /// Prints key-value responses and watch events as etcdctl does.
 extension V3.Printer {

@@ -1,6 +1,7 @@
 import Auth
 import Crypto
 import FoundationEssentials
+import GoCompat
 import MVCC
 import ReplicaRuntime
 
@@ -245,7 +246,6 @@ struct SimpleToken {
 
     /// The SHA-256 that the log and the members store instead of the secret. It cannot be used to log in.
     static func digest(_ secret: [UInt8]) -> [UInt8] {
-        let digits = Array("0123456789abcdef".utf8)
-        return SHA256.hash(data: secret).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 0xf)]] }
+        Array(Hex.encoded(SHA256.hash(data: secret)).utf8)
     }
 }

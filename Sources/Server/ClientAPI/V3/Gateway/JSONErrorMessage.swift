@@ -1,3 +1,4 @@
+import GoCompat
 import SwiftProtobuf
 
 /// Builds the error message for an invalid JSON request, using Go's wording where it exists.

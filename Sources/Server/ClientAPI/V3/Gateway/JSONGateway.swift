@@ -1,5 +1,6 @@
 import Crypto
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 import NIOCore
 
@@ -177,7 +178,7 @@ struct WebSocketUpgrade {
             case "upgrade": isUpgrade = value.lowercased() == "websocket"
             case "sec-websocket-key": key = value
             case "sec-websocket-protocol":
-                protocols = value.split(separator: ",", maxSplits: 2).map { PeerURL.trimmed(String($0)) }
+                protocols = value.split(separator: ",", maxSplits: 2).map { Blanks.trimmed(String($0)) }
             default: break
             }
         }

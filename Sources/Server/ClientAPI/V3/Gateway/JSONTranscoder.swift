@@ -1,4 +1,5 @@
 import EtcdProto
+import GoCompat
 import HTTPTransport
 import NIOCore
 import SwiftProtobuf
@@ -164,7 +165,7 @@ enum JSONObjects {
     /// Returns the character of an escape such as `\u0041`, if it needs no escaping.
     private static func character(_ text: [UInt8], at index: Int) -> UInt8? {
         guard index + 5 < text.count, text[index + 1] == UInt8(ascii: "u") else { return nil }
-        let digits = text[(index + 2)...(index + 5)].map(Token.hexValue)
+        let digits = text[(index + 2)...(index + 5)].map(Hex.value)
         guard digits[0] == 0, digits[1] == 0, let high = digits[2], let low = digits[3] else { return nil }
         let character = high << 4 | low
         let isPlain = (0x20..<0x7f).contains(character) && character != UInt8(ascii: "\"") && character != UInt8(ascii: "\\")

@@ -1,4 +1,5 @@
 import EtcdProto
+import GoCompat
 import NIOCore
 import ReplicaRuntime
 
@@ -80,7 +81,7 @@ final class ClusterService {
     }
 
     private static func validatePeerURLs(_ urls: [String]) throws(V3Error) -> [String] {
-        let urls = urls.map(PeerURL.trimmed)
+        let urls = urls.map(Blanks.trimmed)
         if urls.isEmpty || urls.contains(where: { PeerURL.validationError($0) != nil }) { throw .memberURLsInvalid }
         return urls
     }

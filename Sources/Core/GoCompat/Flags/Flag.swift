@@ -1,6 +1,6 @@
 /// A command-line flag: its names, value type and help text.
-struct Flag: Sendable {
-    enum Kind: Sendable {
+package struct Flag: Sendable {
+    package enum Kind: Sendable {
         case bool
         /// A Boolean flag that defaults to true.
         case boolDefaultTrue
@@ -14,22 +14,22 @@ struct Flag: Sendable {
     }
 
     /// The first name is the key in `ParsedFlags`.
-    let names: [String]
-    let kind: Kind
-    let usage: String
+    package let names: [String]
+    package let kind: Kind
+    package let usage: String
     /// The placeholder for the value in the help.
-    let placeholder: String
+    package let placeholder: String
 
-    init(_ names: String..., kind: Kind, placeholder: String = "value", usage: String) {
+    package init(_ names: String..., kind: Kind, placeholder: String = "value", usage: String) {
         self.names = names
         self.kind = kind
         self.usage = usage
         self.placeholder = placeholder
     }
 
-    static let help = Flag("help", "h", kind: .bool, usage: "show help")
+    package static let help = Flag("help", "h", kind: .bool, usage: "show help")
 
-    var isBool: Bool {
+    package var isBool: Bool {
         switch kind {
         case .bool, .boolDefaultTrue: true
         case .string, .strings, .int, .number, .duration: false
@@ -37,13 +37,13 @@ struct Flag: Sendable {
     }
 
     /// All names as shown in the help, such as `--ttl value`.
-    var helpNames: String {
+    package var helpNames: String {
         names.map { name in
             (name.count == 1 ? "-" : "--") + name + (isBool ? "" : " " + placeholder)
         }.joined(separator: ", ")
     }
 
-    var helpUsage: String {
+    package var helpUsage: String {
         switch kind {
         case .bool, .strings: usage
         case .boolDefaultTrue: "\(usage) (default: true)"

@@ -1,6 +1,5 @@
+import GoCompat
 import Testing
-
-@testable import Ctl
 
 @Suite("Go-compatible flag parsing")
 struct FlagParserTests {
@@ -57,26 +56,5 @@ struct FlagParserTests {
         let separated = try parser.parseAnywhere(["/k", "--", "ls", "-r"], operandsBeforeRest: 1)
         #expect(!separated.bool("recursive"))
         #expect(separated.arguments == ["/k", "ls", "-r"])
-    }
-
-    @Test(
-        "Integers follow strconv.ParseInt with base 0",
-        arguments: [
-            ("0x10", .value(16)), ("010", .value(8)), ("1_0", .value(10)), ("-7", .value(-7)), ("+7", .value(7)),
-            ("0b101", .value(5)), ("0x_f", .value(15)), ("1__0", .malformed), ("_1", .malformed), ("", .malformed),
-            ("0x", .malformed), ("1.5", .malformed), ("٣", .malformed), ("9223372036854775808", .outOfRange),
-        ] as [(String, GoLiteral.Integer)])
-    func integersFollowGoParseInt(text: String, expected: GoLiteral.Integer) {
-        #expect(GoLiteral.int(text) == expected)
-    }
-
-    @Test(
-        "Durations need a unit",
-        arguments: [
-            ("5s", 5_000_000_000), ("1m1.5s", 61_500_000_000), (".5s", 500_000_000), ("-2ms", -2_000_000), ("0", 0),
-            ("5", nil), ("", nil), ("s", nil), ("5sx", nil), ("1.5", nil), ("99999999999h", nil), (".s", nil),
-        ] as [(String, Int64?)])
-    func durationsRequireUnit(text: String, nanoseconds: Int64?) {
-        #expect(GoLiteral.duration(text) == nanoseconds)
     }
 }

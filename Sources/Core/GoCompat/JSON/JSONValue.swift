@@ -1,5 +1,5 @@
 /// A parsed JSON value (RFC 8259). Used only for the small bodies of administrative endpoints.
-enum JSONValue: Equatable {
+package enum JSONValue: Equatable, Sendable {
     case null
     case bool(Bool)
     /// The number's raw bytes.
@@ -9,21 +9,28 @@ enum JSONValue: Equatable {
     case object([(name: [UInt8], value: JSONValue)])
 
     /// A syntax error with a human-readable message.
-    struct Malformed: Error, Equatable {
-        let message: String
+    package struct Malformed: Error, Equatable {
+        package let message: String
+        /// The position in the text at which the reader stopped.
+        package let offset: Int
+
+        package init(message: String, offset: Int = 0) {
+            self.message = message
+            self.offset = offset
+        }
     }
 
     /// Larger bodies are rejected, because the parsed form is many times larger than the text.
-    static let maxBytes = 64 << 10
+    package static let maxBytes = 64 << 10
 
-    static func parse(_ text: [UInt8]) throws(Malformed) -> JSONValue {
+    package static func parse(_ text: [UInt8]) throws(Malformed) -> JSONValue {
         if text.count > maxBytes { throw Malformed(message: "request body too large") }
         var reader = JSONReader(text)
         return try reader.parseDocument()
     }
 
     /// Go's name for the value's type.
-    var kind: String {
+    package var kind: String {
         switch self {
         case .null: "null"
         case .bool: "bool"
@@ -35,12 +42,12 @@ enum JSONValue: Equatable {
     }
 
     /// Looks up an object member. Names are case-insensitive, as in Go.
-    subscript(name: String) -> JSONValue? {
+    package subscript(name: String) -> JSONValue? {
         guard case .object(let members) = self else { return nil }
         return members.last { String(decoding: $0.name, as: UTF8.self).lowercased() == name.lowercased() }?.value
     }
 
-    static func == (left: JSONValue, right: JSONValue) -> Bool {
+    package static func == (left: JSONValue, right: JSONValue) -> Bool {
         switch (left, right) {
         case (.null, .null): true
         case (.bool(let left), .bool(let right)): left == right

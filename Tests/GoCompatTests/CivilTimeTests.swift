@@ -1,8 +1,7 @@
-import HTTPTransport
-import NIOCore
+import GoCompat
 import Testing
 
-@Suite("Formatting of dates and numbers")
+@Suite("Formatting of dates")
 struct CivilTimeTests {
     @Test(
         "Dates are formatted as the Date header requires",
@@ -34,12 +33,24 @@ struct CivilTimeTests {
         }
     }
 
-    @Test("Numbers are written in decimal and hexadecimal", arguments: [0, 9, 10, 99, 100, 12_345_678_901, UInt64.max])
-    func numbersAreWrittenInDecimalAndHexadecimal(number: UInt64) {
-        var buffer = ByteBuffer()
-        buffer.writeDecimal(number)
-        buffer.writeStaticString(" ")
-        buffer.writeHexadecimal(number)
-        #expect(String(buffer: buffer) == "\(number) \(String(number, radix: 16))")
+    @Test(
+        "Go timestamps are parsed with their time zone",
+        arguments: [
+            ("0001-01-01T00:00:00Z", nil), ("2030-02-23T19:24:11.888644848Z", 1_898_105_051_888_644_848),
+            ("2030-02-23T21:24:11.5+02:00", 1_898_105_051_500_000_000),
+            ("2030-02-23T19:24:11Z", 1_898_105_051_000_000_000), ("9999999-", nil), ("", nil),
+        ] as [(String, Int64?)])
+    func goTimestampsParseWithTimeZone(text: String, expected: Int64?) throws {
+        #expect(RFC3339.nanoseconds(parsing: text) == expected)
+    }
+
+    @Test("The fraction of an RFC 3339 time has the requested length")
+    func fractionHasRequestedLength() {
+        let time = RFC3339(seconds: 1_136_214_245, nanoseconds: 120_000_000)
+        #expect(time.text() == "2006-01-02T15:04:05.12Z")
+        #expect(time.text(.microseconds) == "2006-01-02T15:04:05.120000Z")
+        #expect(RFC3339().text() == "1970-01-01T00:00:00Z")
+        #expect(RFC3339(nanoseconds: -1).text(.nanoseconds) == "1969-12-31T23:59:59.999999999Z")
+        for seconds in [Int64.min, .max] { #expect(RFC3339(seconds: seconds).text(.nanoseconds).hasSuffix("Z")) }
     }
 }

@@ -1,24 +1,79 @@
-import HTTPTransport
-
-/// A recursive-descent JSON parser. Uses the error messages of Go's parser where they are easy to reproduce.
-struct JSONReader {
+/// A JSON parser, with the error messages of Go's parser where they are easy to reproduce.
+///
+/// `parseDocument` builds one value of limited depth. The other methods read piece by piece, for a text of any size and depth
+/// such as an etcd v2 store. Strings are bytes, so canonically equivalent Unicode strings remain different keys.
+package struct JSONReader {
     private let text: [UInt8]
     private var index = 0
 
     /// The nesting limit for arrays and objects, which bounds the recursion.
     private static let maxDepth = 64
 
-    init(_ text: [UInt8]) { self.text = text }
+    package init(_ text: [UInt8]) { self.text = text }
 
-    mutating func parseDocument() throws(JSONValue.Malformed) -> JSONValue {
+    package mutating func parseDocument() throws(JSONValue.Malformed) -> JSONValue {
         let value = try value(depth: 0)
         skipWhitespace()
         if let byte = peek { throw invalid(byte, "after top-level value") }
         return value
     }
 
+    /// Consumes the next byte after whitespace if it equals `character`.
+    package mutating func consume(_ character: Unicode.Scalar) -> Bool {
+        skipWhitespace()
+        guard peek == UInt8(ascii: character) else { return false }
+        index += 1
+        return true
+    }
+
+    /// - Parameter location: The end of the error message.
+    package mutating func expect(
+        _ character: Unicode.Scalar, _ location: String = "looking for beginning of value"
+    ) throws(JSONValue.Malformed) {
+        if consume(character) { return }
+        guard let byte = peek else { throw end }
+        throw invalid(byte, location)
+    }
+
+    /// Reads the next member name and its colon; returns nil at the end of the object. Call it after `{` and after each value.
+    package mutating func nextMemberName(isFirst: Bool) throws(JSONValue.Malformed) -> [UInt8]? {
+        if consume("}") { return nil }
+        if !isFirst { try expect(",", "after object key:value pair") }
+        try expect("\"", "looking for beginning of object key string")
+        let name = try restOfString()
+        try expect(":", "after object key")
+        return name
+    }
+
+    package mutating func string() throws(JSONValue.Malformed) -> [UInt8] {
+        try expect("\"")
+        return try restOfString()
+    }
+
+    package mutating func unsigned() throws(JSONValue.Malformed) -> UInt64 {
+        skipWhitespace()
+        guard let number = UInt64(String(decoding: try numberText(), as: UTF8.self)) else {
+            throw malformed("expected an unsigned integer")
+        }
+        return number
+    }
+
+    /// Skips one value of any depth, without recursion. It does not check the punctuation inside arrays and objects.
+    package mutating func skipValue() throws(JSONValue.Malformed) {
+        var depth = 0
+        repeat {
+            if consume("{") || consume("[") {
+                depth += 1
+            } else if depth > 0, consume("}") || consume("]") {
+                depth -= 1
+            } else if depth == 0 || !(consume(",") || consume(":")) {
+                _ = try value(depth: 0)
+            }
+        } while depth > 0
+    }
+
     private mutating func value(depth: Int) throws(JSONValue.Malformed) -> JSONValue {
-        if depth > Self.maxDepth { throw JSONValue.Malformed(message: "exceeded max depth") }
+        if depth > Self.maxDepth { throw malformed("exceeded max depth") }
         skipWhitespace()
         guard let byte = peek else { throw end }
         switch byte {
@@ -28,7 +83,7 @@ struct JSONReader {
         case UInt8(ascii: "t"): return try literal("true", .bool(true))
         case UInt8(ascii: "f"): return try literal("false", .bool(false))
         case UInt8(ascii: "n"): return try literal("null", .null)
-        case UInt8(ascii: "-"), UInt8(ascii: "0")...UInt8(ascii: "9"): return try number()
+        case UInt8(ascii: "-"), UInt8(ascii: "0")...UInt8(ascii: "9"): return .number(try numberText())
         default: throw invalid(byte, "looking for beginning of value")
         }
     }
@@ -36,51 +91,22 @@ struct JSONReader {
     private mutating func object(depth: Int) throws(JSONValue.Malformed) -> JSONValue {
         index += 1
         var members: [(name: [UInt8], value: JSONValue)] = []
-        skipWhitespace()
-        if peek == UInt8(ascii: "}") {
-            index += 1
-            return .object([])
-        }
-        while true {
-            skipWhitespace()
-            guard let byte = peek else { throw end }
-            guard byte == UInt8(ascii: "\"") else { throw invalid(byte, "looking for beginning of object key string") }
-            let name = try string()
-            skipWhitespace()
-            try expect(UInt8(ascii: ":"), "after object key")
-            members.append((name, try value(depth: depth + 1)))
-            skipWhitespace()
-            if peek == UInt8(ascii: ",") {
-                index += 1
-                continue
-            }
-            try expect(UInt8(ascii: "}"), "after object key:value pair")
-            return .object(members)
-        }
+        while let name = try nextMemberName(isFirst: members.isEmpty) { members.append((name, try value(depth: depth + 1))) }
+        return .object(members)
     }
 
     private mutating func array(depth: Int) throws(JSONValue.Malformed) -> JSONValue {
         index += 1
         var values: [JSONValue] = []
-        skipWhitespace()
-        if peek == UInt8(ascii: "]") {
-            index += 1
-            return .array([])
-        }
-        while true {
+        while !consume("]") {
+            if !values.isEmpty { try expect(",", "after array element") }
             values.append(try value(depth: depth + 1))
-            skipWhitespace()
-            if peek == UInt8(ascii: ",") {
-                index += 1
-                continue
-            }
-            try expect(UInt8(ascii: "]"), "after array element")
-            return .array(values)
         }
+        return .array(values)
     }
 
-    private mutating func string() throws(JSONValue.Malformed) -> [UInt8] {
-        index += 1
+    /// Reads a string whose opening quote has been consumed.
+    private mutating func restOfString() throws(JSONValue.Malformed) -> [UInt8] {
         var bytes: [UInt8] = []
         while let byte = peek {
             index += 1
@@ -129,22 +155,21 @@ struct JSONReader {
         var code: UInt32 = 0
         for _ in 0..<4 {
             guard let byte = peek else { throw end }
-            guard let digit = Token.hexValue(byte) else { throw invalid(byte, "in \\u hexadecimal character escape") }
+            guard let digit = Hex.value(byte) else { throw invalid(byte, "in \\u hexadecimal character escape") }
             code = code << 4 | UInt32(digit)
             index += 1
         }
         return code
     }
 
-    /// Keeps the number's raw bytes, since no caller needs its value.
-    private mutating func number() throws(JSONValue.Malformed) -> JSONValue {
+    private mutating func numberText() throws(JSONValue.Malformed) -> [UInt8] {
         let start = index
-        while let byte = peek, Token.isDigit(byte) || "+-.eE".utf8.contains(byte) { index += 1 }
+        while let byte = peek, byte.isDigit || "+-.eE".utf8.contains(byte) { index += 1 }
         let bytes = Array(text[start..<index])
         guard Double(String(decoding: bytes, as: UTF8.self)) != nil else {
-            throw JSONValue.Malformed(message: "invalid character in numeric literal")
+            throw malformed("invalid character in numeric literal")
         }
-        return .number(bytes)
+        return bytes
     }
 
     private mutating func literal(_ literal: String, _ value: JSONValue) throws(JSONValue.Malformed) -> JSONValue {
@@ -156,21 +181,17 @@ struct JSONReader {
         return value
     }
 
-    private mutating func expect(_ expected: UInt8, _ location: String) throws(JSONValue.Malformed) {
-        guard let byte = peek else { throw end }
-        guard byte == expected else { throw invalid(byte, location) }
-        index += 1
-    }
-
     private mutating func skipWhitespace() {
         while let byte = peek, byte == 0x20 || byte == 0x0a || byte == 0x0d || byte == 0x09 { index += 1 }
     }
 
     private var peek: UInt8? { index < text.count ? text[index] : nil }
 
-    private var end: JSONValue.Malformed { JSONValue.Malformed(message: "unexpected end of JSON input") }
+    private var end: JSONValue.Malformed { malformed("unexpected end of JSON input") }
 
     private func invalid(_ byte: UInt8, _ location: String) -> JSONValue.Malformed {
-        JSONValue.Malformed(message: "invalid character '\(Character(Unicode.Scalar(byte)))' \(location)")
+        malformed("invalid character '\(Character(Unicode.Scalar(byte)))' \(location)")
     }
+
+    private func malformed(_ message: String) -> JSONValue.Malformed { JSONValue.Malformed(message: message, offset: index) }
 }

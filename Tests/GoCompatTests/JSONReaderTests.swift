@@ -1,6 +1,5 @@
+import GoCompat
 import Testing
-
-@testable import ClientAPI
 
 @Suite("JSON reader")
 struct JSONReaderTests {

@@ -1,0 +1,14 @@
+/// Whitespace trimming and list splitting for flag values.
+package enum Blanks {
+    package static func trimmed(_ text: some StringProtocol) -> String {
+        let isBlank = { (character: Character) in character.isWhitespace }
+        let head = text.drop(while: isBlank)
+        guard let last = head.lastIndex(where: { !$0.isWhitespace }) else { return "" }
+        return String(head[...last])
+    }
+
+    /// Items of a comma separated list, trimmed, without empty ones.
+    package static func items(_ text: String) -> [String] {
+        text.split(separator: ",").map { trimmed($0) }.filter { !$0.isEmpty }
+    }
+}

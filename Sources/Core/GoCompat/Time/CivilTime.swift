@@ -1,0 +1,33 @@
+import Glibc
+
+/// A date and time of day in UTC (proleptic Gregorian calendar).
+package struct CivilTime: Equatable, Sendable {
+    package let year: Int
+    package let month: Int
+    package let day: Int
+    package let hour: Int
+    package let minute: Int
+    package let second: Int
+    /// 0 is Sunday.
+    package let weekday: Int
+
+    package init(unixSeconds: Int64) {
+        // `gmtime_r` fails only if the year overflows 32 bits, which the limit prevents.
+        let limit: Int64 = 1 << 55
+        var time = time_t(min(max(unixSeconds, -limit), limit))
+        var fields = tm()
+        gmtime_r(&time, &fields)
+        (year, month, day) = (Int(fields.tm_year) + 1900, Int(fields.tm_mon) + 1, Int(fields.tm_mday))
+        (hour, minute, second) = (Int(fields.tm_hour), Int(fields.tm_min), Int(fields.tm_sec))
+        weekday = Int(fields.tm_wday)
+    }
+
+    /// The format of the `Date` header (RFC 9110 §5.6.7): `Mon, 02 Jan 2006 15:04:05 GMT`.
+    package var httpDate: String {
+        let weekdays = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]
+        let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
+        func twoDigits(_ number: Int) -> String { number < 10 ? "0\(number)" : "\(number)" }
+        let date = "\(weekdays[weekday]), \(twoDigits(day)) \(months[month - 1]) \(year)"
+        return "\(date) \(twoDigits(hour)):\(twoDigits(minute)):\(twoDigits(second)) GMT"
+    }
+}

@@ -1,0 +1,57 @@
+import Glibc
+
+/// `host`, `host:port` or `[ipv6]:port`, with either side possibly empty.
+package struct HostAndPort: Equatable {
+    /// Without brackets.
+    package let host: String
+    /// The text after the last colon; nil if there is no colon.
+    package let portText: String?
+
+    /// Nil if the port is missing or is not a number up to 65535.
+    package var port: UInt16? { portText.flatMap { Self.port($0) } }
+
+    /// Returns nil for characters that are invalid in a host, and for unbalanced brackets.
+    package init?(_ text: some StringProtocol) {
+        guard let (name, suffix) = Self.split(Substring(text)), suffix.isEmpty || suffix.hasPrefix(":") else { return nil }
+        let isValid =
+            text.hasPrefix("[")
+            ? Self.isAddress(String(name)) : name.utf8.allSatisfy(Self.isHostByte) && !suffix.dropFirst().contains(":")
+        guard isValid else { return nil }
+        host = String(name)
+        portText = suffix.isEmpty ? nil : String(suffix.dropFirst())
+    }
+
+    /// Splits after the closing bracket, or else before the first colon, without validating either part.
+    ///
+    /// - Returns: The host without brackets and the text after it; nil if the closing bracket is missing.
+    package static func split(_ text: Substring) -> (host: Substring, suffix: Substring)? {
+        guard text.hasPrefix("[") else {
+            let host = text.prefix { $0 != ":" }
+            return (host, text[host.endIndex...])
+        }
+        guard let end = text.firstIndex(of: "]") else { return nil }
+        return (text[..<end].dropFirst(), text[end...].dropFirst())
+    }
+
+    /// Parses a decimal number up to 65535, without a sign.
+    package static func port(_ text: some StringProtocol) -> UInt16? { text.utf8.allSatisfy(\.isDigit) ? UInt16(text) : nil }
+
+    /// Whether the host is an IPv4 or IPv6 address.
+    package static func isAddress(_ host: String) -> Bool {
+        var scratch = in6_addr()
+        return inet_pton(AF_INET, host, &scratch) == 1 || inet_pton(AF_INET6, host, &scratch) == 1
+    }
+
+    /// The host as written in a URL, with brackets around an IPv6 address.
+    package static func bracketed(_ host: String) -> String { host.contains(":") ? "[\(host)]" : host }
+
+    private static func isHostByte(_ byte: UInt8) -> Bool {
+        switch byte {
+        case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+            UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "."), UInt8(ascii: "-"), UInt8(ascii: "_"):
+            true
+        default:
+            false
+        }
+    }
+}
