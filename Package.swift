@@ -106,6 +106,7 @@ let targets: [Target] = [
                 nioHTTP
             ] + crypto
             + [.product(name: "NIOWebSocket", package: "swift-nio"), algorithms, deque]),
+    .systemLibrary(name: "CYAML", path: "Sources/Server/CYAML", providers: [.apt(["libyaml-dev"])]),
     module(
         "Server/Server",
         [
@@ -113,7 +114,7 @@ let targets: [Target] = [
             "HTTPTransport",
             "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual", logging,
         ]
-            + nio + [.product(name: "Yams", package: "Yams"), .product(name: "Crypto", package: "swift-crypto")]),
+            + nio + ["CYAML", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.
     module("CLI/ProcessStart"),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),
@@ -128,12 +129,11 @@ let targets: [Target] = [
             protobuf, subprocess,
         ]
             + nio),
-    program("etclite", ["Server", "ProcessStart"], path: "Sources/CLI/etclite"),
-    program("etclitectl", ["Ctl", "ProcessStart"], path: "Sources/CLI/etclitectl"),
-    program(
-        "etcliteutl",
-        ["Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", "ProcessStart", argumentParser] + nio,
-        path: "tools/etcliteutl"),
+    .target(
+        name: "Utl",
+        dependencies: ["GoCompat", "Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", argumentParser] + nio,
+        path: "tools/etcliteutl", swiftSettings: settings),
+    program("etclite", ["Server", "Ctl", "Utl", "ProcessStart"], path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
     // One test target for each module; EndToEndTests runs the built programs.
     .target(name: "TestSupport", dependencies: ["Raft", "MVCC"], path: "Tests/TestSupport", swiftSettings: settings),
@@ -193,7 +193,7 @@ let targets: [Target] = [
         "EndToEndTests",
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "Storage", "SQLite", "V2Store", "Codec",
-            "etclite", "etclitectl", "etcliteutl",
+            "etclite",
         ] + nio,
         exclude: ["Clients", "Releases"]),
     .target(
@@ -210,6 +210,8 @@ let targets: [Target] = [
 
 let package = Package(
     name: "etclite",
+    // One executable, which behaves according to its name. The scripts in tools/ build it once and link the other names to it.
+    products: ["etclite", "etclitectl", "etcliteutl"].map { .executable(name: $0, targets: ["etclite"]) },
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.100.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.0"),
@@ -224,7 +226,6 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-algorithms", from: "1.2.0"),
         .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.0", traits: []),
         .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.0"),
-        .package(url: "https://github.com/jpsim/Yams", from: "6.0.0"),
     ],
     targets: targets,
     swiftLanguageModes: [.v6]

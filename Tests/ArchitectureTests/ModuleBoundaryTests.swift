@@ -30,7 +30,7 @@ private enum Boundaries {
             "Recovery": ["Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "Ctl": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store", "Manual"],
             "Manual": [],
-            "ProcessStart": [], "etclite": ["Server", "ProcessStart"], "etclitectl": ["Ctl", "ProcessStart"],
+            "ProcessStart": [], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
         ]
     ) { first, _ in first }
 
@@ -46,19 +46,18 @@ private enum Boundaries {
     static let outside: [String: Set<String>] = [
         "GoCompat": system,
         "ReplicaCore": ["DequeModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
-        "Storage": system, "Recovery": system.union(["Foundation"]),
-        "EtcdFormats": system.union(["Foundation", "SwiftProtobuf", "Crypto"]), "SQLite": system,
+        "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
+        "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
         "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule"]),
-        "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "Foundation"]),
-        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["Foundation"]),
+        "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "FoundationEssentials"]),
+        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["FoundationEssentials"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
         "ClientAPI": network.union(system).union([
             "Crypto", "CryptoExtras", "JWTKit", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
-        ]), "Server": network.union(system).union(["Yams", "Crypto", "Foundation", "Dispatch"]), "ProcessStart": system,
+        ]), "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]), "ProcessStart": system,
         "Ctl": network.union(system).union(["FoundationEssentials", "Dispatch", "SwiftProtobuf", "Subprocess"]),
-        "etclite": system.union(["Foundation"]),
-        "etclitectl": system.union(["Foundation"]),
+        "etclite": system.union(["FoundationEssentials"]),
     ]
 }
 

@@ -1,16 +1,24 @@
-import Foundation
+import Ctl
+import FoundationEssentials
+import Glibc
 import ProcessStart
 import Server
+import Utl
 
-/// The server executable.
+/// The only executable. The name that it is started with selects the server, the client or the recovery tool.
 @main
 enum Main {
-    static func main() {
+    static func main() async {
         StandardDescriptors.open()
         guard let arguments = ProcessArguments.all else {
             StandardDescriptors.writeError("etclite: " + ProcessArguments.unavailableMessage)
             exit(1)
         }
-        EtcliteServer.run(arguments: Array(arguments.dropFirst()), environment: ProcessInfo.processInfo.environment)
+        let environment = ProcessInfo.processInfo.environment
+        switch InvokedProgram(firstArgument: arguments[0], searchPath: environment["PATH"] ?? "") {
+        case .server: EtcliteServer.run(arguments: Array(arguments.dropFirst()), environment: environment)
+        case .client: exit(await runControlClient(arguments: arguments, environment: environment))
+        case .recoveryTool: exit(await runRecoveryTool(arguments: Array(arguments.dropFirst())))
+        }
     }
 }

@@ -1,5 +1,5 @@
 import EtcdProto
-import Foundation
+import FoundationEssentials
 import MVCC
 import V2Store
 

@@ -1,5 +1,5 @@
 import EtcdProto
-import Foundation
+import FoundationEssentials
 import MVCC
 
 /// Writes the MVCC store, with its history and leases, as a snapshot that etcd's tools can read and restore. The snapshot has no

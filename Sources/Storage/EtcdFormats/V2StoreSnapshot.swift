@@ -1,6 +1,5 @@
 import Codec
 import EtcdProto
-import Foundation
 import GoCompat
 import V2Store
 

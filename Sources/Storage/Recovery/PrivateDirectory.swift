@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Storage
 
 /// A temporary directory for intermediate files, accessible only to its owner.

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import V2Store
 
 /// The internal keys of etcd's v2 store: members and cluster version under `/0`, users and roles under `/2`.

@@ -1,4 +1,4 @@
-import Foundation
+import Glibc
 import Storage
 
 /// Prints progress to standard error: nothing during the first second, then at most one line per second.

@@ -1,5 +1,5 @@
 import Codec
-import Foundation
+import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import NIOCore

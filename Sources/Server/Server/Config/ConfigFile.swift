@@ -1,5 +1,4 @@
 import GoCompat
-import Yams
 
 /// The YAML config file: a mapping from flag names to values, plus etcd's two nested security blocks.
 enum ConfigFile {
@@ -30,7 +29,7 @@ enum ConfigFile {
         _ text: String, into settings: inout Settings, notices: inout [StartupLogEvent]
     ) throws(StartupError) {
         guard let root = try parse(text) else { return }
-        if root.null != nil { return }
+        if root.isNull { return }
         guard let mapping = root.mapping else {
             throw wrongType(root, "Go value of type embed.configYAML")
         }
@@ -45,35 +44,18 @@ enum ConfigFile {
         }
     }
 
-    private static func parse(_ text: String) throws(StartupError) -> Node? {
+    private static func parse(_ text: String) throws(StartupError) -> YAMLNode? {
         do {
-            return try Yams.compose(yaml: text)
-        } catch let error as YamlError {
-            throw .verification("error converting YAML to JSON: yaml: \(summary(error))")
+            return try YAMLNode.parse(text)
         } catch {
             throw .verification("error converting YAML to JSON: yaml: \(error)")
         }
     }
 
-    /// A one-line form of the error. Yams' own description spans several lines, with a caret under the position.
-    private static func summary(_ error: YamlError) -> String {
-        switch error {
-        case .scanner(_, let problem, let mark, _), .parser(_, let problem, let mark, _),
-            .composer(_, let problem, let mark, _):
-            "line \(mark.line): \(problem)"
-        case .reader(let problem, _, _, _), .writer(let problem), .emitter(let problem), .representer(let problem):
-            problem
-        case .duplicatedKeysInMapping(let duplicates, _):
-            "duplicate keys: " + duplicates.sorted().joined(separator: ", ")
-        case .no, .memory, .dataCouldNotBeDecoded:
-            "cannot be read"
-        }
-    }
-
     private static func mergeBlock(
-        _ node: Node, named block: String, keys: [String: String], into settings: inout Settings, notices: inout [StartupLogEvent]
+        _ node: YAMLNode, named block: String, keys: [String: String], into settings: inout Settings, notices: inout [StartupLogEvent]
     ) throws(StartupError) {
-        if node.null != nil { return }
+        if node.isNull { return }
         guard let mapping = node.mapping else {
             throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
         }
@@ -81,7 +63,7 @@ enum ConfigFile {
             let key = keyNode.scalar?.string.lowercased() ?? ""
             guard let name = keys[key] else {
                 // Generated files list etcd's keys for a separate client certificate without a value.
-                if ["client-cert-file", "client-key-file"].contains(key), value.null != nil || value.scalar?.string == "" {
+                if ["client-cert-file", "client-key-file"].contains(key), value.isNull || value.scalar?.string == "" {
                     continue
                 }
                 throw .verification(
@@ -95,7 +77,7 @@ enum ConfigFile {
     }
 
     private static func mergeValue(
-        _ node: Node, key: String, optionName: String, structName: String = "configYAML",
+        _ node: YAMLNode, key: String, optionName: String, structName: String = "configYAML",
         into settings: inout Settings, notices: inout [StartupLogEvent]
     ) throws(StartupError) {
         guard let option = OptionTable.option(optionName), optionName == option.name || optionName == "log-output",
@@ -108,7 +90,7 @@ enum ConfigFile {
             notices.append(StartupLogEvent(.warning, "etcdmain", "unknown key \(GoFormat.quoted(key)) in the config file"))
             return
         }
-        if node.null != nil { return }
+        if node.isNull { return }
         let text = try value(node, of: option, field: "\(structName).\(key)")
         if settings.isGiven(option.name), settings.text(option.name) != text {
             throw .verification("the config file sets \(option.name) twice, with different values. Remove one of them")
@@ -125,7 +107,7 @@ enum ConfigFile {
     }
 
     /// Converts a node to its command-line form. As in etcd, the YAML type must match the option's.
-    private static func value(_ node: Node, of option: Option, field: String) throws(StartupError) -> String {
+    private static func value(_ node: YAMLNode, of option: Option, field: String) throws(StartupError) -> String {
         let target = "Go struct field \(field) of type \(goType(option.kind))"
         // In the file, host-whitelist is a single string, as is log-output (the etcd 3.3 name of log-outputs).
         let isList = option.kind == .list && option.name != "host-whitelist" && !field.hasSuffix(".log-output")
@@ -147,7 +129,7 @@ enum ConfigFile {
         let text = scalar.string
         switch option.kind {
         case .boolean:
-            guard let value = node.bool, isPlain(scalar) else { throw wrongType(node, target) }
+            guard let value = node.bool else { throw wrongType(node, target) }
             return value ? "true" : "false"
         case .unsigned, .signed:
             guard jsonType(node) == "number" else { throw wrongType(node, target) }
@@ -194,21 +176,14 @@ enum ConfigFile {
         }
     }
 
-    private static func jsonType(_ node: Node) -> String {
+    private static func jsonType(_ node: YAMLNode) -> String {
         if node.mapping != nil { return "object" }
         if node.sequence != nil { return "array" }
-        guard let scalar = node.scalar, isPlain(scalar) else { return "string" }
         if node.bool != nil { return "bool" }
-        return node.int != nil || node.float != nil || OptionValue.unsigned(scalar.string) != nil
-            || OptionValue.validationError(scalar.string, .unsigned(.uint64)) == "value out of range" ? "number" : "string"
+        return node.isNumber ? "number" : "string"
     }
 
-    /// Quoted scalars are strings whatever they look like.
-    private static func isPlain(_ scalar: Node.Scalar) -> Bool {
-        scalar.style == .plain || scalar.style == .any
-    }
-
-    private static func wrongType(_ node: Node, _ target: String, showing text: String = "") -> StartupError {
+    private static func wrongType(_ node: YAMLNode, _ target: String, showing text: String = "") -> StartupError {
         let type = jsonType(node)
         let shown = text.isEmpty ? type : "\(type) \(text)"
         return .verification(

@@ -1,5 +1,5 @@
 import Discovery
-import Foundation
+import Glibc
 import HTTPTransport
 import Logging
 import TLS

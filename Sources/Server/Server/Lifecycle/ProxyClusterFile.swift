@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Storage
 
 /// `<data-dir>/proxy/cluster`: the peer URLs of the cluster behind a proxy, in etcd's format.

@@ -1,0 +1,47 @@
+import Glibc
+
+/// The program that the executable was started as.
+package enum InvokedProgram {
+    case server, client, recoveryTool
+
+    /// Decides by the name in `firstArgument` and the names of the symbolic links that it leads to. A user's own link to
+    /// `etclitectl` therefore starts the client, although it ends at `etclite`. Any other name starts the server.
+    ///
+    /// - Parameter searchPath: The value of `PATH`.
+    package init(firstArgument: String, searchPath: String) {
+        var paths: [String] = []
+        var path = locate(firstArgument, in: searchPath)
+        // The kernel follows at most 40 links.
+        for _ in 0...40 {
+            paths.append(path)
+            guard let target = linkTarget(path) else { break }
+            path = target.hasPrefix("/") ? target : String(path.dropLast(fileName(path).count)) + target
+        }
+        self = paths.lazy.compactMap { InvokedProgram(name: fileName($0)) }.first ?? .server
+    }
+
+    /// A suffix is allowed, as in `etcdctl-3.5`.
+    private init?(name: Substring) {
+        if name.hasPrefix("etclitectl") || name.hasPrefix("etcdctl") {
+            self = .client
+        } else if name.hasPrefix("etcliteutl") {
+            self = .recoveryTool
+        } else {
+            return nil
+        }
+    }
+}
+
+private func fileName(_ path: String) -> Substring { path.split(separator: "/", omittingEmptySubsequences: false).last ?? "" }
+
+/// The file that a shell runs for `command`.
+private func locate(_ command: String, in searchPath: String) -> String {
+    if command.contains("/") { return command }
+    return searchPath.split(separator: ":").map { "\($0)/\(command)" }.first { access($0, X_OK) == 0 } ?? command
+}
+
+private func linkTarget(_ path: String) -> String? {
+    var bytes = [CChar](repeating: 0, count: Int(PATH_MAX))
+    let count = readlink(path, &bytes, bytes.count)
+    return count > 0 ? String(decoding: bytes.prefix(count).map { UInt8(bitPattern: $0) }, as: UTF8.self) : nil
+}

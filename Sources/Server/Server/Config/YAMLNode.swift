@@ -1,0 +1,152 @@
+import CYAML
+
+/// A node of a YAML document. libyaml parses the text.
+///
+/// Yams wraps the same parser, but links all of Foundation, which adds 40 MB of ICU data to the executable.
+struct YAMLNode {
+    struct Scalar {
+        let string: String
+        /// False if the scalar is quoted or tagged `!!str`, which makes it a string whatever it looks like.
+        let isPlain: Bool
+    }
+
+    struct ParseError: Error, CustomStringConvertible {
+        let description: String
+    }
+
+    /// Exactly one of these three is set.
+    private(set) var scalar: Scalar?
+    private(set) var sequence: [YAMLNode]?
+    private(set) var mapping: [(key: YAMLNode, value: YAMLNode)]?
+    /// The number of levels, including those that aliases add.
+    private var height = 1
+
+    /// Bounds the recursion of parsing and of deallocation.
+    private static let maxHeight = 32
+
+    var isNull: Bool { plainText.map(["", "~", "null", "Null", "NULL"].contains) ?? false }
+
+    /// The value of a YAML 1.1 boolean.
+    var bool: Bool? {
+        switch plainText?.lowercased() {
+        case "true", "yes", "on": true
+        case "false", "no", "off": false
+        default: nil
+        }
+    }
+
+    /// Whether go-yaml reads this as an integer or a float.
+    var isNumber: Bool {
+        let number = /[-+]?(0[xX][0-9a-fA-F]+|0[oO][0-7]+|0[bB][01]+|(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?)/
+        guard let text = plainText, !text.hasPrefix("_") else { return false }
+        return text.filter { $0 != "_" }.wholeMatch(of: number) != nil
+    }
+
+    private var plainText: String? { scalar.flatMap { $0.isPlain ? $0.string : nil } }
+
+    /// Parses a stream of at most one document.
+    ///
+    /// - Returns: Nil if there is no document.
+    static func parse(_ text: String) throws(ParseError) -> YAMLNode? {
+        let reader = try Reader(text)
+        _ = try reader.next()
+        guard try reader.next().type == YAML_DOCUMENT_START_EVENT else { return nil }
+        let root = try reader.node(depth: 1)
+        _ = try reader.next()
+        let following = try reader.next()
+        guard following.type == YAML_STREAM_END_EVENT else { throw following.error("but found another document") }
+        return root
+    }
+
+    /// The parts of a libyaml event that outlive it.
+    private struct Event {
+        let type: yaml_event_type_t
+        let line: Int
+        var anchor: String?
+        var scalar: Scalar?
+
+        init(_ event: yaml_event_t) {
+            func string(_ text: UnsafeMutablePointer<UInt8>?) -> String? { text.map { String(cString: $0) } }
+            type = event.type
+            line = event.start_mark.line + 1
+            switch type {
+            case YAML_ALIAS_EVENT: anchor = string(event.data.alias.anchor)
+            case YAML_SEQUENCE_START_EVENT: anchor = string(event.data.sequence_start.anchor)
+            case YAML_MAPPING_START_EVENT: anchor = string(event.data.mapping_start.anchor)
+            case YAML_SCALAR_EVENT:
+                let data = event.data.scalar
+                anchor = string(data.anchor)
+                scalar = Scalar(
+                    string: String(decoding: UnsafeBufferPointer(start: data.value, count: data.length), as: UTF8.self),
+                    isPlain: data.style == YAML_PLAIN_SCALAR_STYLE && string(data.tag) != "tag:yaml.org,2002:str")
+            default: break
+            }
+        }
+
+        func error(_ problem: String) -> ParseError { ParseError(description: "line \(line): \(problem)") }
+    }
+
+    /// Builds nodes from libyaml's events.
+    private final class Reader {
+        // On the heap, because the parser keeps pointers to itself and to the input.
+        private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
+        private let input: UnsafeMutableBufferPointer<UInt8>
+        private var anchors: [String: YAMLNode] = [:]
+
+        init(_ text: String) throws(ParseError) {
+            // One more byte, so that empty input has an address too.
+            input = .allocate(capacity: text.utf8.count + 1)
+            _ = input.initialize(from: text.utf8)
+            guard yaml_parser_initialize(parser) == 1 else { throw ParseError(description: "out of memory") }
+            yaml_parser_set_input_string(parser, input.baseAddress, input.count - 1)
+        }
+
+        deinit {
+            yaml_parser_delete(parser)
+            parser.deallocate()
+            input.deallocate()
+        }
+
+        func next() throws(ParseError) -> Event {
+            var event = yaml_event_t()
+            guard yaml_parser_parse(parser, &event) == 1 else {
+                let problem = parser.pointee.problem.map { String(cString: $0) } ?? "cannot be read"
+                let hasLine = parser.pointee.error != YAML_READER_ERROR
+                throw ParseError(description: hasLine ? "line \(parser.pointee.problem_mark.line + 1): \(problem)" : problem)
+            }
+            defer { yaml_event_delete(&event) }
+            return Event(event)
+        }
+
+        /// Reads the next node; nil at the end of the enclosing sequence or mapping.
+        func node(depth: Int) throws(ParseError) -> YAMLNode? {
+            let event = try next()
+            var node = YAMLNode()
+            switch event.type {
+            case YAML_ALIAS_EVENT:
+                guard let target = anchors[event.anchor ?? ""] else { throw event.error("found undefined alias") }
+                return target
+            case YAML_SCALAR_EVENT: node.scalar = event.scalar
+            case YAML_SEQUENCE_START_EVENT, YAML_MAPPING_START_EVENT:
+                guard depth < maxHeight else { throw event.error("nested too deeply") }
+                var children: [YAMLNode] = []
+                while let child = try self.node(depth: depth + 1) { children.append(child) }
+                node.height += children.map(\.height).max() ?? 0
+                guard node.height <= maxHeight else { throw event.error("nested too deeply") }
+                if event.type == YAML_SEQUENCE_START_EVENT { node.sequence = children } else { node.mapping = try pairs(children) }
+            default: return nil
+            }
+            if let anchor = event.anchor { anchors[anchor] = node }
+            return node
+        }
+
+        private func pairs(_ nodes: [YAMLNode]) throws(ParseError) -> [(key: YAMLNode, value: YAMLNode)] {
+            let pairs = stride(from: 1, to: nodes.count, by: 2).map { (key: nodes[$0 - 1], value: nodes[$0]) }
+            var keys: Set<String> = []
+            for key in pairs.compactMap(\.key.scalar?.string) where !keys.insert(key).inserted {
+                throw ParseError(description: "duplicate keys: \(key)")
+            }
+            return pairs
+        }
+    }
+}

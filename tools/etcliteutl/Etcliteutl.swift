@@ -1,0 +1,44 @@
+import ArgumentParser
+import Recovery
+
+/// Runs one etcliteutl command line. It stays on the main thread, where SIGPIPE is not blocked.
+///
+/// - Parameter arguments: The command line without the program name.
+/// - Returns: The exit status: 0 on success, 1 if a problem was found or the operation was rejected, 2 for an I/O or usage error.
+@MainActor package func runRecoveryTool(arguments: [String]) async -> Int32 {
+    do {
+        var command = try Etcliteutl.parseAsRoot(arguments)
+        if var asynchronous = command as? any AsyncParsableCommand {
+            try await asynchronous.run()
+        } else {
+            try command.run()
+        }
+        return 0
+    } catch let error as RecoveryError {
+        Output.fail(error)
+    } catch let code as ExitCode {
+        return code.rawValue
+    } catch {
+        // ArgumentParser also throws to request help and version output.
+        guard Etcliteutl.exitCode(for: error).isSuccess else {
+            Output.standardError(Etcliteutl.fullMessage(for: error))
+            return 2
+        }
+        Output.print(Etcliteutl.message(for: error))
+        return 0
+    }
+}
+
+struct Etcliteutl: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "etcliteutl",
+        abstract: "Inspect, back up, restore and rebuild etclite data directories. The input is never modified.",
+        discussion: """
+            A data directory can be inspected or backed up while a server is running on it.
+            Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
+            """,
+        subcommands: [
+            StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, CheckCommand.self, BackupCommand.self,
+            RestoreCommand.self, ExportCommand.self, ReplayCommand.self, CompactCommand.self, CompletionCommand.self,
+        ])
+}
