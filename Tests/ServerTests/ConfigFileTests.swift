@@ -162,6 +162,23 @@ struct ConfigFileTests {
         #expect(outcome("foo: [\n").lines.last?.contains("error converting YAML to JSON: yaml: ") == true)
     }
 
+    @Test("Deep nesting is rejected, also when it is built from aliases")
+    func deepNestingIsRejected() {
+        let aliases = (1...100).map { "k\($0): &a\($0) [*a\($0 - 1)]\n" }.joined()
+        for text in ["a: " + String(repeating: "[", count: 500_000), "k0: &a0 []\n" + aliases] {
+            #expect(outcome(text).lines.last?.contains("nested too deeply") == true)
+        }
+    }
+
+    @Test("An alias repeats its anchor's value; a repeated key and a second document are rejected")
+    func aliasesAreResolvedAndAmbiguousFilesRejected() {
+        let configuration = outcome("name: &n one\ndata-dir: *n\n").configuration
+        #expect(configuration.name == "one" && configuration.dataDirectory == "one")
+        #expect(outcome("name: !!str 5").configuration.name == "5")
+        #expect(outcome("name: a\nname: b\n").lines.last?.contains("duplicate keys: name") == true)
+        #expect(outcome("name: a\n---\nname: b\n").lines.last?.contains("line 2: but found another document") == true)
+    }
+
     @Test("Invalid URLs and choices are rejected with etcd's messages")
     func invalidURLsAndChoicesAreRejected() {
         #expect(

@@ -24,6 +24,7 @@ struct PackageTests {
             #expect(run.succeeded && run.text.contains("etcd and etcdctl"), "\(run.text)")
         }
         #expect(Files.names(plain + "/bin") == ["etclite", "etclitectl", "etcliteutl"])
+        #expect(try FileManager.default.destinationOfSymbolicLink(atPath: plain + "/bin/etcliteutl") == "etclite")
         #expect(Files.names(named + "/bin") == ["etcd", "etcdctl", "etclite", "etclitectl", "etcliteutl"])
         #expect(Files.names(named + "/share/man/man1") == ["etcdctl.1.gz", "etclitectl.1.gz", "etcliteutl.1.gz"])
         #expect(Files.names(named + "/share/man/man8") == ["etcd.8.gz", "etclite.8.gz"])
@@ -53,6 +54,8 @@ struct PackageTests {
         ] {
             #expect(control.contains(line), "\(control)")
         }
+        let libraries = try Run("ldd", [Program.server]).text
+        #expect(libraries.contains("libsqlite3") && !libraries.contains("FoundationICU"), "\(libraries)")
         let image = testDir("image")
         #expect(try Run("dpkg-deb", ["--raw-extract", testDir(file), image]).succeeded)
         for path in [

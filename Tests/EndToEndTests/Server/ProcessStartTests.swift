@@ -35,6 +35,17 @@ struct ProcessStartTests {
         #expect(rejected.termination == .exit(2) && rejected.text.contains("\"x y\""), "\(rejected.text)")
     }
 
+    @Test("A link of any name to etclitectl starts the client, by path and through PATH")
+    func linkToClientStartsClient() throws {
+        let testDir = try TestDirectory()
+        for (link, target) in [("etclite", Program.server), ("etclitectl", "etclite"), ("e", "etclitectl"), ("s", "etclite")] {
+            try FileManager.default.createSymbolicLink(atPath: testDir(link), withDestinationPath: target)
+        }
+        #expect(try Run(testDir("e"), ["--version"]).text.contains("etcdctl version"))
+        #expect(try Run("/bin/sh", ["-c", "e --version"], environment: ["PATH": testDir.path]).text.contains("etcdctl version"))
+        #expect(try Run(testDir("s"), ["--version"]).text.hasPrefix("etcd Version: "))
+    }
+
     @Test("Closed standard descriptors are not reused, so log lines never end up in a data file")
     func closedStandardDescriptorsAreNotReused() throws {
         let testDir = try TestDirectory()
