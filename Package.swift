@@ -131,7 +131,8 @@ let targets: [Target] = [
             + nio),
     .target(
         name: "Utl",
-        dependencies: ["GoCompat", "Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", argumentParser] + nio,
+        dependencies: ["GoCompat", "Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", argumentParser]
+            + nio,
         path: "tools/etcliteutl", swiftSettings: settings),
     program("etclite", ["Server", "Ctl", "Utl", "ProcessStart"], path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),

@@ -55,7 +55,8 @@ private enum Boundaries {
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
         "ClientAPI": network.union(system).union([
             "Crypto", "CryptoExtras", "JWTKit", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
-        ]), "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]), "ProcessStart": system,
+        ]), "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),
+        "ProcessStart": system,
         "Ctl": network.union(system).union(["FoundationEssentials", "Dispatch", "SwiftProtobuf", "Subprocess"]),
         "etclite": system.union(["FoundationEssentials"]),
     ]

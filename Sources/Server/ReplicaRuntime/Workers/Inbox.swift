@@ -44,7 +44,7 @@ final class Inbox<Item>: @unchecked Sendable {
 }
 
 /// A dedicated thread for blocking work: an fsync must block neither an event loop nor a thread of the Swift concurrency pool.
-final class WorkerThread: Sendable {
+package final class WorkerThread: Sendable {
     private let handle: pthread_t
 
     private final class Body {
@@ -53,7 +53,7 @@ final class WorkerThread: Sendable {
     }
 
     /// `name` shows in `top -H`; at most 15 bytes.
-    init(name: String, _ run: @escaping @Sendable () -> Void) {
+    package init(name: String, _ run: @escaping @Sendable () -> Void) {
         let body = Unmanaged.passRetained(
             Body {
                 if let file = fopen("/proc/thread-self/comm", "w") {
@@ -87,5 +87,5 @@ final class WorkerThread: Sendable {
     func join() { pthread_join(handle, nil) }
 
     /// Lets the system reclaim the thread's stack when it exits, without a join.
-    func detach() { pthread_detach(handle) }
+    package func detach() { pthread_detach(handle) }
 }

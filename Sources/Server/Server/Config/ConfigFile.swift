@@ -53,7 +53,8 @@ enum ConfigFile {
     }
 
     private static func mergeBlock(
-        _ node: YAMLNode, named block: String, keys: [String: String], into settings: inout Settings, notices: inout [StartupLogEvent]
+        _ node: YAMLNode, named block: String, keys: [String: String], into settings: inout Settings,
+        notices: inout [StartupLogEvent]
     ) throws(StartupError) {
         if node.isNull { return }
         guard let mapping = node.mapping else {

@@ -133,7 +133,11 @@ struct YAMLNode {
                 while let child = try self.node(depth: depth + 1) { children.append(child) }
                 node.height += children.map(\.height).max() ?? 0
                 guard node.height <= maxHeight else { throw event.error("nested too deeply") }
-                if event.type == YAML_SEQUENCE_START_EVENT { node.sequence = children } else { node.mapping = try pairs(children) }
+                if event.type == YAML_SEQUENCE_START_EVENT {
+                    node.sequence = children
+                } else {
+                    node.mapping = try pairs(children)
+                }
             default: return nil
             }
             if let anchor = event.anchor { anchors[anchor] = node }

@@ -2,6 +2,7 @@ import Discovery
 import Glibc
 import HTTPTransport
 import Logging
+import ReplicaRuntime
 import TLS
 
 /// The TLS policies of this process and their reloading: one for the client ports, one for incoming and outgoing peer
@@ -15,7 +16,7 @@ final class Certificates: Sendable {
     private let log = Logger(label: "embed")
 
     /// The interval at which the files are checked for changes.
-    private static let pollSeconds = 1.0
+    private static let pollSeconds: UInt32 = 1
     private static let warnSecondsAhead = 14 * 86_400
     private static let pollsBetweenWarnings = 86_400
 
@@ -67,15 +68,15 @@ final class Certificates: Sendable {
     func startPolling() {
         guard !policies.isEmpty else { return }
         warnAboutExpiry()
-        Thread.detachNewThread { [weak self] in
+        WorkerThread(name: "certificates") { [weak self] in
             var polls = 0
             while true {
-                Thread.sleep(forTimeInterval: Self.pollSeconds)
+                sleep(Self.pollSeconds)
                 guard let self else { return }
                 polls += 1
                 self.pollFiles(isWarningDue: polls % Self.pollsBetweenWarnings == 0)
             }
-        }
+        }.detach()
     }
 
     private func pollFiles(isWarningDue: Bool) {

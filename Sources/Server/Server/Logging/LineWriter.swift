@@ -1,5 +1,6 @@
 import Dispatch
 import Glibc
+import ReplicaRuntime
 import Synchronization
 
 /// Writes lines to a file descriptor on a dedicated thread, so that callers never block, whatever the reader does.
@@ -47,10 +48,7 @@ package final class LineWriter: Sendable {
         self.descriptor = descriptor
         self.maxBytes = maxBytes
         self.dropReport = dropReport
-        let thread = Thread { [self] in run() }
-        thread.name = "log-lines"
-        thread.stackSize = 256 << 10
-        thread.start()
+        WorkerThread(name: "log-lines") { [self] in run() }.detach()
     }
 
     /// Enqueues a line. Never blocks.
