@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Glibc
 import Storage
 
 /// A temporary directory for intermediate files, accessible only to its owner.

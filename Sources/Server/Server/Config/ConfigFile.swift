@@ -33,9 +33,9 @@ enum ConfigFile {
         guard let mapping = root.mapping else {
             throw wrongType(root, "Go value of type embed.configYAML")
         }
-        for (keyNode, node) in mapping {
+        for pair in mapping {
             // Go matches keys case-insensitively.
-            let key = keyNode.scalar?.string.lowercased() ?? ""
+            let (key, node) = (pair.key.scalar?.string.lowercased() ?? "", pair.value)
             if let keys = blocks[key] {
                 try mergeBlock(node, named: key, keys: keys, into: &settings, notices: &notices)
             } else {
@@ -60,8 +60,8 @@ enum ConfigFile {
         guard let mapping = node.mapping else {
             throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
         }
-        for (keyNode, value) in mapping {
-            let key = keyNode.scalar?.string.lowercased() ?? ""
+        for pair in mapping {
+            let (key, value) = (pair.key.scalar?.string.lowercased() ?? "", pair.value)
             guard let name = keys[key] else {
                 // Generated files list etcd's keys for a separate client certificate without a value.
                 if ["client-cert-file", "client-key-file"].contains(key), value.isNull || value.scalar?.string == "" {

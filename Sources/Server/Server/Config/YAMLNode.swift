@@ -10,6 +10,11 @@ struct YAMLNode {
         let isPlain: Bool
     }
 
+    struct Pair {
+        let key: YAMLNode
+        let value: YAMLNode
+    }
+
     struct ParseError: Error, CustomStringConvertible {
         let description: String
     }
@@ -17,7 +22,7 @@ struct YAMLNode {
     /// Exactly one of these three is set.
     private(set) var scalar: Scalar?
     private(set) var sequence: [YAMLNode]?
-    private(set) var mapping: [(key: YAMLNode, value: YAMLNode)]?
+    private(set) var mapping: [Pair]?
     /// The number of levels, including those that aliases add.
     private var height = 1
 
@@ -144,8 +149,8 @@ struct YAMLNode {
             return node
         }
 
-        private func pairs(_ nodes: [YAMLNode]) throws(ParseError) -> [(key: YAMLNode, value: YAMLNode)] {
-            let pairs = stride(from: 1, to: nodes.count, by: 2).map { (key: nodes[$0 - 1], value: nodes[$0]) }
+        private func pairs(_ nodes: [YAMLNode]) throws(ParseError) -> [Pair] {
+            let pairs = stride(from: 1, to: nodes.count, by: 2).map { Pair(key: nodes[$0 - 1], value: nodes[$0]) }
             var keys: Set<String> = []
             for key in pairs.compactMap(\.key.scalar?.string) where !keys.insert(key).inserted {
                 throw ParseError(description: "duplicate keys: \(key)")
