@@ -1,4 +1,5 @@
 import Foundation
+import Synchronization
 import Testing
 
 private let hasEtcd34 =
@@ -45,7 +46,7 @@ struct EtcdctlV3Tests {
                 [
                     "--name", "m", "--data-dir", directory, "--listen-client-urls", url, "--advertise-client-urls", advertised[0],
                     "--listen-peer-urls", "http://127.0.0.1:\(try Ports.free())", "--initial-advertise-peer-urls", advertised[1],
-                    "--initial-cluster", "m=\(advertised[1])",
+                    "--initial-cluster", "m=\(advertised[1])", "--bcrypt-cost", "4",
                 ], output: directory + ".log")
             let isReady = eventually(within: Server.startSeconds) {
                 (try? Run(Program.client, ["--endpoints", url, "endpoint", "health"], environment: ["ETCDCTL_API": "3"]))?
@@ -67,24 +68,27 @@ struct EtcdctlV3Tests {
         }
     }
 
-    @Test(
-        "etclitectl matches the output and exit status of etcdctl on etcd, and both clients do so on etclite",
-        arguments: ["etcd", Program.server])
-    func outputAndExitStatusMatchEtcdctl(on server: String) throws {
+    @Test("etclitectl matches the output and exit status of etcdctl on etcd, and both clients do so on etclite")
+    func outputAndExitStatusMatchEtcdctl() throws {
         let testDir = try TestDirectory()
         // The help text shows the name that the program was invoked with.
         try FileManager.default.createSymbolicLink(atPath: testDir("etcdctl"), withDestinationPath: Program.client)
         let advertised = ["http://127.0.0.1:\(try Ports.free())", "http://127.0.0.1:\(try Ports.free())"]
-        let theirs = try ClientServerPair(client: "etcdctl", server: "etcd", testDir("one"), advertised: advertised)
-        var ours = [try ClientServerPair(client: testDir("etcdctl"), server: server, testDir("other"), advertised: advertised)]
-        if server == Program.server {
-            ours.append(try ClientServerPair(client: "etcdctl", server: server, testDir("third"), advertised: advertised))
+        // The first pair is the reference.
+        let programs = ["etcdctl", testDir("etcdctl")].flatMap { client in ["etcd", Program.server].map { (client, $0) } }
+        let pairs = try programs.enumerated().map { number, names in
+            try ClientServerPair(client: names.0, server: names.1, testDir("data\(number)"), advertised: advertised)
         }
         for line in try Self.lines() {
-            let expected = try theirs.runLine(line)
-            for pair in ours {
-                let actual = try pair.runLine(line)
-                #expect(actual == expected, "\(pair.client): \(line)")
+            // Many lines wait for a timeout, so the pairs run each line at the same time.
+            let outputs = Mutex([String](repeating: "", count: pairs.count))
+            try FaultHarness.runInThreads(pairs.count) { number in
+                let output = try pairs[number].runLine(line)
+                outputs.withLock { $0[number] = output }
+            }
+            let actual = outputs.withLock { $0 }
+            for number in pairs.indices.dropFirst() {
+                #expect(actual[number] == actual[0], "\(programs[number]): \(line)")
             }
         }
     }

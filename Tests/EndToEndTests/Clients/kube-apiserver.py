@@ -28,6 +28,7 @@
 # 22. Counts are estimates.
 import bisect
 import queue
+import os
 import random
 import sys
 import threading
@@ -39,6 +40,9 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 ports = [int(port) for port in sys.argv[1].split(',')]
 without = {int(number) for flag in sys.argv[2:] for number in flag.removeprefix('--without=').split(',')}
+# The normal test run uses fewer objects and a shorter load than tools/soak.
+is_soak = os.environ.get('ETCLITE_SOAK') == '1'
+POD_COUNT, KIND_COUNT, LEASED_COUNT, COMPACTION_SECONDS = (10000, 300, 1000, 2) if is_soak else (2000, 60, 300, 1)
 
 # The required subset of etcd's messages. They use proto2 field presence, so that a revision of 0 in a comparison is sent, as Go
 # does.
@@ -305,10 +309,10 @@ past.wait(1, is_progress)
 check([1], 'progress waits for the past', len(past.events) == 10 and not overtaken(past), [(len(answer.events), answer.header.revision) for answer in past.answers])
 for watch in [watch, far, early, past]: watch.close()
 
-# MARK: Ten thousand objects
+# MARK: Thousands of objects
 
 pods = b'/registry/pods/'
-names = [b'%sdefault/pod-%05d' % (pods, n) for n in range(10000)]
+names = [b'%sdefault/pod-%05d' % (pods, n) for n in range(POD_COUNT)]
 for at in range(0, len(names), 100):
     one.txn_(TxnRequest(success=[RequestOp(request_put=PutRequest(key=name, value=name * 10)) for name in names[at:at + 100]]), timeout=20)
 
@@ -330,14 +334,14 @@ def pages(client, limit):
     return revision, objects, wrong
 
 revision, objects, wrong = pages(one, 500)
-check([11, 22], 'a list of ten thousand in pages, with counts of what is left', [kv.key for kv in objects] == names and not wrong, (len(objects), wrong))
+check([11, 22], 'a list of thousands in pages, with counts of what is left', [kv.key for kv in objects] == names and not wrong, (len(objects), wrong))
 one.delete(names[0], objects[0].mod_revision)
 answer = one.list(pods, revision=revision, limit=1)
-check([10], 'a list of the past has the revision of today in its header', answer.header.revision == revision + 1 and answer.count == 10000, answer)
+check([10], 'a list of the past has the revision of today in its header', answer.header.revision == revision + 1 and answer.count == POD_COUNT, answer)
 answer = one.list(pods, keys_only=True)
-check([15], 'a list of keys', answer.count == len(answer.kvs) == 9999 and not any(kv.value for kv in answer.kvs), answer.count)
-answer = one.list(pods, names[5000], limit=10)
-check([11], 'a list begins where it should', answer.count == 5000 and answer.kvs[0].key == names[5000], answer.count)
+check([15], 'a list of keys', answer.count == len(answer.kvs) == POD_COUNT - 1 and not any(kv.value for kv in answer.kvs), answer.count)
+answer = one.list(pods, names[POD_COUNT // 2], limit=10)
+check([11], 'a list begins where it should', answer.count == POD_COUNT // 2 and answer.kvs[0].key == names[POD_COUNT // 2], answer.count)
 seen = refusal(lambda: one.get(names[1], revision=newest + 1000))
 check([], 'the future is refused in the words that clients know', seen == ('OUT_OF_RANGE', 'etcdserver: mvcc: required revision is a future revision'), seen)
 
@@ -347,7 +351,7 @@ seen = refusal(streamed)
 if isinstance(seen, tuple):
     check([21], 'a list in one stream', False, seen)
 else:
-    check([21], 'a list in one stream', [kv.key for part in seen for kv in part.kvs] == names[1:] and 0 < len(seen[0].kvs) <= 10 and seen[-1].count == 9999
+    check([21], 'a list in one stream', [kv.key for part in seen for kv in part.kvs] == names[1:] and 0 < len(seen[0].kvs) <= 10 and seen[-1].count == POD_COUNT - 1
         and seen[-1].header.revision == newest and not any(part.HasField('header') or part.count for part in seen[:-1]), [len(part.kvs) for part in seen])
 
 # MARK: Combined load
@@ -397,7 +401,7 @@ def read():
 
 def compact():
     client, version, revision = Client(), 0, 0
-    while not over.wait(2):
+    while not over.wait(COMPACTION_SECONDS):
         before = revision
         version, revision = client.compact(version, revision)
         if before: compacted.append(before)
@@ -410,7 +414,7 @@ def lease():
     client = Client(2)
     number = client.grant_(LeaseGrantRequest(TTL=15), timeout=20).ID
     # Send the puts concurrently, so that the lease does not expire before the last key is attached.
-    for at in range(0, 1000, 100):
+    for at in range(0, LEASED_COUNT, 100):
         keys = [b'/registry/events/%d' % n for n in range(at, at + 100)]
         calls = [client.txn_.future(TxnRequest(compare=[Compare(result=0, target=2, key=key, mod_revision=0)], success=[
             RequestOp(request_put=PutRequest(key=key, value=b'x', lease=number))]), timeout=20) for key in keys]
@@ -426,13 +430,13 @@ def guarded(action, *arguments):
     thread.start()
     return thread
 
-kinds, pod = [Kind(n, b'/registry/kind-%03d/' % n) for n in range(300)], Kind(1, pods)
+kinds, pod = [Kind(n, b'/registry/kind-%03d/' % n) for n in range(KIND_COUNT)], Kind(1, pods)
 joint, leased = Watch(Client(1)), Watch(Client(2)).create(b'/registry/events/', b'/registry/events0', newest + 1)
 for kind in kinds[:20]: joint.create(kind.prefix, end(kind.prefix), kind.start + 1)
 trail = Watch(Client()).create(b'compact_rev_key', start=newest + 1)
 began = time.monotonic()
 threads = [guarded(write, seed) for seed in range(6)] + [guarded(action) for action in [read, compact, ask, lease]]
-time.sleep(10)
+while len(compacted) < (4 if is_soak else 2) and not troubles: time.sleep(0.1)
 over.set()
 for thread in threads: thread.join()
 ledger.sort()
@@ -453,7 +457,7 @@ def complaints(kind):
         if event.prev_kv.mod_revision != there.get(event.kv.key, 0): return kind.prefix, 'previous', event
         there[event.kv.key] = 0 if event.type else event.kv.mod_revision
 found = list(filter(None, map(complaints, kinds + [pod])))
-check([5, 9], 'three hundred watches have heard of everything, once and in its order, with what was there before', not found, (len(found), found[:2]))
+check([5, 9], 'all watches have heard of everything, once and in its order, with what was there before', not found, (len(found), found[:2]))
 wanted = [[change for change in ledger if change[1].startswith(kind.prefix) and change[0] > kind.start] for kind in kinds[:20]]
 events = joint.hear(sum(map(len, wanted)))
 seen = [[(event.kv.mod_revision, event.kv.key, None if event.type else event.kv.value) for event in events if event.kv.key.startswith(kind.prefix)] for kind in kinds[:20]]
@@ -484,9 +488,9 @@ late.wait(2)
 seen = [(answer.created, answer.canceled, answer.compact_revision) for answer in late.answers]
 check([17], 'a watch that begins in what is gone is made and ended', seen == [(True, False, 0), (False, True, compacted[-1])], seen)
 
-events = leased.hear(2000, 30)
-seen = [event.type for event in events], {event.kv.mod_revision for event in events[1000:]}, {event.HasField('prev_kv') for event in events[1000:]}
-check([21], 'a thousand objects of one lease go at one revision', seen[0] == [0] * 1000 + [1] * 1000 and len(seen[1]) == 1 and seen[2] == {True}, (len(events), seen[1:]))
+events = leased.hear(2 * LEASED_COUNT, 30)
+seen = [event.type for event in events], {event.kv.mod_revision for event in events[LEASED_COUNT:]}, {event.HasField('prev_kv') for event in events[LEASED_COUNT:]}
+check([21], 'all objects of one lease go at one revision', seen[0] == [0] * LEASED_COUNT + [1] * LEASED_COUNT and len(seen[1]) == 1 and seen[2] == {True}, (len(events), seen[1:]))
 
 # MARK: Limits and space
 
@@ -536,5 +540,4 @@ check([20], 'space comes back while the server runs', between.dbSizeInUse < befo
 print('%d failed' % failures)
 sys.stdout.flush()
 # Skip interpreter shutdown: the library's threads would wait for streams that no longer exist.
-import os
 os._exit(failures > 0)

@@ -18,7 +18,8 @@ struct ClusterCrashTests {
         try cluster.start()
         let ledger = Ledger()
         var generator = SeededGenerator(seed: UInt64(getpid()))
-        for round in 1...3 {
+        let rounds = Soak.count(2, soak: 3)
+        for round in 1...rounds {
             let load = Load(on: cluster.ports, ledger, .init(isPersistent: true, timeoutSeconds: 10, round: round))
             let before = ledger.acknowledged
             #expect(eventually(within: 20) { ledger.acknowledged > before + 60 })
@@ -39,7 +40,7 @@ struct ClusterCrashTests {
             for member in victims { try member.spawn() }
             for member in victims { try member.awaitReady() }
             try load.stop()
-            if round < 3 {
+            if round < rounds {
                 let violations = try ledger.violations(on: try cluster.leader())
                 #expect(violations == [], "round \(round)")
             }
@@ -61,6 +62,7 @@ struct ClusterCrashTests {
         let reader = leader.client()
         #expect(try reader.get("/value", "quorum=true").decodeBody().node?.value == "old")
         let load = Load(on: others.map(\.port), ledger, .init(writers: 4, isPersistent: true, timeoutSeconds: 10))
+        load.throttle()
         #expect(eventually { ledger.acknowledged > 20 })
 
         leader.child?.send(SIGSTOP)

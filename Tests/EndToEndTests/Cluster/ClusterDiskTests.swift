@@ -27,6 +27,7 @@ struct ClusterDiskTests {
         expectProgress("before")
         let isFull = try disk.fill("filler", within: 60) { full.log.contains("no space left on the device: writes are refused") }
         #expect(isFull, "\(full.log.suffix(500))")
+        load.throttle()
         // The leader executes the forwarded write and returns the result.
         #expect(try eventually(within: 10) { try full.client().put("/full", "1").isSuccess }, "\(full.log.suffix(500))")
         #expect(try full.client().get("/").status == 200)
@@ -37,13 +38,14 @@ struct ClusterDiskTests {
         expectProgress("after space is freed")
 
         // Fill the leader's disk. Whether or not it stays leader, clients of the other members must be served.
-        if !full.isLeader {
+        // `ClusterFullDiskTests` covers this in the normal run.
+        if Soak.isEnabled, !full.isLeader {
             for _ in 1...6 where !full.isLeader {
                 try cluster.leader().stop()
                 for member in others where !member.isRunning { try member.start() }
             }
         }
-        if full.isLeader {
+        if Soak.isEnabled, full.isLeader {
             try disk.fill("filler")
             _ = eventually(within: 30) { full.log.components(separatedBy: "no space left on the device: writes").count > 2 }
             expectProgress("with a leader whose disk is full")
@@ -58,7 +60,8 @@ struct ClusterDiskTests {
     }
 
     @Test(
-        "A member that rejected snapshots for lack of space receives one when space is freed, without waiting for the leader's backoff"
+        "A member that rejected snapshots for lack of space receives one when space is freed, without waiting for the leader's backoff",
+        .enabled(if: Soak.isEnabled, "waits for half a minute of backoff")
     )
     func snapshotIsRetriedAsSoonAsSpaceIsFreed() throws {
         let testDir = try TestDirectory()
@@ -101,12 +104,10 @@ struct ClusterDiskTests {
         try Files.copy(corrupted.directory, to: testDir("kept"))
         let path = corrupted.directory + "/member/" + file
         let original = try Files.read(path)
-        let blocks = stride(from: 0, to: original.count, by: 4096).filter { start in
-            original[start..<min(start + 4096, original.count)].count { $0 != 0 } >= 256
-        }
+        let blocks = Files.dataBlocks(in: original)
         var generator = SeededGenerator(seed: UInt64(getpid()))
         var rejections = 0
-        let rounds = 5
+        let rounds = Soak.count(2, soak: 5)
         for round in 0..<rounds where !blocks.isEmpty {
             let block = blocks[round * blocks.count / rounds]
             let offset = Int.random(in: block..<min(block + 4096, original.count), using: &generator)

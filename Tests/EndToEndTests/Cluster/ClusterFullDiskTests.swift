@@ -133,20 +133,23 @@ struct ClusterFullDiskTests {
         #expect(try disk.fill("filler", within: 60) { full.log.contains(Self.diskFullMessage) }, "\(full.log.suffix(500))")
         #expect(eventually(within: 20) { others.contains { $0.isLeader } }, "\(full.log.suffix(1000))")
         #expect(!full.isLeader)
+        load.throttle()
         let termBefore = try term(others[0])
-        let before = ledger.acknowledged
-        #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress with a full disk")
-        try expectForwarded(by: full, to: others)
-        try expectV3Failover(by: full, to: others, in: testDir)
-        #expect(try !isHealthy(full) && isHealthy(others[0]) && isHealthy(others[1]))
-        let backup = try full.client().request("GET", "/etclite/backup")
-        #expect(backup.status == 503 && backup.text.contains("no space left"), "\(backup.status) \(backup.text)")
+        try disk.whileFull("filler") {
+            let before = ledger.acknowledged
+            #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress with a full disk")
+            try expectForwarded(by: full, to: others)
+            try expectV3Failover(by: full, to: others, in: testDir)
+            #expect(try !isHealthy(full) && isHealthy(others[0]) && isHealthy(others[1]))
+            let backup = try full.client().request("GET", "/etclite/backup")
+            #expect(backup.status == 503 && backup.text.contains("no space left"), "\(backup.status) \(backup.text)")
+        }
         #expect(try eventually(within: 40) { try others[1].client().get("/short").status == 404 }, "the key did not expire")
 
         // The full member must not buffer the entries that it cannot store.
         let memory = try #require(full.child).bytes(of: .resident)
         let value = String(repeating: "v", count: 500_000)
-        for number in 0..<100 { #expect(try others[number % 2].client().put("/large", value).isSuccess) }
+        for number in 0..<100 { #expect(try others[number % 2].client().putWithoutEcho("/large", value).isSuccess) }
         let grown = try #require(full.child).bytes(of: .resident) - memory
         #expect(grown < 50 << 20, "grew by \(grown) bytes from \(memory)")
         #expect(try !full.isLeader && term(others[0]) == termBefore, "leadership changed again")
@@ -156,7 +159,7 @@ struct ClusterFullDiskTests {
         // After a kill, the member either starts on the full disk or logs why it cannot.
         full.kill()
         try full.spawn()
-        sleep(5)
+        _ = eventually(within: 5) { !full.isRunning || full.log.contains("ready to serve client requests") }
         print("restart on a disk that is still full: \(full.isRunning ? "running" : "failed to start")")
         #expect(full.isRunning || full.log.contains("no space left"), "\(full.log.suffix(500))")
         Files.remove(disk.path + "/filler")
@@ -202,9 +205,11 @@ struct ClusterFullDiskTests {
         let others = members.filter { $0 !== stopped }
         sleep(4)
         let before = try others.map { try term($0) }.max() ?? 0
-        sleep(20)
+        // Repeated campaigns would start a new term at least every two seconds.
+        let seconds = Soak.count(7, soak: 20)
+        sleep(UInt32(seconds))
         let after = try others.map { try term($0) }.max() ?? 0
-        #expect(after <= before + 2, "from term \(before) to \(after) in 20 s")
+        #expect(after <= before + 2, "from term \(before) to \(after) in \(seconds) s")
         for member in others { #expect(try member.client().get("/").status == 200) }
         for member in others {
             sleep(1)

@@ -113,6 +113,7 @@ struct ClusterPartitionTests {
     func writesContinueOnDegradedLinks(fault: LinkFault) throws {
         let fixture = try PartitionFixture()
         let load = fixture.load()
+        load.throttle()
         fixture.expectProgress("before")
         let network = fixture.network
         switch fault {

@@ -6,7 +6,7 @@ import Testing
 struct ClusterSnapshotTests {
     private static let appliedSnapshotMessage = "raft applied incoming snapshot at index"
 
-    @Test("A member that missed thousands of writes catches up from a snapshot")
+    @Test("A member that missed compacted entries catches up from a snapshot")
     func laggingMemberCatchesUpFromSnapshot() throws {
         let (cluster, ledger) = try LaggingClusterFixture.freshCopy()
         let lagging = try cluster["c"]
@@ -15,6 +15,7 @@ struct ClusterSnapshotTests {
         _ = try cluster.leader()
         // Writes continue during the transfer.
         let load = Load(on: [try cluster["a"].port, try cluster["b"].port], ledger, .init(round: 3))
+        load.throttle()
         try lagging.start()
         try lagging.awaitLog(Self.appliedSnapshotMessage)
         let metrics = try lagging.client().request("GET", "/metrics").text
@@ -64,6 +65,7 @@ struct ClusterSnapshotTests {
         let (cluster, ledger) = try LaggingClusterFixture.freshCopy()
         try cluster.start()
         let load = Load(on: [try cluster["a"].port, try cluster["b"].port], ledger, .init(writers: 3, round: 3))
+        load.throttle()
         let new = try cluster.add("d\(cluster.members.count)", by: try cluster["a"])
         try new.start()
         try new.awaitLog(Self.appliedSnapshotMessage)
@@ -165,6 +167,7 @@ struct ClusterSnapshotTests {
         let flags = ["--snapshot-count", "20", "--history-events", "\(historyEvents)"]
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags, usesFaultNetwork: true)
         let network = try #require(cluster.network)
+        for member in cluster.members { member.environment = LogRetention.environment }
         try cluster.start()
         // Isolate a follower. Isolating the leader would stall the other members.
         let isolated = try #require(cluster.followers(of: try cluster.leader()).first)
@@ -184,7 +187,8 @@ struct ClusterSnapshotTests {
         #expect(try others[0].client().put("/missed", "2").isSuccess)
         let ledger = Ledger()
         let load = Load(on: [try cluster.leader().port], ledger, .init(writers: 32, keysPerWriter: 5, postEvery: 40, round: 1))
-        #expect(eventually(within: 60) { ledger.acknowledged >= 6100 })
+        // Overflow the shorter history, and compact the entries that the isolated member needs.
+        #expect(eventually(within: 180) { ledger.acknowledged >= 1100 && others.allSatisfy { $0.compactedIndex > 100 } })
         try load.stop()
         #expect(
             try isolated.client().get("/read").decodeBody().node?.value == "before",
@@ -192,7 +196,7 @@ struct ClusterSnapshotTests {
         network.heal()
         try isolated.awaitLog(Self.appliedSnapshotMessage)
 
-        if historyEvents > 6100 {
+        if historyEvents > 1000 {
             let event = try #require(try once.nextEvent())
             #expect(event.node?.value == "1" && event.node?.modifiedIndex == missed.node?.modifiedIndex)
             #expect(try others[1].client().put("/never", "now").isSuccess)

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Runs the real kube-apiserver, which `V3ClientLibraryTests` only simulates.
@@ -7,8 +8,8 @@ import Testing
     .enabled(if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
 struct KubernetesTests {
     @Test(
-        "The API server and controllers run on one member and on three, and survive a kill of the leader",
-        arguments: [["m"], ["a", "b", "c"]])
+        "The API server and controllers run on etclite, and survive a kill of the leader",
+        arguments: (Soak.isEnabled ? [["m"]] : []) + [["a", "b", "c"]])
     func controlPlaneRunsAndSurvivesLeaderKill(on members: [String]) throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(members, in: testDir)

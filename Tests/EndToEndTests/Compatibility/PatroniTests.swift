@@ -1,5 +1,6 @@
 import Foundation
 import TestCertificates
+import TestSupport
 import Testing
 
 /// Patroni and PostgreSQL on the v2 API of a three-member cluster that requires client certificates and a user.
@@ -156,7 +157,17 @@ struct PatroniV3Tests {
         // The lease is kept alive through the remaining members.
         let leader = try cluster.leader()
         leader.kill()
-        usleep(25_000_000)
+        let client = V3JSONClient(port: try cluster.leader().port)
+        let key = try client.call("kv/range", ["key": V3JSONClient.base64(first.key)])?["kvs"] as? [[String: Any]]
+        let lease = try #require(key?.first?["lease"] as? String)
+        // The new leader has restarted the TTL of 20 s. After this time, only a renewal leaves 17 s of it.
+        let end = monotonicSeconds + Double(Soak.count(7, soak: 25))
+        let isRenewed = try eventually(within: 60) {
+            guard monotonicSeconds > end else { return false }
+            let remaining = try client.call("lease/timetolive", ["ID": lease])?["TTL"] as? String
+            return Int(remaining ?? "") ?? 0 >= 17
+        }
+        #expect(isRenewed, "\(one.log.suffix(3000))")
         #expect(try keyState("leader")?.created == first.created, "\(one.log.suffix(3000))")
         try leader.spawn()
         try leader.awaitReady()

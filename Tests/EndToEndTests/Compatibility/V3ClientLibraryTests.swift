@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// The interpreter into which `tools/setup` installs the libraries that Debian lacks. It also sees Debian's packages.
@@ -20,7 +21,9 @@ struct V3ClientLibraryTests {
         let cluster = try LocalCluster(members, in: testDir, flags: flags)
         try cluster.start()
         let ports = cluster.ports.map { "\($0)" }.joined(separator: ",")
-        return try Run(python, [Repository.endToEndTests + "/Clients/" + script, ports], seconds: seconds)
+        return try Run(
+            python, [Repository.endToEndTests + "/Clients/" + script, ports],
+            environment: Soak.isEnabled ? ["ETCLITE_SOAK": "1"] : [:], seconds: seconds)
     }
 
     private func expectRecordedOutput(_ name: String) throws {
@@ -51,7 +54,7 @@ struct V3ClientLibraryTests {
     @Test(
         "A simulated kube-apiserver finds the features it needs and none of the known bugs of other servers",
         .enabled(if: hasPythonModule("grpc, google.protobuf"), "needs python3-grpcio"),
-        arguments: [["m"], ["a", "b", "c"]])
+        arguments: (Soak.isEnabled ? [["m"]] : []) + [["a", "b", "c"]])
     func simulatedKubeAPIServerPassesAllChecks(on members: [String]) throws {
         let flags = ["--experimental-watch-progress-notify-interval=1s"]
         let run = try runScript("kube-apiserver.py", on: members, flags: flags, seconds: 300)

@@ -3,7 +3,7 @@ import Foundation
 /// Full disks, and external readers of the database files.
 extension FaultScenario {
     static let diskFaults: [FaultScenario] = [
-        FaultScenario("one full disk after another, starting with the leader's", .members) { harness, _ in
+        FaultScenario("one full disk after another, starting with the leader's", .members, isSoakOnly: true) { harness, _ in
             let leader = try harness.cluster.leader()
             for member in [leader] + harness.cluster.followers(of: leader) {
                 guard let disk = harness.disk(of: member) else {
@@ -27,7 +27,7 @@ extension FaultScenario {
                 try harness.awaitServed(member)
             }
         },
-        FaultScenario("all disks full at once, then freed one after another", .members) { harness, _ in
+        FaultScenario("all disks full at once, then freed one after another", .members, isSoakOnly: true) { harness, _ in
             let all = harness.cluster.members.compactMap { member in harness.disk(of: member).map { (member, $0) } }
             guard all.count == harness.cluster.members.count else { return }
             harness.exempt(harness.cluster.members)

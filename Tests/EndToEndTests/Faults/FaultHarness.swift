@@ -10,9 +10,9 @@ final class FaultHarness: @unchecked Sendable {
     /// The size of the faults and the tolerated disruption.
     struct Scale: Sendable {
         /// The duration of a fault that has no natural end.
-        var seconds = 4.0
+        var seconds = Soak.isEnabled ? 4.0 : 2.0
         /// The number of keys that are listed and expire together.
-        var keys = 6000
+        var keys = Soak.count(600, soak: 6000)
         /// The longest time that clients of an unaffected member may wait for a write. An election with unlucky timeouts takes a
         /// few seconds on a busy host.
         var maxGapSeconds = 10.0
@@ -124,7 +124,7 @@ final class FaultHarness: @unchecked Sendable {
             var last = monotonicSeconds
             while monotonicSeconds < end {
                 // Error responses and connection failures both count toward the gap.
-                let response = try? client.put("/expected/\(ports[number])", value)
+                let response = try? client.putWithoutEcho("/expected/\(ports[number])", value)
                 if response?.isSuccess == true { last = monotonicSeconds } else { usleep(100_000) }
                 guard monotonicSeconds < last + scale.maxGapSeconds else {
                     throw Failure(

@@ -11,11 +11,17 @@ struct FaultScenario: Sendable {
 
     let name: String
     let kind: Kind
+    /// Whether the scenario is too slow for the normal run.
+    let isSoakOnly: Bool
     let run: @Sendable (FaultHarness, inout SeededGenerator) throws -> Void
 
-    init(_ name: String, _ kind: Kind, _ run: @escaping @Sendable (FaultHarness, inout SeededGenerator) throws -> Void) {
+    init(
+        _ name: String, _ kind: Kind, isSoakOnly: Bool = false,
+        _ run: @escaping @Sendable (FaultHarness, inout SeededGenerator) throws -> Void
+    ) {
         self.name = name
         self.kind = kind
+        self.isSoakOnly = isSoakOnly
         self.run = run
     }
 

@@ -15,7 +15,8 @@ struct FaultTests {
     func clusterSurvivesEachFault() throws {
         raiseDescriptorLimit()
         let harness = try FaultHarness(seed: Self.seed)
-        for scenario in FaultScenario.all where Self.scenarioFilter.map({ scenario.name.contains($0) }) ?? true {
+        for scenario in FaultScenario.all
+        where Self.scenarioFilter.map({ scenario.name.contains($0) }) ?? (Soak.isEnabled || !scenario.isSoakOnly) {
             let start = monotonicSeconds
             let violations = harness.runScenarios([scenario], seed: Self.seed)
             print(Report.line(scenario.name, harness, seconds: monotonicSeconds - start))

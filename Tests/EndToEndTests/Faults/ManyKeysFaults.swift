@@ -1,5 +1,6 @@
 import Foundation
 import Synchronization
+import TestSupport
 
 /// Large listings, mass expiry and large deletions.
 extension FaultScenario {
@@ -34,7 +35,7 @@ extension FaultScenario {
                         try client.get(directory, "recursive=true&sorted=\(sorted)&quorum=\(!sorted)").decodeBody().node?.files
                         .count ?? 0
                     if count == 0 { count = monotonicSeconds < end - 1 ? Int.max : 0 }
-                    usleep(100_000)
+                    usleep(Soak.isEnabled ? 100_000 : 500_000)
                 }
                 unread.close()
             }

@@ -15,7 +15,7 @@ extension FaultScenario {
                 let client = HTTPClient(port: port)
                 let value = String(repeating: "v", count: 100_000)
                 for number in 0..<40 {
-                    let response = try client.put("/storm/\(port)/\(number % 4)", value)
+                    let response = try client.putWithoutEcho("/storm/\(port)/\(number % 4)", value)
                     guard response.isSuccess else { throw Failure("PUT: \(response.status) \(response.text.prefix(200))") }
                 }
                 for reader in readers { reader.close() }
@@ -26,9 +26,9 @@ extension FaultScenario {
                 let request = RawRequest.get("/v2/keys/flood/\(port)?wait=true&stream=true&recursive=true")
                 let readers = try (0..<300).map { _ in try Socket.sendWithoutReading(port, request) }
                 let client = HTTPClient(port: port)
-                for number in 0..<6 {
+                for number in 0..<Soak.count(3, soak: 6) {
                     let value = String(repeating: "\(number)", count: 900_000)
-                    let response = try client.put("/flood/\(port)/a", value)
+                    let response = try client.putWithoutEcho("/flood/\(port)/a", value)
                     guard response.isSuccess else { throw Failure("PUT: \(response.status) \(response.text.prefix(200))") }
                 }
                 for reader in readers { reader.close() }
@@ -37,7 +37,7 @@ extension FaultScenario {
         FaultScenario("curl killed while it streams", .clients) { harness, _ in
             guard Program.isInstalled("curl") else { return print("not tested: streams of curl (curl is not installed)") }
             try harness.forEachMemberConcurrently { port in
-                for number in 0..<30 {
+                for number in 0..<Soak.count(8, soak: 30) {
                     let streams = try (0..<2).map { stream in
                         try Child(
                             "curl", ["-sN", "http://127.0.0.1:\(port)/v2/keys/?wait=true&stream=true&recursive=true"],

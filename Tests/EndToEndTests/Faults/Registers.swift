@@ -18,7 +18,7 @@ final class Registers: Sendable {
     private let group = DispatchGroup()
 
     private static let keys = 3
-    private static let pauseMicroseconds: UInt32 = 15_000
+    private static let pauseMicroseconds: UInt32 = Soak.isEnabled ? 15_000 : 60_000
     /// Operations with an unknown outcome slow down the search, so clients back off after a failure.
     private static let pauseAfterFailureMicroseconds: UInt32 = 300_000
 

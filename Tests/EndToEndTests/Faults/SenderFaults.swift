@@ -114,7 +114,7 @@ extension FaultScenario {
                 var number = 0
                 while monotonicSeconds < end {
                     number += 1
-                    let response = try client.put("/megabytes/\(port)/\(number % 3)", value)
+                    let response = try client.putWithoutEcho("/megabytes/\(port)/\(number % 3)", value)
                     // Rejections are acceptable in this scenario.
                     if !response.isSuccess { usleep(100_000) }
                 }

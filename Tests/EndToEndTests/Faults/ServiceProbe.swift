@@ -23,7 +23,7 @@ final class ServiceProbe: Sendable {
 
     /// The writers per member, and their pause between requests. The probe must detect outages without saturating a small host.
     private static let writers = 2
-    private static let pauseMicroseconds: UInt32 = 4000
+    private static let pauseMicroseconds: UInt32 = Soak.isEnabled ? 4000 : 150_000
     /// Longer than any server-side timeout.
     private static let timeoutSeconds = 20
     private static let maxLatencySamples = 200_000

@@ -103,7 +103,7 @@ struct FuzzTests {
             "\u{feff}",
         ]
         try FileManager.default.createDirectory(atPath: testDir("cwd"), withIntermediateDirectories: true)
-        for number in 0..<150 {
+        for number in 0..<Soak.count(30, soak: 150) {
             var text = mutate(Array(good.utf8), &generator)
             if number % 2 == 0 {
                 let fragment = Array((fragments.randomElement(using: &generator) ?? "").utf8)
@@ -131,7 +131,7 @@ struct FuzzTests {
         let hash = try hash(Program.etcliteutl("restore", testDir("good"), "--data-dir", testDir("sound"), "--json").text)
         try #require(hash?.count == 32)
         var generator = SeededGenerator(seed: Self.seed)
-        for number in 0..<80 {
+        for number in 0..<Soak.count(20, soak: 80) {
             var bytes = good
             for _ in 0...(number % 3) {
                 // Half of the mutations hit the first page, which holds the header and the schema.

@@ -69,7 +69,7 @@ struct GatewayTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let value = String(repeating: "v", count: 1 << 20)
-        for number in 0..<20 { #expect(try server.client().put("/l/\(number)", value).isSuccess) }
+        for number in 0..<20 { #expect(try server.client().putWithoutEcho("/l/\(number)", value).isSuccess) }
         let (child, port) = try gateway([server.port], in: testDir)
         let clients = try (0..<20).map { _ in try Socket.sendWithoutReading(port, RawRequest.get("/v2/keys/l?recursive=true")) }
         usleep(1_000_000)

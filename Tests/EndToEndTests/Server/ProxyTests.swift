@@ -108,7 +108,7 @@ struct ProxyTests {
         let cluster = try cluster(["a"], in: testDir)
         let proxy = try proxy(cluster, in: testDir)
         let value = String(repeating: "v", count: 9 << 20)
-        #expect(try cluster.members[0].client().put("/l", value).isSuccess)
+        #expect(try cluster.members[0].client().putWithoutEcho("/l", value).isSuccess)
         #expect(try proxy.client().get("/l").body.count > 9 << 20)
         let before = try #require(proxy.child).bytes(of: .resident)
         let clients = try (0..<15).map { _ in try Socket.sendWithoutReading(proxy.port, RawRequest.get("/v2/keys/l")) }

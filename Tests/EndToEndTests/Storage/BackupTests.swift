@@ -242,8 +242,11 @@ struct BackupTests {
     @Test("A client that disconnects during a backup leaves no files behind")
     func abandonedDownloadLeavesNoFiles() throws {
         let testDir = try TestDirectory()
-        let (directory, ledger) = try Sample.long().copy(to: testDir("data"))
+        let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
         let server = try Server(directory)
+        // Make the backup too large to be sent at once.
+        let value = String(repeating: "v", count: 1_000_000)
+        for number in 0..<4 { #expect(try server.client().putWithoutEcho("/large/\(number)", value).isSuccess) }
         for _ in 0..<5 {
             let socket = try Socket(connectingTo: server.port)
             try socket.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))

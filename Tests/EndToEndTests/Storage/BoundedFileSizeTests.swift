@@ -1,25 +1,23 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Log compaction and checkpoints keep file sizes bounded under continuous load, with external readers present.
 @Suite("Bounded files", .blocking, .enabled(if: Program.isInstalled("sqlite3")))
 struct BoundedFileSizeTests {
-    /// The number of entries retained before the durable applied index.
-    private static let retainedEntries = 5000
-
     @Test("The log and the WAL files stay bounded while shells read continuously, and the server restarts from the compacted log")
     func filesStayBoundedUnderLoadWithReaders() throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.long().copy(to: testDir("data"))
-        let server = try Server(directory, flags: ["--snapshot-count", "500"])
+        let server = try Server(directory, flags: ["--snapshot-count", "500"], environment: LogRetention.environment)
         let start = ledger.highestIndex
         let load = Load(
             on: server.port, ledger, .init(writers: 12, keysPerWriter: 30, maxValueBytes: 1500, postEvery: 0, round: 1))
         let (log, tree) = (directory + "/member/log.db", directory + "/member/tree.db")
         var largest = (log: 0, tree: 0)
         var reads = 0
-        let end = monotonicSeconds + 9
-        while monotonicSeconds < end {
+        let (target, end) = (ledger.acknowledged + Soak.count(2000, soak: 20_000), monotonicSeconds + 120)
+        while ledger.acknowledged < target, monotonicSeconds < end {
             // Each shell holds a read transaction for a while.
             for (file, table) in [(log, "log"), (tree, "nodes")] {
                 let run = try Program.sqlite3(
@@ -35,11 +33,11 @@ struct BoundedFileSizeTests {
         let written = Int(ledger.highestIndex) - Int(start)
         #expect(written > 1500, "too few writes for a meaningful result: \(written)")
         let rows = try Program.sqlite3(log, "select count(*) from log").text.trimmingCharacters(in: .whitespacesAndNewlines)
-        #expect((Int(rows) ?? .max) <= Self.retainedEntries + 500 + written, "\(rows) rows")
+        #expect((Int(rows) ?? .max) <= LogRetention.entries + 500 + written, "\(rows) rows")
         #expect(
             try eventually(within: 20) {
                 let first = try Program.sqlite3(log, "select max(\"index\") - min(\"index\") from log").text
-                return Int(first.trimmingCharacters(in: .whitespacesAndNewlines)) ?? .max <= Self.retainedEntries + 600
+                return Int(first.trimmingCharacters(in: .whitespacesAndNewlines)) ?? .max <= LogRetention.entries + 600
             }, "the log was not compacted")
         #expect(eventually { server.log.contains("cutting the log up to index") })
         // The WAL is preallocated to 16 MB. Readers can make it grow until the server starts waiting for them.

@@ -174,7 +174,7 @@ struct DiskTests {
             environment: [
                 "LD_PRELOAD": testDir("shim.so"), "TEST_EIO_FILE": "/member" + file, "TEST_EIO_TRIGGER": testDir("trigger"),
                 "TEST_EIO_ERRNO": "\(code)", "ETCLITE_LOG_CHECKPOINT_BYTES": "4000000",
-            ])
+            ].merging(LogRetention.environment) { $1 })
         let load = Load(on: server.port, ledger, .init(writers: 8, maxValueBytes: 4000, round: 500))
         let before = ledger.acknowledged
         #expect(eventually { ledger.acknowledged > before + 100 })

@@ -10,7 +10,11 @@ struct FailpointTests {
         let hit: Int
 
         var testDescription: String { "\(name):\(hit)" }
-        var environment: [String: String] { ["ETCLITE_FAILPOINT": testDescription, "ETCLITE_LOG_CHECKPOINT_BYTES": "4000000"] }
+        var environment: [String: String] {
+            LogRetention.environment.merging(["ETCLITE_FAILPOINT": testDescription, "ETCLITE_LOG_CHECKPOINT_BYTES": "4000000"]) {
+                $1
+            }
+        }
     }
 
     /// Most failpoints are first hit during start-up. Later hits occur under load.

@@ -7,8 +7,9 @@ import Testing
 @Suite("Corrupt files", .blocking)
 struct FileCorruptionTests {
     private static let files = ["log.db", "log.db-wal", "tree.db", "tree.db-wal"]
-    /// The number of bytes to flip in each file, one per run.
-    private static let flipsPerFile = 40
+    /// The number of bytes to flip in each file, one per run. Runs beyond the minimum happen only while few flips were detected.
+    private static let minFlips = Soak.count(8, soak: maxFlips)
+    private static let maxFlips = 40
 
     /// The result of starting a server on a corrupt directory.
     private enum Outcome {
@@ -39,11 +40,9 @@ struct FileCorruptionTests {
         }
     }
 
-    /// Picks offsets spread evenly over the 4 KiB blocks that hold data, that is, at least 256 nonzero bytes.
+    /// Picks offsets spread evenly over the 4 KiB blocks that hold data.
     private func interestingOffsets(_ bytes: [UInt8], count: Int, _ generator: inout SeededGenerator) -> [Int] {
-        let blocks = stride(from: 0, to: bytes.count, by: 4096).filter { start in
-            bytes[start..<min(start + 4096, bytes.count)].count { $0 != 0 } >= 256
-        }
+        let blocks = Files.dataBlocks(in: bytes)
         guard !blocks.isEmpty else { return [] }
         return (0..<count).map { number in
             let block = blocks[number * blocks.count / count]
@@ -58,8 +57,12 @@ struct FileCorruptionTests {
         let (directory, _) = try sample.copy(to: testDir("data"))
         let original = try Files.read(directory + "/member/" + file)
         var generator = SeededGenerator(seed: UInt64(getpid()))
-        var (rejected, found) = (0, 0)
-        for offset in interestingOffsets(original, count: FileCorruptionTests.flipsPerFile, &generator) {
+        var (flips, rejected, found) = (0, 0, 0)
+        // The contents of `tree.db-wal` can be rebuilt from the log, so corruption there need not be reported.
+        func areEnoughDetected() -> Bool { file == "tree.db-wal" || found >= max(flips, Self.minFlips) / 4 }
+        let offsets = interestingOffsets(original, count: Self.maxFlips, &generator)
+        for offset in offsets.shuffled(using: &generator) where flips < Self.minFlips || !areEnoughDetected() {
+            flips += 1
             let flipped = original[offset] ^ UInt8.random(in: 1...255, using: &generator)
             let context = "\(file) at \(offset): \(original[offset]) became \(flipped)"
             Files.remove(directory)
@@ -76,14 +79,9 @@ struct FileCorruptionTests {
                 #expect(check.succeeded, "\(context): the server accepts a directory that fails etcliteutl check: \(check.text)")
             }
         }
-        // The contents of `tree.db-wal` can be rebuilt from the log, so corruption there need not be reported.
-        if file != "tree.db-wal" {
-            #expect(
-                found >= FileCorruptionTests.flipsPerFile / 4,
-                "only \(found) flips were detected; the offsets may be missing the data")
-        }
+        #expect(areEnoughDetected(), "only \(found) flips were detected; the offsets may be missing the data")
         print(
-            "flipped bytes in \(file): of \(FileCorruptionTests.flipsPerFile), check detected \(found) and start-up \(rejected); the rest were harmless"
+            "flipped bytes in \(file): of \(flips), check detected \(found) and start-up \(rejected); the rest were harmless"
         )
     }
 

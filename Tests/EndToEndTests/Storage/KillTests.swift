@@ -6,7 +6,8 @@ import Testing
 @Suite("Kill -9 in a loop under load", .blocking)
 struct KillTests {
     /// `ETCLITE_KILL_ROUNDS` raises the number of rounds.
-    private static let rounds = ProcessInfo.processInfo.environment["ETCLITE_KILL_ROUNDS"].flatMap { Int($0) } ?? 8
+    private static let rounds =
+        ProcessInfo.processInfo.environment["ETCLITE_KILL_ROUNDS"].flatMap { Int($0) } ?? Soak.count(4, soak: 8)
 
     @Test("After each kill, every acknowledged write exists exactly once, at its index")
     func acknowledgedWritesSurviveRepeatedKills() throws {

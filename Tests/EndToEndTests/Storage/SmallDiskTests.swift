@@ -13,7 +13,7 @@ struct SmallDiskTests {
         let client = server.client()
         for number in 0..<600 {
             if number == 400 { try Files.write([UInt8](repeating: 1, count: 14 << 20), to: disk.path + "/filler") }
-            let response = try client.put("/key", "\(number)" + value)
+            let response = try client.putWithoutEcho("/key", "\(number)" + value)
             try #require(response.isSuccess, "write \(number): \(response.text)")
         }
     }
@@ -37,7 +37,7 @@ struct SmallDiskTests {
         for number in 0..<800 {
             // Refill repeatedly, to use up the space that the member reclaims.
             if number >= 180, number % 10 == 0 { try disk.fill("filler") }
-            #expect(try eventually { try leader.client().put("/\(number % 180)", value).isSuccess })
+            #expect(try eventually { try leader.client().putWithoutEcho("/\(number % 180)", value).isSuccess })
             let others = cluster.members.filter { $0 !== full }
             if number % 50 == 49 { try #require(!others.contains { $0.log.contains("writes are refused") }, "write \(number)") }
         }

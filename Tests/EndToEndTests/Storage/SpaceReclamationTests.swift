@@ -14,16 +14,16 @@ struct SpaceReclamationTests {
     @Test("The data directory shrinks automatically after a burst of large values is deleted, and is intact after kill -9")
     func directoryShrinksAfterLargeValuesAreDeleted() throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"))
+        let server = try Server(testDir("data"), environment: LogRetention.environment)
         let client = HTTPClient(port: server.port)
         #expect(try client.put("/kept", "1").isSuccess)
         let value = String(repeating: "v", count: 1 << 16)
-        for number in 0..<1000 { #expect(try client.put("/burst/\(number)", value).isSuccess) }
+        for number in 0..<1000 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
         // Wait until all values are on disk before deleting them.
         #expect(eventually { bytes(testDir("data")) > 100 << 20 }, "\(bytes(testDir("data")))")
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the burst out of the log too. The entries retained for lagging members are limited by count and by size.
-        for number in 0..<6000 { #expect(try client.put("/small", "\(number)").isSuccess) }
+        for number in 0..<LogRetention.entries + 1000 { #expect(try client.put("/small", "\(number)").isSuccess) }
         #expect(eventually(within: 90) { bytes(testDir("data")) < 30 << 20 }, "\(bytes(testDir("data")))")
         // Clients are still served while space is reclaimed.
         #expect(try client.put("/kept", "2").isSuccess)
@@ -42,7 +42,7 @@ struct SpaceReclamationTests {
         let server = try Server(testDir("data"))
         let client = server.client()
         let value = String(repeating: "v", count: 16_000)
-        for number in 0..<1500 { #expect(try client.put("/burst/\(number)", value).isSuccess) }
+        for number in 0..<1500 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
         let busy = try server.child.bytes(of: .anonymous)
         #expect(try eventually { try server.child.bytes(of: .anonymous) < busy - (6 << 20) }, "of \(busy) bytes")
         #expect(try client.get("/burst/7").text.contains(value))
@@ -55,7 +55,7 @@ struct SpaceReclamationTests {
         let client = server.client()
         #expect(try client.put("/kept", "1").isSuccess)
         let value = String(repeating: "v", count: 1 << 16)
-        for number in 0..<300 { #expect(try client.put("/burst/\(number)", value).isSuccess) }
+        for number in 0..<300 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
         #expect(
             eventually {
                 Files.size(testDir("data") + "/member/tree.db") + Files.size(testDir("data") + "/member/tree.db-wal") > 18 << 20
@@ -85,7 +85,7 @@ struct SpaceReclamationTests {
         let client = server.client()
         #expect(try client.put("/kept", "1").isSuccess)
         let value = String(repeating: "v", count: 1 << 16)
-        for number in 0..<600 { #expect(try client.put("/burst/\(number)", value).isSuccess) }
+        for number in 0..<600 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the events that refer to the values out of the history.
         for number in 0..<1000 { #expect(try client.put("/small", "\(number)").isSuccess) }

@@ -75,6 +75,11 @@ final class HTTPClient {
         try request("PUT", "/v2/keys" + key, more.merging(["value": value]) { $1 })
     }
 
+    /// Sets a key without getting the new and the previous value back. A debug build is slow to encode large values as JSON.
+    func putWithoutEcho(_ key: String, _ value: String) throws -> Response {
+        try request("PUT", "/v2/keys" + key + "?noValueOnSuccess=true", ["value": value])
+    }
+
     /// Returns all file nodes of the v2 tree below `key`, and the etcd index of the response.
     func files(_ key: String, _ query: String) throws -> (files: [String: KeysResponseBody.Node], index: UInt64) {
         let response = try get(key, query)
@@ -174,8 +179,10 @@ final class HTTPClient {
     }
 
     static func escape(_ text: String) -> String {
-        let plain = CharacterSet(charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~")
-        return text.addingPercentEncoding(withAllowedCharacters: plain) ?? ""
+        let plain = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~"
+        // Foundation is slow on large values, and those rarely need escaping.
+        if Int(strspn(text, plain)) == text.utf8.count { return text }
+        return text.addingPercentEncoding(withAllowedCharacters: CharacterSet(charactersIn: plain)) ?? ""
     }
 }
 

@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-/// A three-member cluster whose member `c` was killed before thousands of writes, so that the others have compacted the log
+/// A three-member cluster whose member `c` was killed before many writes, so that the others have compacted the log
 /// entries it needs. Built once and copied for each test. Only one copy can run at a time, because all copies use the same ports.
 final class LaggingClusterFixture {
     private let testDir: TestDirectory
@@ -11,8 +11,9 @@ final class LaggingClusterFixture {
     private nonisolated(unsafe) static var cached: LaggingClusterFixture?
     private static let lock = Mutex<Void>(())
 
-    /// Must exceed the number of entries that members retain after log compaction.
-    private static let writes = 6200
+    /// Exceeds the number of entries that members retain after log compaction, and fills the event history, which gives the
+    /// snapshot its size.
+    private static let writes = LogRetention.entries + 1200
 
     /// Restores the data directories, with all members stopped and no network faults.
     static func freshCopy() throws -> (cluster: LocalCluster, ledger: Ledger) {
@@ -36,6 +37,7 @@ final class LaggingClusterFixture {
         cluster = try LocalCluster(
             ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20", "--strict-reconfig-check=false"],
             usesFaultNetwork: true)
+        for member in cluster.members { member.environment = LogRetention.environment }
         try cluster.start()
         let ledger = Ledger()
         let start = monotonicSeconds
@@ -46,18 +48,21 @@ final class LaggingClusterFixture {
         // Killing the member leaves its latest state in the WAL files. Installing a snapshot must not pair the old `tree.db` WAL
         // with the new file.
         lagging.kill()
+        // The log also has a few entries that are not writes.
+        let missedIndex = ledger.acknowledged + 100
         try Self.writeV3Data(V3JSONClient(port: try cluster.leader().port))
         let load = Load(
             on: [try cluster.leader().port], ledger,
             .init(writers: 32, keysPerWriter: 8, maxValueBytes: 900, postEvery: 40, round: 2))
-        _ = eventually(within: 60) { ledger.acknowledged >= Self.writes }
+        let isCompacted = eventually(within: 180) { [cluster] in
+            ledger.acknowledged >= Self.writes && cluster.running.allSatisfy { $0.compactedIndex > missedIndex }
+        }
         try load.stop()
-        guard ledger.acknowledged >= Self.writes else {
-            throw Failure("only \(ledger.acknowledged) writes: \(cluster.members.map(\.log).joined(separator: "\n"))")
+        guard isCompacted else {
+            throw Failure("no compaction in \(ledger.acknowledged) writes: \(cluster.members.map(\.log).joined(separator: "\n"))")
         }
         ledgerSnapshot = ledger.snapshot
         print("a lagging member: \(ledger.acknowledged) writes in \(Int(monotonicSeconds - start)) s")
-        for member in cluster.running { try member.awaitLog("cutting the log up to index") }
         for member in cluster.running { member.child?.send(SIGTERM) }
         for member in cluster.running { try member.stop() }
         for member in cluster.members { try Files.copy(member.directory, to: testDir("kept-\(member.name)")) }

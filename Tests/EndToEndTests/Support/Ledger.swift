@@ -158,6 +158,7 @@ final class Load: Sendable {
     }
 
     private let isStopping = Mutex(false)
+    private let isThrottled = Mutex(false)
     private let group = DispatchGroup()
 
     convenience init(on port: UInt16, _ ledger: Ledger, _ configuration: LoadSettings = LoadSettings()) {
@@ -177,6 +178,9 @@ final class Load: Sendable {
             }
         }
     }
+
+    /// Makes the writers pause after each write, for tests that need continuous writes but not many. Has no effect under soak.
+    func throttle() { isThrottled.withLock { $0 = !Soak.isEnabled } }
 
     /// Stops the writers after their current requests.
     func stop() throws {
@@ -214,6 +218,7 @@ final class Load: Sendable {
                 // The server or the connection is gone. The write stays unacknowledged in the ledger.
                 guard configuration.isPersistent else { return }
             }
+            if isThrottled.withLock({ $0 }) { usleep(50_000) }
             guard !isDone else { continue }
             usleep(20_000)
             guard configuration.isPersistent else { continue }

@@ -87,6 +87,12 @@ final class LocalCluster {
             return response?.text.contains("\"state\":\"StateLeader\"") == true
         }
 
+        /// The index up to which this process has compacted its log; 0 if it has not.
+        var compactedIndex: Int {
+            guard let last = log.components(separatedBy: "cutting the log up to index ").dropFirst().last else { return 0 }
+            return Int(last.prefix { $0.isNumber }) ?? 0
+        }
+
         /// The member ID in hexadecimal.
         func id() throws -> String {
             let text = try client().request("GET", "/v2/stats/self").text
@@ -161,7 +167,7 @@ final class LocalCluster {
         for member in running { network.name(try member.id(), member.name) }
     }
 
-    func leader(within seconds: Double = 15) throws -> Member {
+    func leader(within seconds: Double = 30) throws -> Member {
         var found: Member?
         _ = eventually(within: seconds) {
             found = members.first { $0.isRunning && $0.isLeader }

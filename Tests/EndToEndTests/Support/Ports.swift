@@ -1,24 +1,50 @@
 import Foundation
 import Synchronization
 
-/// Allocates free TCP ports on 127.0.0.1, each only once.
+/// Allocates free TCP ports on 127.0.0.1, each only once, also among test processes that run at the same time.
 ///
 /// The ports are below the ephemeral range. Otherwise an outgoing connection could take the port of a server that is restarting.
 enum Ports {
-    private static let next = Mutex<UInt16>(UInt16(15_000 + Int(getpid()) * 37 % 16_000))
+    private static let blockSize = 100
+    private static let blockStarts = Array(stride(from: 15_000, to: 32_000, by: blockSize))
+    /// The unused ports of the block that this process reserved last.
+    private static let unused = Mutex<Range<Int>>(0..<0)
 
     static func free() throws -> UInt16 {
-        for _ in 0..<1000 {
-            let port = next.withLock { next in
-                next = next >= 31_999 ? 15_000 : next + 1
-                return next
-            }
-            if let socket = try? Socket(listeningOn: port) {
+        try unused.withLock { unused in
+            while true {
+                if unused.isEmpty { unused = try reserveBlock() }
+                let port = UInt16(unused.removeFirst())
+                // A program other than the tests may be using the port.
+                guard let socket = try? Socket(listeningOn: port) else { continue }
                 socket.close()
                 return port
             }
         }
-        throw Failure("no free port")
+    }
+
+    private static func reserveBlock() throws -> Range<Int> {
+        guard let start = blockStarts.shuffled().first(where: { lock("etclite-e2e-ports-\($0)") }) else {
+            throw Failure("no free port")
+        }
+        return start..<start + blockSize
+    }
+
+    /// Binds an abstract Unix socket (see unix(7)) and keeps it open. Like a port, its name is unique in the network namespace,
+    /// and the kernel releases it when the process exits.
+    private static func lock(_ name: String) -> Bool {
+        let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+        guard descriptor >= 0 else { return false }
+        var address = sockaddr_un()
+        address.sun_family = sa_family_t(AF_UNIX)
+        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: [0] + Array(name.utf8)) }
+        let result = withUnsafePointer(to: &address) { pointer in
+            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
+            }
+        }
+        if result != 0 { close(descriptor) }
+        return result == 0
     }
 }
 

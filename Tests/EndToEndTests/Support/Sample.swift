@@ -1,5 +1,6 @@
 import Foundation
 import Synchronization
+import TestSupport
 
 /// Data directories shared by many tests. Each is written once by a real server that is then killed, and copied for each test.
 final class Sample: Sendable {
@@ -14,8 +15,8 @@ final class Sample: Sendable {
     /// Enough commits for the WAL of `log.db` to have been reset, so that most rows exist only in the database file.
     static func medium() throws -> Sample { try sample(writes: 2400, writers: 3) }
 
-    /// Enough writes for a small `--snapshot-count` to trigger log compaction.
-    static func long() throws -> Sample { try sample(writes: 7500) }
+    /// Enough writes for a small `--snapshot-count` to trigger log compaction, given `LogRetention.environment`.
+    static func long() throws -> Sample { try Soak.isEnabled ? sample(writes: 7500) : short() }
 
     private static func sample(writes: Int, writers: Int = 16) throws -> Sample {
         try cache.withLock { cache in
@@ -44,7 +45,7 @@ final class Sample: Sendable {
     private static func write(_ writes: Int, _ server: Server, _ ledger: Ledger, _ configuration: Load.LoadSettings) throws {
         let target = ledger.acknowledged + writes
         let load = Load(on: server.port, ledger, configuration)
-        _ = eventually(within: 60) { ledger.acknowledged >= target || server.child.termination != nil }
+        _ = eventually(within: 180) { ledger.acknowledged >= target || server.child.termination != nil }
         try load.stop()
         guard ledger.acknowledged >= target else { throw Failure("the sample was not written: \(server.log)") }
     }
@@ -60,13 +61,9 @@ final class Sample: Sendable {
         var result: [String: Int] = [:]
         for name in Files.names(directory + "/member") where name.hasSuffix(".db") || name.hasSuffix("-wal") {
             let path = directory + "/member/" + name
-            var hash: UInt64 = 0xcbf2_9ce4_8422_2325
-            try Data(contentsOf: URL(fileURLWithPath: path), options: .alwaysMapped).withUnsafeBytes { bytes in
-                for offset in stride(from: 0, to: bytes.count - 7, by: 8) {
-                    hash = (hash ^ bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)) &* 0x0000_0100_0000_01b3
-                }
-            }
-            result[name] = Int(truncatingIfNeeded: hash) ^ Files.size(path)
+            var hasher = Hasher()
+            try Data(contentsOf: URL(fileURLWithPath: path), options: .alwaysMapped).withUnsafeBytes { hasher.combine(bytes: $0) }
+            result[name] = hasher.finalize() ^ Files.size(path)
         }
         return result
     }

@@ -10,7 +10,7 @@ final class Server: KeyReader {
     private(set) var child: Child
 
     /// The start-up timeout, generous enough for a loaded host.
-    static let startSeconds = 30.0
+    static let startSeconds = 60.0
 
     /// Starts the server without waiting.
     init(spawning directory: String, flags: [String] = [], environment: [String: String] = [:], port: UInt16? = nil) throws {

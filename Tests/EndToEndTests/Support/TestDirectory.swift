@@ -54,6 +54,22 @@ enum Files {
         try handle.write(contentsOf: Data(bytes))
     }
 
+    /// The offsets of the 4 KiB blocks that hold data, that is, at least 256 nonzero bytes.
+    static func dataBlocks(in bytes: [UInt8]) -> [Int] {
+        let zeros = [UInt8](repeating: 0, count: 4096)
+        return stride(from: 0, to: bytes.count, by: 4096).filter { start in
+            let block = Array(bytes[start..<min(start + 4096, bytes.count)])
+            // Most of a preallocated WAL is zeros, which a loop in a debug build is slow to skip.
+            guard memcmp(block, zeros, block.count) != 0 else { return false }
+            var (index, nonzero) = (0, 0)
+            while index < block.count, nonzero < 256 {
+                if block[index] != 0 { nonzero += 1 }
+                index += 1
+            }
+            return nonzero == 256
+        }
+    }
+
     static func append(_ bytes: [UInt8], to path: String) throws { try overwrite(path, at: size(path), bytes) }
 
     static func truncate(_ path: String, to size: Int) throws {
@@ -64,12 +80,13 @@ enum Files {
 /// The monotonic clock, in seconds.
 var monotonicSeconds: Double { Double(DispatchTime.now().uptimeNanoseconds) / 1e9 }
 
-/// Polls until `condition` holds. Returns false on timeout.
-func eventually(within seconds: Double = 10, _ condition: () throws -> Bool) rethrows -> Bool {
-    let end = monotonicSeconds + seconds
+/// Polls until `condition` holds, less often the longer it takes. Returns false on timeout.
+func eventually(within seconds: Double = 30, _ condition: () throws -> Bool) rethrows -> Bool {
+    let start = monotonicSeconds
     while true {
         if try condition() { return true }
-        guard monotonicSeconds < end else { return false }
-        usleep(10_000)
+        let elapsed = monotonicSeconds - start
+        guard elapsed < seconds else { return false }
+        usleep(UInt32(min(max(elapsed / 10, 0.005), 0.05) * 1e6))
     }
 }

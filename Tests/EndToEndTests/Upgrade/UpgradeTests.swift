@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Opens data directories written by earlier releases (see `Releases/make`), and compares the responses with those recorded
@@ -118,7 +119,7 @@ struct UpgradeTests {
 extension UpgradeTests {
     /// `ETCLITE_UPGRADE_KEYS=1000000`, with a release build in `ETCLITE_BIN`, measures a large upgrade.
     private static let bulkKeys = Schema7Keys(
-        count: ProcessInfo.processInfo.environment["ETCLITE_UPGRADE_KEYS"].flatMap { Int($0) } ?? 20_000)
+        count: ProcessInfo.processInfo.environment["ETCLITE_UPGRADE_KEYS"].flatMap { Int($0) } ?? Soak.count(5000, soak: 20_000))
 
     private func listing(_ number: Int, _ client: HTTPClient) throws -> HTTPClient.Response {
         try client.get("/many\(number)", "sorted=true")
@@ -148,7 +149,7 @@ extension UpgradeTests {
         #expect(check.succeeded && check.text.contains("state hash \(hash)"), "\(check.text)")
     }
 
-    @Test("After a kill at ten points of a large upgrade, a later start serves all keys with the same state hash")
+    @Test("After a kill at several points of a large upgrade, a later start serves all keys with the same state hash")
     func killDuringLargeUpgradePreservesStateHash() throws {
         let testDir = try TestDirectory()
         try unpack("schema-7", to: testDir("older"))
@@ -173,10 +174,11 @@ extension UpgradeTests {
         let listings = try requireManyKeys(first)
         try requireUpgraded(first, hash: hash)
         var early = 0
-        for step in 0..<10 {
+        let steps = Soak.count(4, soak: 10)
+        for step in 0..<steps {
             try freshCopy()
             let server = try Server(spawning: testDir("data"))
-            Thread.sleep(forTimeInterval: seconds * (Double(step) + 0.5) / 10)
+            Thread.sleep(forTimeInterval: seconds * (Double(step) + 0.5) / Double(steps))
             server.kill()
             #expect(server.child.termination == .signal(SIGKILL), "\(server.log)")
             if !server.log.contains("ready to serve client requests") { early += 1 }
@@ -186,6 +188,6 @@ extension UpgradeTests {
             #expect(changed.isEmpty, "step \(step)")
             try requireUpgraded(server, hash: hash)
         }
-        print("kill -9 during the upgrade: \(early) of 10 came before the server was ready")
+        print("kill -9 during the upgrade: \(early) of \(steps) came before the server was ready")
     }
 }

@@ -1,14 +1,22 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Operations that could block a member for seconds must not disrupt other requests or cause elections.
 @Suite("Large listings and mass expiry", .blocking)
 struct LargeDirectoryTests {
-    private func fill(_ member: LocalCluster.Member, _ keys: Range<Int>, _ prefix: String, ttl: Int? = nil) throws {
-        let client = member.client()
-        for number in keys {
-            let response = try client.put("\(prefix)/k\(number)", "v\(number)", ttl.map { ["ttl": "\($0)"] } ?? [:])
-            guard response.isSuccess else { throw Failure("put: \(response.text)") }
+    /// Creates the keys `/big/k0` and up. The writers are concurrent, so that their writes share commits.
+    ///
+    /// - Parameter expiry: The time, in `monotonicSeconds`, at about which all keys expire.
+    private func fill(_ member: LocalCluster.Member, keys: Int, expiry: Double? = nil) throws {
+        let (port, writers) = (member.port, 32)
+        try FaultHarness.runInThreads(writers) { writer in
+            let client = HTTPClient(port: port)
+            for number in stride(from: writer, to: keys, by: writers) {
+                let form = expiry.map { ["ttl": "\(max(1, Int($0 - monotonicSeconds)))"] } ?? [:]
+                let response = try client.put("/big/k\(number)", "v\(number)", form)
+                guard response.isSuccess else { throw Failure("put: \(response.text)") }
+            }
         }
     }
 
@@ -28,7 +36,8 @@ struct LargeDirectoryTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
         let leader = try cluster.leader()
-        try fill(leader, 0..<5000, "/big")
+        try fill(leader, keys: 5000)
+        let expected = (0..<5000).map { "/big/k\($0)" }.sorted()
         let term = try leader.client().get("/big/k0").headers["x-raft-term"]
         for member in cluster.members {
             let index = try member.client().get("/big/k1", "quorum=true").headers["x-etcd-index"]
@@ -36,14 +45,14 @@ struct LargeDirectoryTests {
                 let response = try member.client().get("/big", query)
                 let keys = try response.decodeBody().node?.nodes?.map(\.key) ?? []
                 #expect(
-                    response.status == 200 && keys == (0..<5000).map { "/big/k\($0)" }.sorted(),
+                    response.status == 200 && keys == expected,
                     "\(member.name) \(query): \(keys.count)")
                 #expect(Int(response.headers["x-etcd-index"] ?? "") ?? 0 >= Int(index ?? "") ?? .max)
             }
             let none = try member.client().get("/big/none", "recursive=true")
             #expect(none.status == 404)
         }
-        for _ in 0..<20 {
+        for _ in 0..<Soak.count(6, soak: 20) {
             let socket = try Socket(connectingTo: leader.port, timeoutSeconds: 20)
             try socket.send(Array("GET /v2/keys/big?recursive=true HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
             usleep(20_000)
@@ -62,24 +71,20 @@ struct LargeDirectoryTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--history-events", "100000"])
         try cluster.start()
         let leader = try cluster.leader()
-        let seconds = 12
-        let start = monotonicSeconds
-        try fill(leader, 0..<2500, "/big", ttl: seconds)
-        // Give later keys shorter TTLs, so that all expire at about the same time.
-        for number in 2500..<5000 {
-            let ttl = max(1, seconds - Int(monotonicSeconds - start))
-            guard try leader.client().put("/big/k\(number)", "v", ["ttl": "\(ttl)"]).isSuccess else { throw Failure("put") }
-        }
+        let keys = Soak.count(2000, soak: 5000)
+        let expiry = monotonicSeconds + Double(Soak.count(8, soak: 20))
+        try fill(leader, keys: keys, expiry: expiry)
         let term = try leader.client().get("/").headers["x-raft-term"]
         let isGone = try eventually(within: 60) {
             guard try leader.client().put("/other", "1").isSuccess else { throw Failure("put") }
+            guard monotonicSeconds > expiry - 1 else { return false }
             return try leader.client().get("/big").decodeBody().node?.nodes?.isEmpty ?? true
         }
         #expect(isGone)
         #expect(try leader.client().get("/").headers["x-raft-term"] == term)
         // Each key has its own event in the history of every member.
         for member in cluster.members {
-            let event = try member.client().get("/big/k4999", "wait=true&waitIndex=\(2500 + 8)")
+            let event = try member.client().get("/big/k\(keys - 1)", "wait=true&waitIndex=\(keys / 2 + 8)")
             #expect(event.status == 200)
         }
         #expect(try cluster.stopAndFindViolations() == [])

@@ -25,7 +25,7 @@ struct WatcherFaultTests {
         let value = String(repeating: "x", count: 100_000)
         let writer = server.client()
         for number in 0..<80 {
-            try #require(try writer.put("/w/\(number)", value).isSuccess, "\(server.log.suffix(2000))")
+            try #require(try writer.putWithoutEcho("/w/\(number)", value).isSuccess, "\(server.log.suffix(2000))")
             #expect(try reader.nextEvent()?.node?.key == "/w/\(number)")
         }
         let areRemoved = try eventually(within: 20) {
@@ -50,12 +50,12 @@ struct WatcherFaultTests {
         large.async {
             let client = HTTPClient(port: port)
             let value = String(repeating: "x", count: 100_000)
-            while !stopSignal.try() { _ = try? client.put("/large", value) }
+            while !stopSignal.try() { _ = try? client.putWithoutEcho("/large", value) }
         }
         var generator = SeededGenerator(seed: Self.seed)
         var stalled: [Socket] = []
         var behaviourCounts: [Int: Int] = [:]
-        for number in 0..<500 {
+        for number in 0..<Soak.count(150, soak: 500) {
             try #require(
                 server.child.termination == nil, "watcher \(number), behaviours \(behaviourCounts): \(server.log.suffix(2000))")
             let isStream = !Int.random(in: 0..<4, using: &generator).isMultiple(of: 4)

@@ -20,9 +20,13 @@ struct KeepAliveTests {
     }
 
     /// Sends puts until one times out. Apply stalls once the write buffer is full and its flush is blocked.
-    private func fill(_ client: V3JSONClient) throws -> Position {
+    /// The puts use the v2 API, because a debug build is slow to parse large JSON requests.
+    private func fill(_ member: LocalCluster.Member) throws -> Position {
+        let client = member.client(timeoutSeconds: 60)
         let value = String(repeating: "v", count: 500_000)
-        for number in 1...200 where try client.put("/long/\(number)", value) == nil { return try Position(client) }
+        for number in 1...200 where try !client.putWithoutEcho("/long/\(number)", value).isSuccess {
+            return try Position(V3JSONClient(port: member.port))
+        }
         throw Failure("apply did not stall")
     }
 
@@ -35,7 +39,7 @@ struct KeepAliveTests {
         try cluster.start()
         let leader = V3JSONClient(port: try cluster.leader().port)
         try #require(try leader.call("lease/grant", ["ID": "7", "TTL": "1000"]) != nil)
-        let before = try fill(leader)
+        let before = try fill(try cluster.leader())
         // A single member learns of a commit together with the result of applying it, so its two indexes do not differ.
         try #require(names.count == 1 || before.applied < before.committed)
         for member in cluster.members {

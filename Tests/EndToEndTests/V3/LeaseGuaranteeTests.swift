@@ -43,8 +43,10 @@ struct LeaseGuaranteeTests {
         for lease in ["1", "2"] { _ = try call(leader, "lease/grant", ["ID": lease, "TTL": "1000"]) }
         // Apply stalls once the write buffer is full and its flush is blocked.
         let value = String(repeating: "v", count: 500_000)
+        var fillers = 0
         let isStalled = try eventually(within: 120) {
-            _ = try V3JSONClient(port: follower.port).put("/filler", value)
+            fillers += 1
+            _ = try follower.client().putWithoutEcho("/filler/\(fillers)", value)
             let status = try call(leader, "maintenance/status")
             return number(status["raftIndex"]) > number(status["raftAppliedIndex"]) + 8
         }

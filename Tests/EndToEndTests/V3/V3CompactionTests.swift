@@ -46,9 +46,10 @@ struct V3CompactionTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let client = V3JSONClient(port: server.port)
+        let keys = Soak.count(8000, soak: 20_000)
         func fill(_ value: String) throws -> Int64 {
             var revision: Int64 = 0
-            for start in stride(from: 0, to: 20_000, by: 100) {
+            for start in stride(from: 0, to: keys, by: 100) {
                 let puts = (start..<start + 100).map {
                     ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": V3JSONClient.base64(value)]]
                 }
@@ -71,16 +72,16 @@ struct V3CompactionTests {
                 (try? V3JSONClient(port: port, timeoutSeconds: 60).call("maintenance/hashkv", ["revision": "\(old)"])) != nil
             hashed.withLock { $0 = succeeded }
         }.start()
-        Thread.sleep(forTimeInterval: 0.03)
+        Thread.sleep(forTimeInterval: 0.1)
         #expect(try client.call("kv/compaction", ["revision": "\(new)"]) != nil)
         #expect(found.withLock { $0 } == nil, "the read finished before the compaction, so the test is inconclusive")
         #expect(eventually(within: 60) { found.withLock { $0 } != nil })
-        #expect(found.withLock { $0 } == [String](repeating: "old", count: 20_000))
+        #expect(found.withLock { $0 } == [String](repeating: "old", count: keys))
         #expect(eventually(within: 60) { hashed.withLock { $0 } != nil } && hashed.withLock { $0 } == true)
         // A new read of the compacted revision fails immediately.
         #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(old)"]) == nil)
         let rows = { (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }
-        #expect(eventually(within: 30) { rows() == "20000\n" }, "\(rows())")
+        #expect(eventually(within: 30) { rows() == "\(keys)\n" }, "\(rows())")
     }
 
     @Test("After a compaction and a restart, a waiter acquires the lock when the holder's lease expires")

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// The v3 counterpart of `FileCorruptionTests`.
@@ -7,7 +8,7 @@ struct V3CorruptionTests {
     /// The prefix of every value.
     private static let valuePrefix = "value-"
     /// The maximum number of bits to flip in each file, one per run.
-    private static let maxFlipsPerFile = 6
+    private static let maxFlipsPerFile = Soak.count(3, soak: 6)
     /// The revision after four puts to each of six keys and one deletion.
     private static let lastRevision = 26
 

@@ -13,6 +13,7 @@ package struct LogCompactionPolicy: Sendable {
     /// number if entries are large.
     private let retainedEntries: UInt64
     private let retainedBytes: Int
+    package static let defaultRetainedEntries: UInt64 = 5000
     /// The log size that the free disk space allows. A compaction retains at most half of it, and a pinned log may reach twice
     /// this size.
     package var bytesAllowed = Int.max
@@ -33,7 +34,7 @@ package struct LogCompactionPolicy: Sendable {
     ///   - last: The last index of the log.
     ///   - bytes: The payload size of the log.
     package init(
-        entriesPerCompaction: UInt64, bytesPerCompaction: Int = 64 << 20, retainedEntries: UInt64 = 5000,
+        entriesPerCompaction: UInt64, bytesPerCompaction: Int = 64 << 20, retainedEntries: UInt64 = defaultRetainedEntries,
         retainedBytes: Int = 48 << 20,
         compactedIndex: Index, durable: Index, last: Index = 0, bytes: Int = 0
     ) {

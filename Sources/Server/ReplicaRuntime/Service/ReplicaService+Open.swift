@@ -35,7 +35,10 @@ struct OpenedStores {
             hardState: log.hardState, log: termRuns, configuration: MembershipRules.configuration(of: stateMachine.members),
             changes: changes, applied: stateMachine.applied.index, now: WallClock.monotonicMilliseconds, seed: seed)
         let policy = LogCompactionPolicy(
-            entriesPerCompaction: configuration.snapshotCount, compactedIndex: log.compactionPoint.position.index,
+            entriesPerCompaction: configuration.snapshotCount,
+            retainedEntries: UInt64(
+                clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(LogCompactionPolicy.defaultRetainedEntries))),
+            compactedIndex: log.compactionPoint.position.index,
             durable: stateWriter.durable.index,
             last: log.tail.position.index, bytes: logBytes)
         var settings = ReplicaSettings()

@@ -373,6 +373,7 @@ final class ServerLifecycle: @unchecked Sendable {
         }
         api.setLogLevel = { LogThreshold.set(named: $0) }
         api.requestTimeoutMilliseconds = configuration.requestTimeoutMilliseconds
+        api.passwordLogRounds = Failpoint.limit("ETCLITE_SCRYPT_LOG_ROUNDS", otherwise: api.passwordLogRounds)
         return api
     }
 
