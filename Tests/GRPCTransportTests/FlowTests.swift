@@ -111,23 +111,13 @@ struct FlowTests {
         #expect(client.responder.events.count == 2 && client.server.bufferedBytes == 0)
     }
 
-    @Test("A PING after a small response is acknowledged with the next response, the next PING or after a short delay")
-    func pingAckIsDelayedUntilNextResponsePingOrTimer() throws {
+    @Test("A PING after a response is acknowledged at once")
+    func pingAfterResponseIsAcknowledgedAtOnce() throws {
         let client = try TestClient()
-        func ping(_ byte: UInt8) throws { try client.send(6, 0, 0, [byte, 0, 0, 0, 0, 0, 0, 9]) }
-        func acknowledged() throws -> [UInt8] { try client.frames(all: true).filter { $0.type == 6 }.map { $0.payload[0] } }
-        for stream: UInt32 in [1, 3] { try client.call("/t/Short", "a", stream: stream) }
-        try ping(1)
-        #expect(try acknowledged() == [])
-        try client.call("/t/Short", "a", stream: 5)
-        #expect(try acknowledged() == [1])
-        for byte: UInt8 in [2, 3] { try ping(byte) }
-        #expect(try acknowledged() == [2, 3])
-        for stream: UInt32 in [7, 9] {
-            try client.call("/t/Short", "a", stream: stream)
-            try ping(4)
-            client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(GRPCLimits.maxPingAckDelayMilliseconds))
-            #expect(try acknowledged() == [4])
+        for number: UInt8 in [1, 3, 5] {
+            try client.call("/t/Short", "a", stream: UInt32(number))
+            try client.send(6, 0, 0, [number, 0, 0, 0, 0, 0, 0, 9])
+            #expect(try client.frames(all: true).filter { $0.type == 6 }.map { $0.payload[0] } == [number])
         }
     }
 

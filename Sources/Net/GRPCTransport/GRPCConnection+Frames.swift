@@ -106,27 +106,16 @@ extension GRPCConnection {
         scheduleSending(for: call)
     }
 
-    /// gRPC clients send a PING after each response to estimate the bandwidth-delay product. A separate ACK costs both sides a
-    /// packet and a wake-up, as much as the response did, so the ACK is sent with the next response if one follows soon.
     private func handlePing(_ header: FrameHeader, _ payload: ByteBuffer) {
         guard header.stream == 0 else { return fail(.protocolError) }
         guard payload.readableBytes == 8 else { return fail(.frameSize) }
         if header.has(FrameFlag.endStream) { return }
         guard countOverheadFrame() else { return }
-        writePendingPingAck()
-        pendingPingAck = payload.getInteger(at: payload.readerIndex)
-        if hasRespondedSincePing { server.schedulePingAck(self) } else { writePendingPingAck() }
-        hasRespondedSincePing = false
-        flushSoon()
-    }
-
-    func writePendingPingAck() {
-        guard let ping = pendingPingAck else { return }
-        pendingPingAck = nil
         write { out in
             out.writeFrameHeader(8, FrameType.ping, FrameFlag.endStream)
-            out.writeInteger(ping)
+            out.writeImmutableBuffer(payload)
         }
+        flushSoon()
     }
 
     private func handleReset(_ header: FrameHeader, _ payload: ByteBuffer) {

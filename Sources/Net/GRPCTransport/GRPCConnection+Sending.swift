@@ -77,7 +77,6 @@ extension GRPCConnection {
         sendWindow -= count
         account.recordTransfer(count)
         sentFrames += 3
-        hasRespondedSincePing = true
         remove(call)
         flushSoon()
     }

@@ -63,12 +63,6 @@ final class GRPCConnection: ChannelDuplexHandler {
     private var isFlushing = false
     private var isFlushScheduled = false
     private var stalledSince: Int?
-    /// Whether a fast-path unary response was sent since the client's last PING.
-    var hasRespondedSincePing = false
-    /// The payload of a PING whose ACK is waiting to be sent with a response.
-    var pendingPingAck: UInt64?
-    /// Whether the server's timer for delayed PING ACKs covers this connection.
-    var isPingAckScheduled = false
 
     /// No new calls are accepted, and the connection closes after the last one.
     private(set) var isDraining = false
@@ -224,8 +218,6 @@ final class GRPCConnection: ChannelDuplexHandler {
         while isSocketWritable {
             fillOutput(until: maxBytes)
             if out.readableBytes == 0 { break }
-            // The ACK goes after the responses, because the client sends a new PING for the first response that follows it.
-            writePendingPingAck()
             remainingBytes -= out.readableBytes
             let written = out
             out = ByteBuffer()

@@ -32,8 +32,6 @@ package struct GRPCLimits: Sendable {
     /// Bytes per socket write. It is smaller for TLS, because NIOSSL keeps a buffer as large as its largest write.
     static let writeBytes = 64 << 10
     static let tlsWriteBytes = 24 << 10
-    /// Time a PING ACK may wait for a response to be sent with. Clients' ping timeouts are seconds.
-    static let maxPingAckDelayMilliseconds: Int64 = 20
     /// After this many bytes a connection yields the event loop to others.
     static let maxBytesPerTick = 1 << 20
 }

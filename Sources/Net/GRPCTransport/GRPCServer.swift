@@ -22,8 +22,6 @@ package final class GRPCServer {
     private var timer: RepeatedTask?
     /// Connections to flush at the end of the event-loop tick.
     private var unflushed: [GRPCConnection] = []
-    /// Connections that may have a delayed PING ACK.
-    private var pingAckConnections: [GRPCConnection] = []
     private var spareBuffers: [ByteBuffer] = []
     private var deadlineTimer: (time: NIODeadline, task: Scheduled<Void>)?
 
@@ -95,26 +93,6 @@ package final class GRPCServer {
             let connections = server.value.unflushed
             server.value.unflushed = []
             for connection in connections { connection.flush() }
-        }
-    }
-
-    /// Bounds the delay of the connection's PING ACK. One timer serves all connections.
-    func schedulePingAck(_ connection: GRPCConnection) {
-        guard !connection.isPingAckScheduled else { return }
-        connection.isPingAckScheduled = true
-        pingAckConnections.append(connection)
-        guard pingAckConnections.count == 1 else { return }
-        let server = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: .milliseconds(GRPCLimits.maxPingAckDelayMilliseconds)) { server.value.acknowledgePings() }
-    }
-
-    private func acknowledgePings() {
-        let connections = pingAckConnections
-        pingAckConnections = []
-        for connection in connections {
-            connection.isPingAckScheduled = false
-            connection.writePendingPingAck()
-            connection.flush()
         }
     }
 
