@@ -53,7 +53,8 @@ let certificates: [Target.Dependency] = [
 ]
 let protobuf: Target.Dependency = .product(name: "SwiftProtobuf", package: "swift-protobuf")
 let http2: [Target.Dependency] = [
-    .product(name: "NIOHTTP2", package: "swift-nio-http2")
+    .product(name: "NIOHTTP2", package: "swift-nio-http2"),
+    .product(name: "NIOHPACK", package: "swift-nio-http2"),
 ]
 let algorithms: Target.Dependency = .product(name: "Algorithms", package: "swift-algorithms")
 let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
@@ -162,7 +163,7 @@ let targets: [Target] = [
         [
             "TestSupport", "TestCertificates", "GRPCTransport", "HTTPTransport", "TLS",
             .product(name: "NIOEmbedded", package: "swift-nio"),
-        ] + nio + nioTLS),
+        ] + nio + nioTLS + http2),
     tests(
         "PeerTransportTests",
         [

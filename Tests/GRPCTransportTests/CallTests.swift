@@ -14,7 +14,7 @@ struct CallTests {
         try client.call("/t/Echo", "hello", stream: 1)
         let first = try client.frames()
         #expect(first.map(\.type) == [1, 0, 1] && first.map(\.stream) == [1, 1, 1] && first.last?.flags == 5)
-        #expect(TestClient.response(first, stream: 1) == ("hello", "@\u{0b}grpc-status\u{01}0"))
+        #expect(TestClient.response(first, stream: 1) == ("hello", "grpc-status: 0"))
         try client.call("/t/Echo", "again", stream: 3)
         let second = try client.frames()
         #expect(second.first?.payload == [0x88, 0xbf] && second.last?.payload == [0xbe])
@@ -27,8 +27,9 @@ struct CallTests {
         for stream: UInt32 in [1, 3] {
             try client.call("/t/Echo", "x", stream: stream)
             let frames = try client.frames()
-            #expect(frames.first?.payload.starts(with: stream == 1 ? [0x20, 0x88, 0x0f] : [0x88, 0x0f]) == true)
-            #expect(TestClient.response(frames, stream: stream) == ("x", "\0\u{0b}grpc-status\u{01}0"))
+            #expect(frames.first?.payload.starts(with: stream == 1 ? [0x20, 0x88] : [0x88]) == true)
+            #expect(frames.first?.fields == ":status: 200\ncontent-type: application/grpc")
+            #expect(TestClient.response(frames, stream: stream) == ("x", "grpc-status: 0"))
         }
     }
 
@@ -54,7 +55,7 @@ struct CallTests {
         try client.call("/t/Fail", "", stream: 1)
         let frames = try client.frames()
         #expect(frames.first?.type == 1 && frames.first?.flags == 5)
-        let status = "grpc-status\u{01}5\0\u{0c}grpc-message\u{34}etcdserver: requested lease not found: 100%25 %C3%BC"
+        let status = "grpc-status: 5\ngrpc-message: etcdserver: requested lease not found: 100%25 %C3%BC"
         #expect(TestClient.response(frames, stream: 1).trailers.hasSuffix(status))
     }
 
@@ -99,7 +100,7 @@ struct CallTests {
         try client.send(1, 4, 3, TestClient.headerBlock("/t/Echo", [("grpc-encoding", "gzip")]))
         try client.send(0, 1, 3, [1, 0, 0, 0, 1, 9])
         frames = try client.frames()
-        #expect(TestClient.response(frames, stream: 3).trailers.contains("grpc-status\u{02}12"))
+        #expect(TestClient.response(frames, stream: 3).trailers.contains("grpc-status: 12"))
         #expect(
             TestClient.response(frames, stream: 3).trailers.hasSuffix("Decompressor is not installed for grpc-encoding \"gzip\""))
     }
@@ -108,7 +109,7 @@ struct CallTests {
     func nonGRPCRequestGets415AndConnectionSurvives() throws {
         let client = try TestClient()
         try client.send(1, 5, 1, [0x82, 0x86, 0x84])
-        #expect(try client.frames().first?.payload.starts(with: [0x08, 3] + Array("415".utf8)) == true)
+        #expect(try client.frames().first?.fields.hasPrefix(":status: 415") == true)
         try client.call("/t/Echo", "x", stream: 3)
         #expect(TestClient.response(try client.frames(), stream: 3).text == "x")
     }
@@ -131,33 +132,21 @@ struct CallTests {
 
     @Test("The server ends exactly the calls whose grpc-timeout has expired")
     func serverEndsOnlyCallsPastTheirDeadline() throws {
-        let (channel, responder) = (EmbeddedChannel(), TestResponder())
-        let loop = channel.embeddedEventLoop
-        // Deadlines use the real clock, so the embedded loop must be advanced to it before the server starts its timer.
-        loop.advanceTime(to: .now())
-        let server = GRPCServer(responder: responder, limits: GRPCLimits(), loop: loop)
-        defer {
-            channel.close(promise: nil)
-            server.close()
-            loop.run()
-        }
-        try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        try server.adopt(channel, AcceptedSocket(isEncrypted: false, commonName: []) {})
-        var bytes = TestClient.frame(4, 0, 0, []) + TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold"))
+        let client = try TestClient(startingAt: .now())
+        let (responder, loop) = (client.responder, client.channel.embeddedEventLoop)
+        var bytes = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         for (stream, time) in [(3, "1H"), (5, "1m"), (7, "100m")] {
             bytes += TestClient.frame(1, 4, UInt32(stream), TestClient.headerBlock("/t/Hold", [("grpc-timeout", time)]))
         }
-        try channel.writeInbound(ByteBuffer(bytes: bytes))
+        try client.send(raw: bytes)
         for _ in 0..<1000 where responder.endedCount < 2 {
             usleep(10_000)
             loop.advanceTime(to: .now())
         }
         #expect(responder.endedCount == 2)
         #expect(responder.held.map(\.isClosed) == [false, false, true, true])
-        var written = ""
-        while let buffer = try channel.readOutbound(as: ByteBuffer.self) { written += String(buffer: buffer) }
-        let status = "grpc-status\u{01}4\0\u{0c}grpc-message\u{19}context deadline exceeded"
-        #expect(written.ranges(of: status).count == 2)
+        let status = "grpc-status: 4\ngrpc-message: context deadline exceeded"
+        #expect(try client.frames().filter { $0.fields.hasSuffix(status) }.count == 2)
     }
 
     @Test("A malformed grpc-timeout is rejected before the call reaches the responder")

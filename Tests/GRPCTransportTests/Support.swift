@@ -1,6 +1,7 @@
 import HTTPTransport
 import NIOCore
 import NIOEmbedded
+import NIOHPACK
 
 @testable import GRPCTransport
 
@@ -63,6 +64,8 @@ struct TestFrame: Equatable {
     var flags: UInt8
     var stream: UInt32
     var payload: [UInt8]
+    /// The decoded fields of a HEADERS frame, one `name: value` per line.
+    var fields = ""
 }
 
 /// An HTTP/2 client that sends individual frames through an `EmbeddedChannel`.
@@ -71,9 +74,15 @@ final class TestClient {
     let responder = TestResponder()
     let server: GRPCServer
     private(set) var wasClosedByServer = false
-    private var received: [UInt8] = []
+    private var received = ByteBuffer()
+    private var decoder = HPACKDecoder(allocator: ByteBufferAllocator())
 
-    init(_ limits: GRPCLimits = GRPCLimits(), initialSettings settings: [UInt8]? = [], budget: MemoryBudget? = nil) throws {
+    /// - Parameter start: The time of the embedded loop. A test of deadlines, which use the real clock, passes the real time.
+    init(
+        _ limits: GRPCLimits = GRPCLimits(), initialSettings settings: [UInt8]? = [], budget: MemoryBudget? = nil,
+        startingAt start: NIODeadline = .uptimeNanoseconds(0)
+    ) throws {
+        channel.embeddedEventLoop.advanceTime(to: start)
         server = GRPCServer(responder: responder, limits: limits, loop: channel.embeddedEventLoop, budget: budget)
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         let socket = AcceptedSocket(isEncrypted: false, commonName: Array("ann".utf8)) { [weak self] in
@@ -130,23 +139,27 @@ final class TestClient {
     /// The frames received since the last call, without SETTINGS, WINDOW_UPDATE and PING unless `all` is set.
     func frames(all: Bool = false) throws -> [TestFrame] {
         channel.embeddedEventLoop.run()
-        while let buffer = try channel.readOutbound(as: ByteBuffer.self) { received += Array(buffer.readableBytesView) }
+        while let buffer = try channel.readOutbound(as: ByteBuffer.self) { received.writeImmutableBuffer(buffer) }
         var frames: [TestFrame] = []
-        while received.count >= 9 {
-            let length = Int(received[0]) << 16 | Int(received[1]) << 8 | Int(received[2])
-            guard received.count >= 9 + length else { break }
-            let stream = received[5..<9].reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
-            frames.append(
-                TestFrame(type: received[3], flags: received[4], stream: stream, payload: Array(received[9..<9 + length])))
-            received.removeFirst(9 + length)
+        while let (start, flags, stream) = received.getMultipleIntegers(
+            at: received.readerIndex, as: (UInt32, UInt8, UInt32).self),
+            var payload = received.getSlice(at: received.readerIndex + 9, length: Int(start >> 8))
+        {
+            received.moveReaderIndex(forwardBy: 9 + payload.readableBytes)
+            var frame = TestFrame(type: UInt8(start & 0xff), flags: flags, stream: stream, payload: Array(buffer: payload))
+            if frame.type == 1 {
+                frame.fields = try decoder.decodeHeaders(from: &payload).map { "\($0.name): \($0.value)" }.joined(separator: "\n")
+            }
+            frames.append(frame)
         }
+        received.discardReadBytes()
         return all ? frames : frames.filter { ![4, 6, 8].contains($0.type) }
     }
 
-    /// A call's DATA after the first length prefix, and its raw trailer block, both as text.
+    /// A call's DATA after the first length prefix, and its trailers, both as text.
     static func response(_ frames: [TestFrame], stream: UInt32) -> (text: String, trailers: String) {
         let data = frames.filter { $0.type == 0 && $0.stream == stream }.flatMap(\.payload)
         let last = frames.last { $0.type == 1 && $0.stream == stream && $0.flags & 1 == 1 }
-        return (String(decoding: data.dropFirst(5), as: UTF8.self), String(decoding: last?.payload ?? [], as: UTF8.self))
+        return (String(decoding: data.dropFirst(5), as: UTF8.self), last?.fields ?? "")
     }
 }
