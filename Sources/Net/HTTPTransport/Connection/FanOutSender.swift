@@ -11,6 +11,7 @@ import Synchronization
 
 /// Sends one chunk each to many sockets. Most of the cost of a watch event is the kernel's work per packet, so for a large
 /// fan-out a second thread shares the writes. The event loop does its part and then blocks until that thread has finished.
+/// Measured: one event reaches 5,000 streams in 53 ms instead of 76 (docs/benchmarks.md).
 ///
 /// `@unchecked Sendable`: the only mutable state, `pool`, is created and used only on the event loop.
 final class FanOutSender: @unchecked Sendable {
