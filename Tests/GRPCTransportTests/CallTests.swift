@@ -105,7 +105,7 @@ struct CallTests {
             TestClient.response(frames, stream: 3).trailers.hasSuffix("Decompressor is not installed for grpc-encoding \"gzip\""))
     }
 
-    @Test("A non-gRPC request gets 415 and the connection stays usable")
+    @Test("Without a listener, a non-gRPC request gets 415 and the connection stays usable")
     func nonGRPCRequestGets415AndConnectionSurvives() throws {
         let client = try TestClient()
         try client.send(1, 5, 1, [0x82, 0x86, 0x84])

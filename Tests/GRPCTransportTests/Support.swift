@@ -73,6 +73,8 @@ final class TestClient {
     let channel = EmbeddedChannel()
     let responder = TestResponder()
     let server: GRPCServer
+    /// Serves plain HTTP requests, if the test has a responder for them.
+    let listener: Listener?
     private(set) var wasClosedByServer = false
     private var received = ByteBuffer()
     private var decoder = HPACKDecoder(allocator: ByteBufferAllocator())
@@ -80,12 +82,16 @@ final class TestClient {
     /// - Parameter start: The time of the embedded loop. A test of deadlines, which use the real clock, passes the real time.
     init(
         _ limits: GRPCLimits = GRPCLimits(), initialSettings settings: [UInt8]? = [], budget: MemoryBudget? = nil,
-        startingAt start: NIODeadline = .uptimeNanoseconds(0)
+        startingAt start: NIODeadline = .uptimeNanoseconds(0), http: (any HTTPResponder)? = nil, isServing: Bool = true
     ) throws {
         channel.embeddedEventLoop.advanceTime(to: start)
-        server = GRPCServer(responder: responder, limits: limits, loop: channel.embeddedEventLoop, budget: budget)
+        let loop = channel.embeddedEventLoop
+        var httpLimits = HTTPServerLimits()
+        httpLimits.maxBodyBytes = 1 << 20
+        listener = http.map { Listener(responder: $0, limits: httpLimits, loop: loop, budget: budget) }
+        server = GRPCServer(responder: responder, limits: limits, loop: loop, isServing: isServing, budget: listener?.budget ?? budget)
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        let socket = AcceptedSocket(isEncrypted: false, commonName: Array("ann".utf8)) { [weak self] in
+        let socket = AcceptedSocket(isEncrypted: false, commonName: Array("ann".utf8), listener: listener) { [weak self] in
             self?.wasClosedByServer = true
             self?.channel.close(promise: nil)
         }
@@ -97,6 +103,7 @@ final class TestClient {
         channel.close(promise: nil)
         // The server's timers retain the event loop.
         server.close()
+        listener?.close()
         channel.embeddedEventLoop.run()
     }
 

@@ -37,6 +37,7 @@ enum FrameSetting {
 enum FrameErrorCode: UInt32 {
     case none = 0
     case protocolError = 1
+    case internalError = 2
     case flowControl = 3
     case streamClosed = 5
     case frameSize = 6

@@ -58,6 +58,8 @@ package final class GRPCCall {
     var deadline: NIODeadline?
     var input = Input.open
     var hasSentHeaders = false
+    /// Set if the stream carries a plain HTTP request. Only the flow control and the life cycle of the call are then used.
+    var plainRequest: PlainRequestChannel?
 
     /// Bytes received since the last WINDOW_UPDATE for this stream.
     var receivedBytes = 0
@@ -99,6 +101,7 @@ package final class GRPCCall {
 
     func end() {
         hasEnded = true
+        plainRequest = nil
         // The closures may retain the call.
         (messageHandler, inputEndHandler, endHandler, writableHandler) = (nil, nil, nil, nil)
     }

@@ -6,6 +6,7 @@ extension GRPCConnection {
     /// Handles a complete header block: the request headers of a new call, or the client's trailers.
     func handleHeaderBlock(_ stream: UInt32, _ flags: UInt8, _ block: ByteBuffer) {
         var requestHeaders = RequestHeaders()
+        defer { headerDecoder.discardFields() }
         do {
             // Decode even for closed or rejected streams, because the block updates the HPACK dynamic table.
             try headerDecoder.decode(block.readableBytesUInt8Span, into: &requestHeaders)
@@ -24,6 +25,9 @@ extension GRPCConnection {
         lastProcessedStream = stream
         guard !requestHeaders.isMalformed else { return writeReset(stream, .protocolError) }
         guard liveCallCount < server.limits.maxCalls else { return writeReset(stream, .refusedStream) }
+        if !requestHeaders.isGRPC, let listener = socket.listener, requestHeaders.bytes <= server.limits.maxHeaderListBytes {
+            return beginPlainRequest(stream, requestHeaders, headerDecoder.fields, isEndOfStream: isEndOfStream, for: listener)
+        }
         if let (http, status, text) = rejection(of: requestHeaders) { return reject(stream, isEndOfStream, http, status, text) }
         guard account.mayBuffer(0) else { return reject(stream, isEndOfStream, 200, 8, Self.exhaustedMessage) }
 
@@ -99,7 +103,7 @@ extension GRPCConnection {
         let isEndOfStream = header.has(FrameFlag.endStream)
         // Set before the responder receives the last message, because it may finish the call at once.
         if isEndOfStream { call.input = .ended }
-        readMessages(content, for: call)
+        if let plainRequest = call.plainRequest { plainRequest.receive(content) } else { readMessages(content, for: call) }
         if call.isClosed { return }
         if isEndOfStream { endInput(of: call) } else { replenishWindow(call) }
     }
@@ -109,6 +113,7 @@ extension GRPCConnection {
         guard call.receivedBytes >= GRPCLimits.streamWindow / 2, call.input == .open, !call.isFull, !call.hasUndelivered else {
             return
         }
+        if call.plainRequest?.wantsInput == false { return }
         writeWindowUpdate(call.id, call.receivedBytes)
         call.receivedBytes = 0
     }

@@ -106,6 +106,7 @@ extension GRPCConnection {
             if call.isClosed { continue }
             let count = min(call.unsentBytes, GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow)
             if count > 0 { writeData(of: call, count) }
+            if call.plainRequest != nil { newlyWritable.append(call) }
             if call.isFull, call.unsentBytes <= GRPCLimits.writeLowWatermark {
                 call.isFull = false
                 newlyWritable.append(call)
@@ -156,6 +157,17 @@ extension GRPCConnection {
         writeHeaders(stream, FrameFlag.endHeaders | FrameFlag.endStream) { writer, out in
             writer.writeTrailersOnly(status, message, http: http, into: &out)
         }
+    }
+
+    /// Writes the head of a plain HTTP response, which must fit into one frame.
+    func writeHead(_ fields: [PlainField], of call: GRPCCall) {
+        writeHeaders(call.id, FrameFlag.endHeaders) { writer, out in writer.write(fields, into: &out) }
+    }
+
+    /// Ends a plain HTTP response.
+    func writeEndOfStream(of call: GRPCCall) {
+        write { $0.writeFrameHeader(0, FrameType.data, FrameFlag.endStream, call.id) }
+        flushSoon()
     }
 
     /// - Parameter write: Writes a header block, which must fit into one frame.

@@ -42,6 +42,9 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Indexed by the raw value of `CallClass`.
     var limiters = CallClass.allCases.map(CallLimiter.init)
     var callsWithDeadline = 0
+    var hasPlainRequest = false
+    /// Plain HTTP requests since the last flush.
+    var burstRequests = 0
 
     // Output.
     var out = ByteBuffer()
@@ -81,7 +84,10 @@ final class GRPCConnection: ChannelDuplexHandler {
         self.server = server
         self.socket = socket
         account = MemoryAccount(budget: server.budget)
+        headerDecoder.maxListBytes = server.limits.maxHeaderListBytes
     }
+
+    private var isServing: Bool { server.isServing || hasPlainRequest }
 
     // MARK: Channel events
 
@@ -91,7 +97,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         server.budget.register(account, evict: socket.close)
         // Fails for a Unix domain socket.
         try? context.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: HTTPServerLimits.maxKernelUnsentBytes)
-        isSocketWritable = server.isServing
+        isSocketWritable = isServing
         writeSettings()
         flushSoon()
     }
@@ -140,7 +146,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Resumes writing if possible. Any moment of writability resets the stall timer, because a client that reads at full speed
     /// may never be writable at a tick.
     func updateWritability() {
-        isSocketWritable = server.isServing && context?.channel.isWritable ?? false
+        isSocketWritable = isServing && context?.channel.isWritable ?? false
         if isSocketWritable { stalledSince = nil }
         if isSocketWritable, !isFlushing { flushSoon() }
     }
@@ -168,7 +174,8 @@ final class GRPCConnection: ChannelDuplexHandler {
 
     /// Brings the account up to date with the buffers of a call.
     func updateCharge(of call: GRPCCall) {
-        if call.isClosed { return }
+        // The listener charges the buffers of a plain HTTP request.
+        if call.isClosed || call.plainRequest != nil { return }
         let bytes = call.partial.allocatedBytes + call.requestBytes + server.budget.cappedCharge(call.queue.allocatedBytes)
         account.addBuffered(bytes - call.charged.buffered)
         call.charged.buffered = bytes
@@ -176,7 +183,7 @@ final class GRPCConnection: ChannelDuplexHandler {
 
     /// The same for a partial frame, a partial header block, and frames that the socket has not accepted.
     private func updateCharge() {
-        let inChannel = isSocketWritable || !server.isServing ? 0 : GRPCLimits.writeBytes
+        let inChannel = isSocketWritable || !isServing ? 0 : GRPCLimits.writeBytes
         let bytes = input.storageCapacity + (partialHeaderBlock?.block.storageCapacity ?? 0) + out.storageCapacity + inChannel
         account.addBuffered(bytes - chargedBytes)
         chargedBytes = bytes
@@ -212,6 +219,24 @@ final class GRPCConnection: ChannelDuplexHandler {
     func flush() {
         isFlushScheduled = false
         guard !isFlushing, !isClosing, let context else { return }
+        burstRequests = 0
+        writeOutput()
+        if isReadDeferred, isSocketWritable {
+            isReadDeferred = false
+            context.read()
+        }
+        notifyNewlyWritable()
+        admitQueuedCalls()
+        updateCharge()
+        if isDraining, !isClosing, calls.isEmpty, out.readableBytes == 0 {
+            isClosing = true
+            closeAfter(ByteBuffer())
+        }
+    }
+
+    /// Passes queued output to the socket. Unlike `flush`, it runs no callbacks.
+    func writeOutput() {
+        guard !isFlushing, !isClosing, let context else { return }
         isFlushing = true
         var remainingBytes = GRPCLimits.maxBytesPerTick
         let maxBytes = socket.isEncrypted ? GRPCLimits.tlsWriteBytes : GRPCLimits.writeBytes
@@ -229,17 +254,6 @@ final class GRPCConnection: ChannelDuplexHandler {
             }
         }
         isFlushing = false
-        if isReadDeferred, isSocketWritable {
-            isReadDeferred = false
-            context.read()
-        }
-        notifyNewlyWritable()
-        admitQueuedCalls()
-        updateCharge()
-        if isDraining, !isClosing, calls.isEmpty, out.readableBytes == 0 {
-            isClosing = true
-            closeAfter(ByteBuffer())
-        }
     }
 
     private func notifyNewlyWritable() {
@@ -252,6 +266,10 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Requests come first: a busy watch could otherwise keep its own cancellation waiting.
     private func resume(_ calls: [GRPCCall]) {
         for call in calls where !call.isClosed {
+            if let plainRequest = call.plainRequest {
+                plainRequest.reportProgress()
+                continue
+            }
             if call.hasUndelivered { resumeInput(of: call) }
             if !call.isClosed, call.isWritable { call.onWritable?() }
         }
@@ -301,7 +319,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         if isClosing {
             secondsClosing += 1
             if secondsClosing > Self.closeTimeoutSeconds { socket.close() }
-        } else if isSocketWritable || !server.isServing {
+        } else if isSocketWritable || !isServing {
             stalledSince = nil
         } else if let stalledSince {
             if server.second - stalledSince > server.limits.writeTimeoutSeconds { socket.close() }

@@ -1,7 +1,8 @@
 import HTTPTransport
 import NIOCore
 
-/// Serves gRPC as the secondary protocol of a listener's port and passes calls to the responder. Confined to the event loop.
+/// Serves HTTP/2 as the secondary protocol of a listener's port. It passes gRPC calls to the responder and other requests back to
+/// the listener. Confined to the event loop.
 package final class GRPCServer {
     package let loop: any EventLoop
     package let limits: GRPCLimits
@@ -13,7 +14,8 @@ package final class GRPCServer {
     /// Bytes buffered for clients: partial requests and unread responses.
     package var bufferedBytes: Int { budget.bufferedBytes }
     package var connectionCount: Int { connections.count }
-    /// While false, nothing is sent, not even SETTINGS, so that a client with several endpoints picks another member.
+    /// While false, nothing is sent, not even SETTINGS, so that a client with several endpoints picks another member. A
+    /// connection with a plain HTTP request, such as a health check, is exempt.
     package private(set) var isServing: Bool
 
     private(set) var second = 0
@@ -41,10 +43,12 @@ package final class GRPCServer {
 
     /// The value for `Listener.secondaryProtocol`.
     package var secondaryProtocol: SecondaryProtocol {
-        SecondaryProtocol(preface: Array(Self.preface.utf8), evictsIdleConnections: false) { [weak self] channel, socket in
+        var http2 = SecondaryProtocol(preface: Array(Self.preface.utf8), evictsIdleConnections: false) { [weak self] channel, socket in
             guard let self, !self.isDraining else { throw ChannelError.operationUnsupported }
             try self.adopt(channel, socket)
         }
+        http2.isHTTP2 = true
+        return http2
     }
 
     func adopt(_ channel: any Channel, _ socket: AcceptedSocket) throws {

@@ -4,6 +4,8 @@ import NIOSSL
 struct TLSContexts: Sendable {
     /// Nil if no certificate is configured.
     let server: NIOSSLContext?
+    /// Like `server`, but prefers HTTP/2 in ALPN (RFC 7301). gRPC needs it, and a client may offer both versions.
+    let http2Server: NIOSSLContext?
     let clientConfiguration: TLSConfiguration
     /// The local certificate, if any.
     let leaf: CertificateInfo?
@@ -15,7 +17,7 @@ struct TLSContexts: Sendable {
     static var system: TLSContexts { TLSContexts(clientConfiguration: makeClientConfiguration(TLSSettings(), .system)) }
 
     private init(clientConfiguration: TLSConfiguration) {
-        (server, leaf, revocations, nextExpiringCA) = (nil, nil, nil, nil)
+        (server, http2Server, leaf, revocations, nextExpiringCA) = (nil, nil, nil, nil, nil)
         self.clientConfiguration = clientConfiguration
     }
 
@@ -24,7 +26,7 @@ struct TLSContexts: Sendable {
         (leaf, revocations, nextExpiringCA) = (files.keyPair?.leaf, files.revocations, files.trustRoots.nextToExpire)
         var client = TLSContexts.makeClientConfiguration(settings, files.trustRoots)
         guard let keyPair = files.keyPair else {
-            (server, clientConfiguration) = (nil, client)
+            (server, http2Server, clientConfiguration) = (nil, nil, client)
             return
         }
         client.certificateChain = keyPair.chain.map { .certificate($0) }
@@ -39,10 +41,12 @@ struct TLSContexts: Sendable {
             // Lets a client that has several certificates choose one.
             server.sendCANameList = true
         }
-        server.applicationProtocols = ApplicationProtocol.offered
+        server.applicationProtocols = ["http/1.1"]
         TLSContexts.apply(settings, to: &server)
         do {
             self.server = try NIOSSLContext(configuration: server)
+            server.applicationProtocols = ["h2", "http/1.1"]
+            http2Server = try NIOSSLContext(configuration: server)
         } catch {
             throw TLSError(
                 "\(settings.certificateFile ?? "") and \(settings.trustedCAFile ?? "the system's CA certificates") cannot be used: \(error)"
@@ -71,18 +75,4 @@ struct TLSContexts: Sendable {
         configuration.shutdownTimeout = .seconds(2)
         configuration.renegotiationSupport = .none
     }
-}
-
-/// The application protocol that ALPN negotiated in the TLS handshake.
-package enum ApplicationProtocol: Sendable {
-    case http1
-    /// For gRPC.
-    case http2
-
-    /// The ALPN identifiers (RFC 7301) in order of preference. A client that offers both gets HTTP/1.1, which serves everything
-    /// but gRPC.
-    static let offered = ["http/1.1", "h2"]
-
-    /// A client that negotiates no protocol is served HTTP/1.1, as in etcd.
-    package init(negotiated name: String?) { self = name == "h2" ? .http2 : .http1 }
 }

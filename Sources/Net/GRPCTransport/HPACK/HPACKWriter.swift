@@ -61,6 +61,16 @@ struct HPACKWriter {
         }
     }
 
+    /// Writes literals that are not indexed.
+    mutating func write(_ fields: [PlainField], into out: inout ByteBuffer) {
+        writeTableSizeUpdateIfNeeded(&out)
+        for (name, value) in fields {
+            out.writeInteger(0 as UInt8)
+            Self.write(name, into: &out)
+            Self.write(value, into: &out)
+        }
+    }
+
     private mutating func writeTableSizeUpdateIfNeeded(_ out: inout ByteBuffer) {
         guard needsTableSizeUpdate else { return }
         needsTableSizeUpdate = false

@@ -1,4 +1,4 @@
-/// HPACK decoder (RFC 7541) for request headers. The dynamic table stores only the sizes of fields that the server does not use.
+/// HPACK decoder (RFC 7541) for request headers.
 struct HeaderDecoder {
     enum HPACKError: Error {
         /// The decoder's state is lost, so no later block can be decoded.
@@ -14,6 +14,16 @@ struct HeaderDecoder {
     private var bytes = 0
     private var maxBytes = maxTableBytes
     private var text: [UInt8] = []
+    /// The fields decoded since `discardFields`, as far as the header list is within `maxListBytes`.
+    private(set) var fields: [PlainField] = []
+    var maxListBytes = 0
+
+    mutating func discardFields() { fields.removeAll(keepingCapacity: fields.count <= 16) }
+
+    private mutating func add(_ field: HeaderField, to headers: inout RequestHeaders) {
+        headers.add(field)
+        if headers.bytes <= maxListBytes { fields.append(field.plain) }
+    }
 
     mutating func decode(_ block: Span<UInt8>, into headers: inout RequestHeaders) throws(HPACKError) {
         var offset = 0
@@ -21,11 +31,12 @@ struct HeaderDecoder {
         while offset < block.count {
             let byte = block[offset]
             if byte & 0x80 != 0 {
-                headers.add(try field(at: try Self.integer(block, &offset, prefix: 7)))
+                let field = try field(at: try Self.integer(block, &offset, prefix: 7))
+                add(field, to: &headers)
             } else if byte & 0x40 != 0 {
                 let field = try literal(block, &offset, prefix: 6)
                 insert(field)
-                headers.add(field)
+                add(field, to: &headers)
             } else if byte & 0x20 != 0 {
                 let size = try Self.integer(block, &offset, prefix: 5)
                 guard mayResize, size <= Self.maxTableBytes else { throw .malformed }
@@ -33,7 +44,8 @@ struct HeaderDecoder {
                 evict(until: maxBytes)
                 continue
             } else {
-                headers.add(try literal(block, &offset, prefix: 4))
+                let field = try literal(block, &offset, prefix: 4)
+                add(field, to: &headers)
             }
             mayResize = false
         }
@@ -56,15 +68,16 @@ struct HeaderDecoder {
         let index = try Self.integer(block, &offset, prefix: prefix)
         let name: HeaderField.Name
         let nameBytes: Int
+        let nameText: String
         if index == 0 {
             try string(block, &offset)
-            (name, nameBytes) = (HeaderField.Name(text), text.count)
+            (name, nameBytes, nameText) = (HeaderField.Name(text), text.count, String(decoding: text, as: UTF8.self))
         } else {
             let indexed = try field(at: index)
-            (name, nameBytes) = (indexed.name, indexed.nameBytes)
+            (name, nameBytes, nameText) = (indexed.name, indexed.nameBytes, indexed.plain.name)
         }
         try string(block, &offset)
-        return HeaderField(name: name, nameBytes: nameBytes, value: text)
+        return HeaderField(name: name, nameText: nameText, nameBytes: nameBytes, value: text)
     }
 
     /// Decodes a string literal into `text`.

@@ -1,4 +1,4 @@
-/// A request header field, reduced to what the server uses. For most fields only the size is kept.
+/// A request header field, with the parsed form of what a gRPC call uses.
 struct HeaderField {
     enum Name: UInt8 {
         case method, scheme, authority, path
@@ -43,8 +43,10 @@ struct HeaderField {
     /// The entry size, as defined in RFC 7541 §4.1.
     let size: Int
     let value: Value
+    let plain: PlainField
 
-    init(name: Name, nameBytes: Int, value text: [UInt8]) {
+    init(name: Name, nameText: String, nameBytes: Int, value text: [UInt8]) {
+        plain = (nameText, String(decoding: text, as: UTF8.self))
         self.name = name
         self.nameBytes = nameBytes
         size = nameBytes + text.count + 32
@@ -108,6 +110,6 @@ struct HeaderField {
     ].map { (text: String) in
         let parts = text.split(separator: "=", maxSplits: 1)
         let name = Array((parts.first ?? "").utf8)
-        return HeaderField(name: Name(name), nameBytes: name.count, value: parts.count > 1 ? Array(parts[1].utf8) : [])
+        return HeaderField(name: Name(name), nameText: String(decoding: name, as: UTF8.self), nameBytes: name.count, value: parts.count > 1 ? Array(parts[1].utf8) : [])
     }
 }

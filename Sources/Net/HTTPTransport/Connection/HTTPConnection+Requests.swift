@@ -76,7 +76,7 @@ extension HTTPConnection {
     private func beginRequest(_ head: ParsedHead) {
         isHead = head.request.verb == .head
         isHTTP10 = head.isHTTP10
-        isKeepAlive = head.request.isKeepAlive && !listener.isDraining
+        isKeepAlive = head.request.isKeepAlive && !listener.isDraining && !isHTTP2
         hasUnreadInput = false
         switch head.body {
         case .none:
@@ -173,6 +173,7 @@ extension HTTPConnection {
         var request = request
         request.remoteAddress = remoteAddress
         if let tlsSession { (request.isEncrypted, request.connectionCommonName) = (true, tlsSession.commonName) }
+        if let carrier { (request.isEncrypted, request.connectionCommonName) = (carrier.isEncrypted, carrier.commonName) }
         // Only PUT and POST complete in bounded time; other requests must not hold a reservation.
         if request.verb != .put, request.verb != .post { releaseBodyReservation() }
         let isSmall = request.byteCount <= HTTPServerLimits.maxUnchargedRequestBytes

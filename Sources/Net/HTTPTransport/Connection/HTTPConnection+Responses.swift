@@ -126,14 +126,14 @@ extension HTTPConnection {
         needsFlush = false
         input = ByteBuffer()
         body = ByteBuffer()
-        let lingers = hasUnreadInput && !isInputClosed
+        let closesOutputOnly = hasUnreadInput && !isInputClosed || isHTTP2
         let connection = NIOLoopBound(self, eventLoop: eventLoop)
         let promise = context.eventLoop.makePromise(of: Void.self)
         promise.futureResult.whenComplete { _ in
             let connection = connection.value
             let context = connection.context
             connection.deadline = connection.listener.second + HTTPServerLimits.lingerSeconds
-            if lingers { context?.close(mode: .output, promise: nil) } else { context?.close(promise: nil) }
+            if closesOutputOnly { context?.close(mode: .output, promise: nil) } else { context?.close(promise: nil) }
         }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer()), promise: promise)
         updateMemoryCharge()

@@ -9,7 +9,7 @@ extension HTTPConnection {
         // A stream may never end, so it must not hold a body reservation.
         releaseBodyReservation()
         let hasBody = !isHead && !status.hasNoBody
-        streamIsChunked = contentLength == nil && hasBody && !isHTTP10
+        streamIsChunked = contentLength == nil && hasBody && !isHTTP10 && !isHTTP2
         // Without chunked encoding, only closing the connection ends the body.
         if isHTTP10, contentLength == nil, hasBody { isKeepAlive = false }
         let head = encodeHead(status, type, contentLength: contentLength, fields: fields)
@@ -67,7 +67,7 @@ extension HTTPConnection {
 
     /// Direct writes require a plaintext connection with a file descriptor.
     func canBypassChannel(_ context: ChannelHandlerContext) -> Bool {
-        if tlsSession != nil { return false }
+        if tlsSession != nil || isHTTP2 { return false }
         if descriptor < 0 {
             descriptor = (try? context.pipeline.syncOperations.withUnsafeTransportIfAvailable { (socket: CInt) in socket }) ?? -1
         }

@@ -23,7 +23,7 @@ extension HTTPConnection {
     private static let maxForwardBytes = 4 << 10
 
     func switchProtocols(fields: (inout ByteBuffer) -> Void, handlers: [any ChannelHandler]) {
-        guard let context else { return }
+        guard let context, !isHTTP2 else { return close() }
         var head = ByteBuffer(string: "HTTP/1.1 101 Switching Protocols\r\n")
         fields(&head)
         head.writeStaticString("\r\n")

@@ -5,6 +5,9 @@ import NIOCore
 /// Requests are served one at a time. Pipelined requests wait in `input`, also while earlier responses are unread, and above a
 /// limit the socket is no longer read. `HTTPConnection+Memory.swift` charges the buffers to the memory budget. Confined to the
 /// listener's event loop.
+///
+/// A request over HTTP/2 gets an instance of its own (`Listener.adoptStream`), so that both versions share one parser and one set
+/// of limits.
 final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -93,9 +96,14 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     /// Nil for a plaintext connection.
     private(set) var tlsSession: TLSSessionInfo?
     private var tlsWriteBuffer: TLSWriteBuffer?
+    /// The HTTP/2 connection of which the channel is one stream; nil for HTTP/1.1.
+    let carrier: AcceptedSocket?
+    let isHTTP2: Bool
 
-    init(listener: Listener) {
+    init(listener: Listener, carrier: AcceptedSocket? = nil) {
         self.listener = listener
+        self.carrier = carrier
+        isHTTP2 = carrier != nil
         account = MemoryAccount(budget: listener.budget)
         pendingWrites = PendingWrites(account: account)
         parser = HeadParser(maxBytes: listener.limits.maxHeadBytes, maxFields: listener.limits.maxHeadFields)

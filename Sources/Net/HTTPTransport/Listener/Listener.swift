@@ -53,6 +53,8 @@ package final class Listener {
 
     private var start = NIODeadline.now()
     private var connections = ConnectionList<HTTPConnection>()
+    /// Requests that arrived on HTTP/2 streams. Each has the memory allowance of a connection, so `maxConnections` bounds them too.
+    private var streams = ConnectionList<HTTPConnection>()
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
     private var handshakes = TLSHandshakeTracker<TLSNegotiator>()
@@ -155,6 +157,22 @@ package final class Listener {
         }
     }
 
+    /// Serves the one request that `channel` carries for a stream of an HTTP/2 connection, in the syntax of HTTP/1.1.
+    ///
+    /// The response body is never chunked. Closing the channel's output completes the response; closing the channel aborts it.
+    ///
+    /// - Parameter mustYield: The request waits for the `FairScheduler`, because it arrived in a burst.
+    /// - Throws: If the listener is draining or has too many such requests.
+    package func adoptStream(_ channel: any Channel, of socket: AcceptedSocket, mustYield: Bool) throws {
+        guard !isDraining, streams.count < limits.maxConnections else { throw ChannelError.operationUnsupported }
+        let connection = HTTPConnection(listener: self, carrier: socket)
+        try add(connection, to: channel, after: nil)
+        streams.add(connection)
+        guard mustYield else { return }
+        connection.isAwaitingTimeSlice = true
+        scheduler.add(connection)
+    }
+
     private func add(_ handler: any ChannelHandler, to channel: any Channel, after predecessor: (any ChannelHandler)?) throws {
         let pipeline = channel.pipeline.syncOperations
         if let predecessor {
@@ -174,7 +192,9 @@ package final class Listener {
 
     func remove(_ handler: ProtocolSniffer) { sniffedConnections.remove(handler) }
 
-    func remove(_ connection: HTTPConnection) { connections.remove(connection) }
+    func remove(_ connection: HTTPConnection) {
+        if connection.isHTTP2 { streams.remove(connection) } else { connections.remove(connection) }
+    }
 
     /// Sends the connection's pending chunk at the end of the event-loop tick, in one batch with those of other connections.
     func sendSoon(_ connection: HTTPConnection) {
@@ -218,7 +238,7 @@ package final class Listener {
         timer = nil
         sender.stop()
         sanResolver.stop()
-        for connection in connections.all { connection.close() }
+        for connection in connections.all + streams.all { connection.close() }
         for connection in sniffedConnections.all { connection.close() }
     }
 
@@ -249,7 +269,7 @@ package final class Listener {
         second = Int((NIODeadline.now() - start).nanoseconds / 1_000_000_000)
         refreshDate()
         // Closing a connection removes it from its list at once; the loops iterate over copies.
-        for connection in connections.all { connection.checkDeadline() }
+        for connection in connections.all + streams.all { connection.checkDeadline() }
         for connection in sniffedConnections.all { connection.checkDeadline() }
         for negotiator in handshakes.inProgress.all { negotiator.checkDeadline() }
     }

@@ -6,6 +6,8 @@ package struct SecondaryProtocol {
     package var preface: [UInt8]
     /// Whether idle connections are closed at the connection limit to admit a new one, which may belong to this protocol.
     package var evictsIdleConnections: Bool
+    /// Whether TLS ports offer `h2` in ALPN.
+    package var isHTTP2 = false
     /// Adds the protocol's handlers to the channel; they then receive the bytes after the preface. A thrown error closes the
     /// connection, and so does a half-close by the client.
     package var begin: (any Channel, AcceptedSocket) throws -> Void
@@ -26,9 +28,11 @@ package struct AcceptedSocket {
     package let commonName: [UInt8]
     /// Closes the connection immediately, discarding unsent output and without close_notify.
     package let close: () -> Void
+    /// The listener that accepted the connection.
+    package let listener: Listener?
 
-    package init(isEncrypted: Bool, commonName: [UInt8], close: @escaping () -> Void) {
-        (self.isEncrypted, self.commonName, self.close) = (isEncrypted, commonName, close)
+    package init(isEncrypted: Bool, commonName: [UInt8], listener: Listener? = nil, close: @escaping () -> Void) {
+        (self.isEncrypted, self.commonName, self.listener, self.close) = (isEncrypted, commonName, listener, close)
     }
 }
 
@@ -131,7 +135,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         phase = .secondaryProtocol
         input.moveReaderIndex(forwardBy: secondary.preface.count)
         do {
-            let socket = AcceptedSocket(isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? []) { [weak self] in
+            let socket = AcceptedSocket(isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? [], listener: listener) { [weak self] in
                 self?.close()
             }
             try secondary.begin(context.channel, socket)

@@ -75,7 +75,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
             return handOver(from: context, tlsSession: nil)
         }
         do {
-            let handler = try policy.serverHandler { [weak self] reason in self?.revocationReason = reason }
+            let offersHTTP2 = listener.secondaryProtocol?.isHTTP2 ?? false
+            let handler = try policy.serverHandler(offersHTTP2: offersHTTP2) { [weak self] reason in self?.revocationReason = reason }
             let pipeline = context.pipeline.syncOperations
             try pipeline.addHandler(handler, position: .before(self))
             phase = .handshaking(handler, try TLSSocketHandle(of: handler, in: pipeline))
@@ -91,9 +92,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         case .waiting, .resolvingNames:
             if case .some(.inputClosed) = event as? ChannelEvent { return close() }
         case .handshaking(let handler, let socket):
-            if case .handshakeCompleted(let name) = event as? TLSUserEvent {
-                return checkAdmission(context, handler, socket, ApplicationProtocol(negotiated: name))
-            }
+            // The listener recognizes HTTP/2 by its connection preface, so the ALPN result is not needed.
+            if case .some(.handshakeCompleted) = event as? TLSUserEvent { return checkAdmission(context, handler, socket) }
             // Any cause has already been delivered to `errorCaught`.
             if case .some(.inputClosed) = event as? ChannelEvent { return close() }
         case .handedOver: break
@@ -101,14 +101,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         context.fireUserInboundEventTriggered(event)
     }
 
-    private func checkAdmission(
-        _ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, _ socket: TLSSocketHandle,
-        _ negotiated: ApplicationProtocol
-    ) {
-        switch negotiated {
-        // The listener recognizes HTTP/2 by its connection preface, so the ALPN result is not needed.
-        case .http1, .http2: break
-        }
+    private func checkAdmission(_ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, _ socket: TLSSocketHandle) {
         let address = context.remoteAddress?.ipAddress
         switch policy.checkAdmission(handler.peerCertificate, from: address) {
         case .admitted(let info): admit(context, socket, info)

@@ -1,0 +1,39 @@
+import HTTPTransport
+import NIOCore
+
+/// Streams that carry plain HTTP requests.
+extension GRPCConnection {
+    /// - Parameter fields: The same header list as `headers`, which is not malformed.
+    func beginPlainRequest(
+        _ stream: UInt32, _ headers: RequestHeaders, _ fields: [PlainField], isEndOfStream: Bool, for listener: Listener
+    ) {
+        if !hasPlainRequest {
+            hasPlainRequest = true
+            updateWritability()
+        }
+        guard let request = PlainRequest(fields, hasBody: !isEndOfStream) else { return writeReset(stream, .protocolError) }
+        let call = GRPCCall(id: stream, headers: headers, sendWindow: initialStreamWindow, connection: self)
+        if isEndOfStream { call.input = .reported }
+        calls[stream] = call
+        latestCall = call
+        call.chargeState(GRPCLimits.callOverheadBytes + headers.bytes)
+        burstRequests += 1
+        let channel = PlainRequestChannel(call, request)
+        call.plainRequest = channel
+        channel.start(on: listener, mustYield: burstRequests > GRPCLimits.maxBurstRequests)
+    }
+
+    func sendBody(_ bytes: ByteBuffer, for call: GRPCCall) {
+        call.queue.append(bytes)
+        call.unsentBytes += bytes.readableBytes
+        scheduleSending(for: call)
+    }
+
+    /// Ends a response whose body is sent.
+    func finishPlainResponse(of call: GRPCCall) {
+        writeEndOfStream(of: call)
+        // Tell the client to stop sending the rest of its request (RFC 9113 §8.1).
+        if call.input == .open { writeReset(call.id, .none) }
+        remove(call)
+    }
+}

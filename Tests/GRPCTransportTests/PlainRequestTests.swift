@@ -1,0 +1,132 @@
+import HTTPTransport
+import NIOCore
+import NIOEmbedded
+import Testing
+
+@testable import GRPCTransport
+
+/// Describes the request in its response, except for `/hold`, which it leaves to the test.
+private final class DescribingResponder: HTTPResponder {
+    var requestCount = 0
+    var held: [HTTPExchange] = []
+    var closedCount = 0
+
+    func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
+        requestCount += 1
+        if request.target == "/hold" {
+            exchange.onClose { [self] in closedCount += 1 }
+            return held.append(exchange)
+        }
+        let names = [request.bytes(of: .host) ?? [], request.commonName].map { String(decoding: $0, as: UTF8.self) }
+        let words = [request.method, request.target] + names + ["\(request.bodyState)", "\(request.body.readableBytes)"]
+        exchange.respond(.ok, .text, body: ByteBuffer(string: words.joined(separator: " ")))
+    }
+}
+
+@Suite("Plain HTTP requests over HTTP/2")
+struct PlainRequestTests {
+    private let http = DescribingResponder()
+
+    private static func head(_ method: String, _ path: String, _ fields: [(String, String)] = []) -> [UInt8] {
+        ([(":method", method), (":scheme", "http"), (":path", path), (":authority", "h")] + fields).flatMap {
+            TestClient.field($0.0, $0.1)
+        }
+    }
+
+    private static func body(_ frames: [TestFrame], _ stream: UInt32) -> String {
+        String(decoding: frames.filter { $0.type == 0 && $0.stream == stream }.flatMap(\.payload), as: UTF8.self)
+    }
+
+    @Test func requestIsServedBesideCallWithHostAndIdentity() throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 5, 1, Self.head("GET", "/a?b"))
+        try client.call("/t/Echo", "call", stream: 3)
+        let frames = try client.frames()
+        let fields = try #require(frames.first?.fields)
+        #expect(fields.hasPrefix(":status: 200\ncontent-type: text/plain") && !fields.contains("connection"))
+        #expect(Self.body(frames, 1) == "GET /a?b h ann none 0" && frames.last { $0.stream == 1 }?.flags == 1)
+        #expect(TestClient.response(frames, stream: 3).text == "call" && client.server.budget.usedBytes == 0)
+    }
+
+    @Test(arguments: [true, false])
+    func bodyLargerThanWindowArrives(hasLength: Bool) throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 4, 1, Self.head("PUT", "/a", hasLength ? [("content-length", "640000")] : []))
+        for _ in 0..<40 { try client.send(0, 0, 1, [UInt8](repeating: 0x61, count: 16_000)) }
+        if !hasLength { try client.send(0, 1, 1, []) }
+        #expect(Self.body(try client.frames(), 1) == "PUT /a h ann complete 640000")
+    }
+
+    @Test func bodyLimitOfListenerApplies() throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 4, 1, Self.head("PUT", "/a", [("content-length", "2000000")]))
+        let frames = try client.frames()
+        #expect(Self.body(frames, 1) == "PUT /a h ann tooLarge 0")
+        #expect(frames.last == TestFrame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 0]))
+    }
+
+    @Test func smugglingAttemptIsResetBeforeResponder() throws {
+        let client = try TestClient(http: http)
+        let fields = [
+            ("x", "y\r\nz: 1"), ("x: y", "z"), ("host", "other"), ("transfer-encoding", "chunked"), ("upgrade", "websocket"),
+            ("connection", "close"), ("content-length", "+3"), ("content-length", "2"), ("content-length", "4"), (":path", "/b"),
+        ]
+        let heads =
+            [Self.head("GET /b", "/a"), Self.head("GET", "/a HTTP/1.0"), Self.head("GET", "http://other/a")]
+            + fields.map { Self.head("PUT", "/a", [$0]) }
+        for (index, head) in heads.enumerated() {
+            let stream = UInt32(2 * index + 1)
+            try client.send(raw: TestClient.frame(1, 4, stream, head) + TestClient.frame(0, 1, stream, [1, 2, 3]))
+            #expect(try client.frames() == [TestFrame(type: 3, flags: 0, stream: stream, payload: [0, 0, 0, 1])], "\(index)")
+        }
+        #expect(http.requestCount == 0 && client.server.budget.usedBytes == 0)
+    }
+
+    @Test func streamIsNotChunkedAndResetClosesIt() throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 5, 1, Self.head("GET", "/hold"))
+        let exchange = try #require(http.held.first)
+        exchange.startStream(.ok, .json)
+        exchange.push(StreamChunk(ByteBuffer(string: "event"), allocator: ByteBufferAllocator()))
+        exchange.flush()
+        #expect(Self.body(try client.frames(), 1) == "event")
+        try client.send(3, 0, 1, [0, 0, 0, 8])
+        #expect(http.closedCount == 1 && !exchange.isOpen && client.channel.isActive)
+    }
+
+    @Test func unreadStreamIsResetAndOthersContinue() throws {
+        let client = try TestClient(http: http)
+        try client.send(8, 0, 0, [0, 0x20, 0, 0])
+        try client.send(1, 5, 1, Self.head("GET", "/hold"))
+        let exchange = try #require(http.held.first)
+        exchange.startStream(.ok, .json)
+        let chunk = StreamChunk(ByteBuffer(repeating: 0x61, count: 100_000), allocator: ByteBufferAllocator())
+        for _ in 0..<3 { exchange.push(chunk) }
+        exchange.flush()
+        try client.send(1, 5, 3, Self.head("GET", "/a"))
+        let frames = try client.frames()
+        #expect(Self.body(frames, 1).utf8.count == 65_535 && Self.body(frames, 3) == "GET /a h ann none 0")
+        #expect(client.server.bufferedBytes > 0)
+        for _ in 0..<10 { exchange.push(chunk) }
+        #expect(try client.frames() == [TestFrame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 8])])
+        #expect(http.closedCount == 1 && client.server.budget.usedBytes == 0)
+    }
+
+    @Test func drainWaitsForResponse() throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 5, 1, Self.head("GET", "/hold"))
+        client.listener?.drain()
+        client.server.drain()
+        #expect(try client.frames().map(\.type) == [7] && client.channel.isActive)
+        http.held.first?.respond(.ok, .text, body: ByteBuffer(string: "late"))
+        #expect(Self.body(try client.frames(), 1) == "late" && !client.channel.isActive)
+    }
+
+    @Test func requestIsServedBeforeMemberIsReady() throws {
+        let client = try TestClient(http: http, isServing: false)
+        #expect(try client.frames(all: true).isEmpty)
+        try client.send(1, 5, 1, Self.head("GET", "/health"))
+        let frames = try client.frames(all: true)
+        #expect(frames.first?.type == 4 && Self.body(frames, 1) == "GET /health h ann none 0")
+    }
+}
