@@ -89,7 +89,8 @@ final class TestClient {
         var httpLimits = HTTPServerLimits()
         httpLimits.maxBodyBytes = 1 << 20
         listener = http.map { Listener(responder: $0, limits: httpLimits, loop: loop, budget: budget) }
-        server = GRPCServer(responder: responder, limits: limits, loop: loop, isServing: isServing, budget: listener?.budget ?? budget)
+        server = GRPCServer(
+            responder: responder, limits: limits, loop: loop, isServing: isServing, budget: listener?.budget ?? budget)
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         let socket = AcceptedSocket(isEncrypted: false, commonName: Array("ann".utf8), listener: listener) { [weak self] in
             self?.wasClosedByServer = true

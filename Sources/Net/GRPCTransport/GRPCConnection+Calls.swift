@@ -14,6 +14,8 @@ extension GRPCConnection {
             return fail(.compression)
         }
         let isEndOfStream = flags & FrameFlag.endStream != 0
+        // A few bytes of HPACK can stand for a large header list.
+        guard countOverheadFrame(times: requestHeaders.bytes / GRPCLimits.headerBytesPerOverheadFrame) else { return }
         guard stream > lastStream else {
             guard let call = calls[stream] else { return }
             guard isEndOfStream, call.input == .open else { return reset(call, .protocolError) }

@@ -306,8 +306,9 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Counts a frame that costs work but makes no progress, as a defense against floods.
     ///
     /// - Returns: False if the limit is exceeded; the connection is then closing.
-    func countOverheadFrame() -> Bool {
-        overheadFrames += 1
+    func countOverheadFrame(times: Int = 1) -> Bool {
+        if times == 0 { return true }
+        overheadFrames += times
         if overheadFrames <= server.limits.maxOverheadFrames + 4 * sentFrames { return true }
         fail(.enhanceYourCalm, "too_many_pings")
         return false

@@ -32,6 +32,8 @@ package struct GRPCLimits: Sendable {
     /// Bytes per socket write. It is smaller for TLS, because NIOSSL keeps a buffer as large as its largest write.
     static let writeBytes = 64 << 10
     static let tlsWriteBytes = 24 << 10
+    /// A header list counts against `maxOverheadFrames` once for each multiple of this size.
+    static let headerBytesPerOverheadFrame = 4 << 10
     /// Further plain HTTP requests that arrive together wait for their turn, as pipelined ones do.
     static let maxBurstRequests = 16
     /// After this many bytes a connection yields the event loop to others.

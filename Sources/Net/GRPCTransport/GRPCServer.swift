@@ -43,7 +43,8 @@ package final class GRPCServer {
 
     /// The value for `Listener.secondaryProtocol`.
     package var secondaryProtocol: SecondaryProtocol {
-        var http2 = SecondaryProtocol(preface: Array(Self.preface.utf8), evictsIdleConnections: false) { [weak self] channel, socket in
+        var http2 = SecondaryProtocol(preface: Array(Self.preface.utf8), evictsIdleConnections: false) {
+            [weak self] channel, socket in
             guard let self, !self.isDraining else { throw ChannelError.operationUnsupported }
             try self.adopt(channel, socket)
         }

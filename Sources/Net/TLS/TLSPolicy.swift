@@ -59,9 +59,13 @@ package final class TLSPolicy: Sendable {
     ///   - offersHTTP2: Whether the port serves HTTP/2.
     ///   - onRevoked: Called during the handshake, which then fails, with the reason when the chain has a revoked certificate.
     /// - Throws: If no certificate is configured.
-    package func serverHandler(offersHTTP2: Bool = false, onRevoked: @escaping (String) -> Void = { _ in }) throws -> NIOSSLServerHandler {
+    package func serverHandler(offersHTTP2: Bool = false, onRevoked: @escaping (String) -> Void = { _ in }) throws
+        -> NIOSSLServerHandler
+    {
         let contexts = state.withLock { $0.contexts }
-        guard let context = offersHTTP2 ? contexts.http2Server : contexts.server else { throw TLSError("no server certificate is configured") }
+        guard let context = offersHTTP2 ? contexts.http2Server : contexts.server else {
+            throw TLSError("no server certificate is configured")
+        }
         guard let revocations = contexts.revocations else { return NIOSSLServerHandler(context: context) }
         return try RevocationCheck.make(revocations, onRevoked: onRevoked).serverHandler(context)
     }

@@ -20,6 +20,31 @@ struct EncryptionTests {
         return member
     }
 
+    @Test(
+        "The client port serves HTTP/2 by ALPN and with prior knowledge, and the peer port does not offer it",
+        .enabled(if: (try? Run("curl", ["--version"]))?.text.contains("HTTP2") ?? false, "needs curl with HTTP/2"))
+    func clientPortServesPlainRequestsOverHTTP2() throws {
+        let member = try member()
+        try member.start()
+        let version = ["-w", " version %{http_version}"]
+        let put = try member.curl("/v2/keys/k", ["--http2", "-XPUT", "-d", "value=1"] + version).text
+        #expect(put.contains("\"action\":\"set\"") && put.hasSuffix(" version 2"), "\(put)")
+        #expect(try member.curl("/v2/keys/k?wait=true&waitIndex=1", ["--http2"]).text.contains("\"action\":\"set\""))
+        #expect(try member.curl("/health", ["--http1.1"] + version).text.hasSuffix(" version 1.1"))
+        let identity = ["--cert", member.certificates + "/member.pem", "--key", member.certificates + "/member-key.pem"]
+        let peer = try Run("curl", ["-sSk", "-m", "20", "--http2"] + identity + version + [member.peerURL + "/version"]).text
+        #expect(peer.hasSuffix(" version 1.1"), "\(peer)")
+
+        let server = try Server(testDir("plaintext"))
+        for (path, body, expected) in [
+            ("/health", [], "\"health\":\"true\""), ("/v3/kv/put", ["-d", #"{"key":"aw=="}"#], "revision"),
+        ] {
+            let url = "http://127.0.0.1:\(server.port)" + path
+            let text = try Run("curl", ["-sS", "-m", "20", "--http2-prior-knowledge", url] + body + version).text
+            #expect(text.contains(expected) && text.hasSuffix(" version 2"), "\(text)")
+        }
+    }
+
     @Test("curl, etcdctl and etclitectl are served only with a client certificate")
     func clientsAreServedOnlyWithCertificate() throws {
         let member = try member()

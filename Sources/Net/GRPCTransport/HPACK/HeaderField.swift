@@ -110,6 +110,8 @@ struct HeaderField {
     ].map { (text: String) in
         let parts = text.split(separator: "=", maxSplits: 1)
         let name = Array((parts.first ?? "").utf8)
-        return HeaderField(name: Name(name), nameText: String(decoding: name, as: UTF8.self), nameBytes: name.count, value: parts.count > 1 ? Array(parts[1].utf8) : [])
+        return HeaderField(
+            name: Name(name), nameText: String(decoding: name, as: UTF8.self), nameBytes: name.count,
+            value: parts.count > 1 ? Array(parts[1].utf8) : [])
     }
 }

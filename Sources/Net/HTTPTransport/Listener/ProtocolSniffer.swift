@@ -135,7 +135,9 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         phase = .secondaryProtocol
         input.moveReaderIndex(forwardBy: secondary.preface.count)
         do {
-            let socket = AcceptedSocket(isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? [], listener: listener) { [weak self] in
+            let socket = AcceptedSocket(
+                isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? [], listener: listener
+            ) { [weak self] in
                 self?.close()
             }
             try secondary.begin(context.channel, socket)

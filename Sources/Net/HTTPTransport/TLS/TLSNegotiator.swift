@@ -76,7 +76,9 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         }
         do {
             let offersHTTP2 = listener.secondaryProtocol?.isHTTP2 ?? false
-            let handler = try policy.serverHandler(offersHTTP2: offersHTTP2) { [weak self] reason in self?.revocationReason = reason }
+            let handler = try policy.serverHandler(offersHTTP2: offersHTTP2) { [weak self] reason in
+                self?.revocationReason = reason
+            }
             let pipeline = context.pipeline.syncOperations
             try pipeline.addHandler(handler, position: .before(self))
             phase = .handshaking(handler, try TLSSocketHandle(of: handler, in: pipeline))
