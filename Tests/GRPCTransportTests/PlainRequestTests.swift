@@ -112,6 +112,19 @@ struct PlainRequestTests {
         #expect(http.closedCount == 1 && client.server.budget.usedBytes == 0)
     }
 
+    @Test func streamEndsWhileItsWindowIsNegative() throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 5, 1, Self.head("GET", "/hold"))
+        let exchange = try #require(http.held.first)
+        exchange.startStream(.ok, .json)
+        exchange.push(StreamChunk(ByteBuffer(string: "event"), allocator: ByteBufferAllocator()))
+        try client.send(4, 0, 0, [0, 4, 0, 0, 0, 5])
+        try client.send(4, 0, 0, [0, 4, 0, 0, 0, 0])
+        exchange.endStream()
+        let frames = try client.frames()
+        #expect(Self.body(frames, 1) == "event" && (frames.last?.flags ?? 0) & 1 == 1)
+    }
+
     @Test func drainWaitsForResponse() throws {
         let client = try TestClient(http: http)
         try client.send(1, 5, 1, Self.head("GET", "/hold"))

@@ -159,7 +159,10 @@ package final class GRPCCall {
     package func send(framed message: ByteBuffer) { connection.send(message, isFramed: true, for: self) }
 
     /// Sends the only response message and finishes with status OK.
-    package func respond(_ message: ByteBuffer) { connection.sendUnaryResponse(self, message) }
+    package func respond(_ message: ByteBuffer) {
+        send(message)
+        finish(0, "")
+    }
 
     /// Ends the call with a status, after any queued messages.
     ///

@@ -1,5 +1,6 @@
 import HTTPTransport
 import NIOCore
+import NIOHTTP2
 
 /// Presents one HTTP/2 stream to the listener as a connection with one HTTP/1.1 request (`Listener.adoptStream`).
 ///
@@ -77,7 +78,7 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
     }
 
     /// Closes the channel, and resets the stream unless it has ended.
-    private func abort(_ error: FrameErrorCode) {
+    private func abort(_ error: HTTP2ErrorCode) {
         guard let call else { return }
         self.call = nil
         if !call.isClosed {
