@@ -1,6 +1,6 @@
 /// The targets that speak HTTP/2 to the client port.
 extension FuzzTarget {
-    /// Input: the bytes of a connection after the preface. Covers frames, HPACK, flow control and gRPC framing.
+    /// Input: the bytes of a connection after the preface. Covers frames, HPACK, flow control, gRPC framing and plain requests.
     static let http2 = FuzzTarget(name: "http2") {
         try HTTP2.seeds()
     } run: { input in
@@ -85,6 +85,13 @@ private enum HTTP2 {
             [
                 frame(4, 1, 0, []), frame(1, 4, 1, head(watch.method)), frame(0, 0, 1, message(try watch.protobuf())),
                 frame(8, 0, 1, [0, 0, 1, 0]), frame(8, 0, 0, [0, 1, 0, 0]), frame(1, 4, 3, plain), frame(3, 0, 3, [0, 0, 0, 8]),
+            ],
+            [
+                frame(1, 5, 1, [0x82, 0x86] + authority + field(":path", "/version")),
+                frame(1, 4, 3, [0x83, 0x86] + authority + field(":path", "/v2/keys/d") + field("content-length", "7")),
+                frame(0, 1, 3, bytes("value=1")),
+                frame(1, 5, 5, [0x82, 0x86] + authority + field(":path", "/v2/keys/a?wait=true&stream=true")),
+                frame(3, 0, 5, [0, 0, 0, 8]),
             ],
         ]
         return connections.map { settings + $0.joined() }

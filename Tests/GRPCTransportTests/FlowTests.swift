@@ -96,7 +96,7 @@ struct FlowTests {
     @Test("A message larger than the window arrives, because the server sends WINDOW_UPDATE")
     func messageLargerThanWindowGetsWindowUpdates() throws {
         let client = try TestClient()
-        let message = TestClient.message((0..<1_500_000).map { UInt8(truncatingIfNeeded: $0) })
+        let message = TestClient.message([UInt8](repeating: 0x61, count: 1_500_000))
         try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         var (window, offset) = (GRPCLimits.streamWindow, 0)
         while offset < message.count {

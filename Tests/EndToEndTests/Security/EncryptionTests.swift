@@ -50,7 +50,8 @@ struct EncryptionTests {
         let member = try member()
         try member.start()
         #expect(try member.curl("/v2/keys/k", ["-XPUT", "-d", "value=1"]).text.contains("\"action\":\"set\""))
-        let none = try member.curl("/version", as: nil)
+        // With HTTP/2, curl may report a failed write before it reads the alert.
+        let none = try member.curl("/version", ["--http1.1"], as: nil)
         #expect(!none.succeeded && none.text.contains("alert"), "\(none.text)")
         try member.awaitLog("tls: client didn't provide a certificate")
         #expect(eventually { member.log.contains("rejected connection from \"127.0.0.1:") })

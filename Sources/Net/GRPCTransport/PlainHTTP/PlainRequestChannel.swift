@@ -46,11 +46,7 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
         call.onInputEnd = { [self] in
             if let end = request.endOfBody { deliver(end) } else { abort(.protocolError) }
         }
-        call.onEnd = { [self] in
-            // A client that leaves a socket half-closes it first, and responders rely on that to drop queued work.
-            if isActive { pipeline.syncOperations.fireUserInboundEventTriggered(ChannelEvent.inputClosed) }
-            abort(.cancel)
-        }
+        call.onEnd = { [self] in abort(.cancel) }
         deliver(request.takeHead())
     }
 
