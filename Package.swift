@@ -58,6 +58,7 @@ let http2: [Target.Dependency] = [
 ]
 let algorithms: Target.Dependency = .product(name: "Algorithms", package: "swift-algorithms")
 let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
+let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
 let subprocess: Target.Dependency = .product(name: "Subprocess", package: "swift-subprocess")
 let jwt: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
@@ -72,7 +73,7 @@ let targets: [Target] = [
     .target(name: "EtcdProto", dependencies: [protobuf], path: "Sources/Server/EtcdProto", exclude: ["protos"]),
     .target(name: "CCRC32C", path: "Sources/Core/CCRC32C"),
     module("Core/Codec", ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"]),
-    module("Core/ReplicaCore", ["Raft", "V2Store", "Codec", deque]),
+    module("Core/ReplicaCore", ["Raft", "V2Store", "MVCC", "Auth", "Codec", algorithms, deque, heap]),
     // Text formats that must match Go's, and so etcd's.
     module("Core/GoCompat"),
     // Storage.
@@ -88,7 +89,6 @@ let targets: [Target] = [
         "Server/ReplicaRuntime",
         [
             "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", logging, deque,
-            .product(name: "HeapModule", package: "swift-collections"),
         ] + nio),
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
     module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
@@ -100,7 +100,7 @@ let targets: [Target] = [
     module(
         "Server/ClientAPI",
         [
-            "GoCompat", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf,
+            "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf,
             logging, jwt,
         ] + nio
             + [
@@ -145,13 +145,13 @@ let targets: [Target] = [
     tests("EtcdProtoTests", ["EtcdProto", protobuf]),
     tests("MVCCTests", ["TestSupport", "MVCC"]),
     tests("CodecTests", ["TestSupport", "Codec", "Raft", "V2Store", "MVCC", "Auth"]),
-    tests("ReplicaCoreTests", ["TestSupport", "ReplicaCore", "Raft", "V2Store", "MVCC", "Codec"]),
+    tests("ReplicaCoreTests", ["TestSupport", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
     tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests("StorageTests", ["TestSupport", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
     tests(
         "ReplicaRuntimeTests",
-        ["TestSupport", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),
+        ["TestSupport", "ReplicaCore", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),
     tests("DiscoveryTests", ["Discovery", "HTTPTransport"] + nio),
     tests("ProxyTests", ["TestSupport", "Proxy", "HTTPTransport", logging] + nio),
     .target(
@@ -173,7 +173,7 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "GoCompat", "TestSupport", "ClientAPI", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+            "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
             protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,
@@ -201,7 +201,7 @@ let targets: [Target] = [
     .target(
         name: "FuzzTargets",
         dependencies: [
-            "ClientAPI", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport", "EtcdProto", "Recovery",
+            "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport", "EtcdProto", "Recovery",
             "EtcdFormats", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec", protobuf,
         ] + nio,
         path: "Tests/FuzzTargets", swiftSettings: settings),

@@ -8,7 +8,7 @@ private enum Boundaries {
     /// Modules that may not even import the C library.
     static let pure: [String: Set<String>] = [
         "Raft": [], "V2Store": [], "Auth": ["MVCC"], "MVCC": [], "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"],
-        "ReplicaCore": ["Raft", "V2Store", "Codec"],
+        "ReplicaCore": ["Raft", "V2Store", "MVCC", "Auth", "Codec"],
     ]
 
     static let modules: [String: Set<String>] = pure.merging(
@@ -20,7 +20,7 @@ private enum Boundaries {
             "GRPCTransport": ["HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
-            "ClientAPI": ["ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth"],
+            "ClientAPI": ["ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth"],
             "Server": [
                 "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
                 "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual",
@@ -45,10 +45,10 @@ private enum Boundaries {
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
         "GoCompat": system,
-        "ReplicaCore": ["DequeModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
+        "ReplicaCore": ["HeapModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
-        "ReplicaRuntime": network.union(system).union(["Dispatch", "HeapModule"]),
+        "ReplicaRuntime": network.union(system).union(["Dispatch"]),
         "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "FoundationEssentials"]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["FoundationEssentials"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),

@@ -5,6 +5,7 @@ import HTTPTransport
 import MVCC
 import NIOCore
 import NIOPosix
+import ReplicaCore
 import ReplicaRuntime
 import Testing
 

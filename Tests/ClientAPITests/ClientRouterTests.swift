@@ -2,6 +2,7 @@ import ClientAPI
 import Foundation
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import TestSupport
 import Testing

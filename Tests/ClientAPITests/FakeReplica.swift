@@ -1,6 +1,7 @@
 import Auth
 import Glibc
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import Synchronization
 import V2Store
@@ -160,6 +161,7 @@ final class FakeReplica: V2Backend {
         }
         switch tree.get(path, recursive: recursive) {
         case .success(.directory(let node, let lines)) where lines.count > maxListingNodes:
+            let encoder = encoder as? any ListingEncoding<ByteBuffer>
             let outcome = encoder.map { ReadResult.Outcome.listed(file(node, at: path, lines, $0)) } ?? .refused(.notAFile(path))
             completion(ReadResult(outcome, index: tree.index))
         case .success(let reading): completion(ReadResult(.found(reading), index: tree.index))
@@ -169,7 +171,7 @@ final class FakeReplica: V2Backend {
     }
 
     private func file(
-        _ node: TreeNode?, at path: TreePath, _ lines: [ListedNode], _ encoder: any ListingEncoding
+        _ node: TreeNode?, at path: TreePath, _ lines: [ListedNode], _ encoder: any ListingEncoding<ByteBuffer>
     ) -> ListingFile {
         var (encoder, body) = (encoder, ByteBuffer())
         encoder.begin(node, at: path, into: &body)

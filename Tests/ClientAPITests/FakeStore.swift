@@ -1,6 +1,7 @@
 import Glibc
 import MVCC
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// The MVCC store of `FakeReplica`: the real store over a memory table, applied synchronously. Watches are fed from history

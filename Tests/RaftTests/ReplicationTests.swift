@@ -27,7 +27,6 @@ struct LeaderTests {
         let expected = Message.Body.append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1, 1]), commit: 1)
         #expect(output.sent(to: 2) == [expected] && output.sent(to: 3) == [expected])
         #expect(output.persist?.entries == entries(from: 2, [1, 1, 1]))
-        #expect(output.persist?.durableIsCommitted == false)
     }
 
     @Test("The leader counts towards the quorum only once the entry is durable locally")

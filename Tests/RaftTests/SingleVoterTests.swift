@@ -77,14 +77,13 @@ struct RestartTests {
 
 @Suite("Raft: writes of a single voter")
 struct SingleVoterWriteTests {
-    @Test("Entries are marked durableIsCommitted and commit as each batch completes")
+    @Test("Entries commit as each batch completes")
     func durableEntriesAreCommitted() {
         var harness = RaftHarness(voters: [1])
         harness.becomeLeader(with: [])
         #expect(harness.core.committed == 1)
         let first = harness.step(.proposed([nil, nil]))
         #expect(first.appended == 2...3)
-        #expect(first.persist?.durableIsCommitted == true)
         #expect(harness.step(.proposed([nil, nil])).appended == 4...5)
         #expect(harness.core.committed == 1)
         #expect(harness.persist().committed == 3)
@@ -100,13 +99,13 @@ struct SingleVoterWriteTests {
         #expect(harness.persist().committed == 6)
     }
 
-    @Test("Adding a second voter disables durableIsCommitted, and adding a learner does not")
-    func secondVoterButNotLearnerDisablesDurableIsCommitted() {
+    @Test("Entries need the acknowledgement of a second voter, but not that of a learner")
+    func secondVoterButNotLearnerMustAcknowledge() {
         var harness = RaftHarness(voters: [1])
         harness.becomeLeader(with: [])
-        #expect(harness.step(.proposed([.addLearner(2)])).persist?.durableIsCommitted == true)
-        harness.persist()
-        #expect(harness.step(.proposed([.addVoter(2)])).persist?.durableIsCommitted == false)
+        harness.step(.proposed([.addLearner(2)]))
+        #expect(harness.persist().committed == 2)
+        harness.step(.proposed([.addVoter(2)]))
         #expect(harness.persist().committed == 3, "committed by the quorum of the old configuration")
         harness.propose()
         #expect(harness.persist().committed == nil)

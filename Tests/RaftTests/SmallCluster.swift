@@ -248,7 +248,6 @@ final class SmallCluster {
             member.disk.entries.append(entry)
         }
         member.written.append(batch)
-        if batch.durableIsCommitted { commit(upTo: member.disk.last.index, slot) }
     }
 
     private func commit(upTo index: Index, _ slot: Int) {

@@ -210,9 +210,6 @@ struct Cluster {
             }
             members[slot].log.append(entry)
         }
-        if write.durableIsCommitted, let last = write.entries.last {
-            members[slot].committed = max(members[slot].committed, last.index)
-        }
         for message in write.sendAfter { send(message) }
         handle(slot, .persisted(write.ticket))
         if members[slot].pendingWrites.isEmpty, let snapshot = members[slot].installing { install(slot, snapshot) }

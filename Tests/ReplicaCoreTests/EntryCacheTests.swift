@@ -146,13 +146,14 @@ struct ReplicaClusterTests {
         #expect(cluster.run { $0.members[survivor].released.contains { $0.number == 7 } })
     }
 
-    @Test("A single member caches no payloads, and members that join later get them from its log")
+    @Test("Members that join a single member later get the payloads that it no longer caches from its log")
     func joiningMembersAreServedFromLogOfSingleVoter() {
         var cluster = Cluster(1, joiners: 2)
         _ = cluster.elect()
         cluster.handle(0, .proposed((1...50).map { Cluster.set($0) }))
         #expect(cluster.run { $0.isApplied(1...50, on: [0]) })
-        #expect(cluster.members[0].machine.cache.count == 0)
+        let next = cluster.members[0].machine.cache.end
+        cluster.members[0].machine.cache.reset(next: next)
         for number: UInt64 in 2...3 {
             let change = MembershipChange.add(Cluster.member(number))
             cluster.handle(0, .proposed([MembershipCodec.encode(change, time: 1, request: 1000 + number)]))

@@ -15,13 +15,12 @@ struct ReplicaMachineTests {
         let first = try #require(vote.persist.first)
         #expect(vote.persist.count == 1 && harness.machine.noOpIndex == nil)
         #expect(first.hardState == HardState(term: 1, vote: ReplicaHarness.id, commit: 0))
-        #expect(first.entries.isEmpty && !first.durableIsCommitted)
+        #expect(first.entries.isEmpty)
 
         let elected = harness.handle(.persisted(first.ticket))
         #expect(elected.logEvents.contains(.becameLeader(1)) && harness.machine.noOpIndex == 1)
         let second = try #require(elected.persist.first)
         #expect(second.entries == [LogEntry(index: 1, term: 1, payload: .empty)])
-        #expect(second.durableIsCommitted)
         #expect(second.ticket.number == first.ticket.number + 1)
         #expect(harness.machine.core.committed == 0, "not on disk yet")
         _ = harness.handle(.persisted(second.ticket))
@@ -39,7 +38,7 @@ struct ReplicaMachineTests {
         #expect(request.entries.map(\.index) == [2, 3, 4])
         #expect(request.entries.map(\.payload.request) == [7, 8, 9])
         #expect(request.entries.allSatisfy { $0.term == 1 })
-        #expect(request.durableIsCommitted)
+        #expect(harness.machine.entries(after: 1, upTo: 4) == request.entries, "the apply thread gets them from the cache")
         let more = harness.handle(.proposed([ReplicaHarness.payload(10)]))
         #expect(more.persist.first?.entries.map(\.index) == [5])
     }

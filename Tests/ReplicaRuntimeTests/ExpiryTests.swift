@@ -67,33 +67,10 @@ struct ExpiryTests {
         try await second.stop()
     }
 
-    @Test("A follower's clock follows the leader's in both directions, and a delayed message does not set it back")
-    func followerClockTracksLeaderAndIgnoresDelayedMessages() {
-        var clock = WallClock(notBefore: 0)
-        let start = clock.now
-        for difference in [3600, -3600] {
-            let leaderTime = start + Int64(difference) * Self.second
-            clock.synchronize(leaderTime, from: UInt64(bitPattern: Int64(difference)))
-            #expect(clock.now >= leaderTime && clock.now < leaderTime + 20 * Self.second)
-            // A message that was delayed by five seconds.
-            clock.synchronize(leaderTime - 5 * Self.second, from: UInt64(bitPattern: Int64(difference)))
-            #expect(clock.now >= leaderTime)
-        }
-        let before = clock.now
-        for invalid in [Int64.min, -1, 0, .max] { clock.synchronize(invalid, from: 3) }
-        #expect(clock.now >= before && clock.now < before + 20 * Self.second)
-    }
-
     @Test("The clock starts no earlier than the newest entry, and advances from there")
     func clockStartsNoEarlierThanNewestEntry() async throws {
-        let past = WallClock(notBefore: 0)
-        #expect(past.now > 1_600_000_000 * Self.second)
-        let ahead = past.now + 3600 * Self.second
-        let clock = WallClock(notBefore: ahead)
-        let one = clock.now
-        #expect(one >= ahead && one < ahead + Self.second)
-        try await Task.sleep(for: .milliseconds(20))
-        #expect(clock.now >= one + 19_000_000)
+        #expect(WallClock.systemTime > 1_600_000_000 * Self.second)
+        let ahead = WallClock.systemTime + 3600 * Self.second
 
         // The last entry is an hour in the future, as if the system clock had been set back.
         try await TestReplica(path).stop()

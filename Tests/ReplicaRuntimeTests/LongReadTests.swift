@@ -2,6 +2,7 @@ import Codec
 import Glibc
 import MVCC
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import Storage
 import TestSupport

@@ -1,4 +1,5 @@
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import TestSupport
 import Testing

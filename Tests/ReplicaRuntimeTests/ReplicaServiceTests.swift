@@ -1,6 +1,7 @@
 import Codec
 import NIOCore
 import Raft
+import ReplicaCore
 import ReplicaRuntime
 import SQLite
 import Storage

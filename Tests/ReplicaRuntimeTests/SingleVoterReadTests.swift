@@ -1,5 +1,6 @@
 import NIOCore
 import NIOPosix
+import ReplicaCore
 import ReplicaRuntime
 import Storage
 import TestSupport

@@ -3,6 +3,7 @@ import MVCC
 import NIOCore
 import NIOPosix
 import Raft
+import ReplicaCore
 import ReplicaRuntime
 import Storage
 import Synchronization

@@ -33,9 +33,6 @@ package struct PersistBatch: Sendable {
     package var truncateFrom: Index?
     /// Consecutive entries. Their payloads come from the step's proposals or received message, or are empty.
     package var entries: [EntryHeader] = []
-    /// True if this member is the leader and the only voter. The entries are then committed as soon as they are durable, so the
-    /// log writer may dispatch them for apply without reporting to the core first.
-    package var durableIsCommitted = false
     /// Messages that must not be sent until the batch is durable, because they acknowledge its contents.
     package var sendAfter: [Message] = []
 

@@ -36,7 +36,7 @@ extension RaftCore {
 
     /// Removes all entries from `index` on, and adds the truncation to the persist batch.
     mutating func truncate(from index: Index, into output: inout CoreOutput) {
-        precondition(index > commit && index > earlyApplyIndex, "raft: cannot truncate committed entries")
+        precondition(index > commit, "raft: cannot truncate committed entries")
         log.truncate(from: index)
         ensurePersistBatch(&output)
         output.persist?.truncateFrom = index
@@ -46,13 +46,7 @@ extension RaftCore {
         dropChanges(from: index, into: &output)
     }
 
-    /// Entries up to `earlyApplyIndex` may be applied, and even compacted, before the core is told that they are durable.
-    mutating func handleApplied(_ index: Index) {
-        applied = max(applied, min(index, log.last.index))
-        guard index > committed, index <= earlyApplyIndex else { return }
-        durable = max(durable, index)
-        advanceCommit(to: index)
-    }
+    mutating func handleApplied(_ index: Index) { applied = max(applied, min(index, log.last.index)) }
 
     mutating func handlePersisted(_ ticket: PersistTicket, into output: inout CoreOutput) {
         let previouslyDurable = durableTermAndVote
@@ -83,13 +77,9 @@ extension RaftCore {
             submittedTermAndVote = termAndVote
             output.persist?.hardState = HardState(term: term, vote: vote, commit: committed)
         }
-        if let entries = output.persist?.entries.count {
+        if output.persist != nil {
             lastTicket += 1
             pendingPersists.append(PendingPersist(number: lastTicket, termAndVote: termAndVote, end: log.last.index))
-            if entries > 0, isSingleVoter, role == .leader {
-                output.persist?.durableIsCommitted = true
-                earlyApplyIndex = log.last.index
-            }
         }
         let ready = min(commit, durable)
         if ready > committed {

@@ -120,7 +120,7 @@ extension RaftCore {
         if offset < entries.count {
             let first = entries[offset].position.index
             // Ignore an append that a correct leader would never send.
-            guard first > max(commit, earlyApplyIndex), entries[offset].position.term >= (log.term(at: first.previous) ?? term)
+            guard first > commit, entries[offset].position.term >= (log.term(at: first.previous) ?? term)
             else {
                 return
             }

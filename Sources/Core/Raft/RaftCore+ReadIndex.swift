@@ -56,10 +56,7 @@ extension RaftCore {
             if read.requester == id {
                 output.readsReleased.append((read.number, readIndex))
             } else {
-                // Entries up to `earlyApplyIndex` may already be applied and acknowledged to clients before the core knows that
-                // they are committed. Local reads need no adjustment, because they see the applied state.
-                let index = max(readIndex, earlyApplyIndex)
-                send(.readIndexReply(context: read.number, index: index), to: read.requester, into: &output)
+                send(.readIndexReply(context: read.number, index: readIndex), to: read.requester, into: &output)
             }
         }
         readsInRound.removeAll(keepingCapacity: true)

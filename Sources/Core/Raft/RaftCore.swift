@@ -54,8 +54,6 @@ package struct RaftCore: Sendable {
     /// The term and vote last submitted for persistence, and those that are on disk.
     var submittedTermAndVote: TermAndVote
     var durableTermAndVote: TermAndVote
-    /// Entries up to this index were issued with `durableIsCommitted`, so they may be applied as soon as they are durable.
-    var earlyApplyIndex: Index = 0
 
     // Membership: the committed configuration followed by at most one uncommitted one, and every change still in the log.
     var configurations: [(index: Index, configuration: Configuration)]

@@ -66,20 +66,17 @@ package struct PersistRequest: Sendable {
     /// Entries from this index on are removed before the append.
     package var truncateFrom: Index?
     package var entries: [LogEntry]
-    /// Once the request is durable, all entries up to its last one are committed and may be dispatched for apply immediately.
-    package var durableIsCommitted: Bool
     package var ticket: PersistTicket
     /// Messages that must not be sent until this request and all earlier ones are durable.
     package var sendAfter: [PeerMessage]
 
     package init(
-        hardState: HardState?, truncateFrom: Index? = nil, entries: [LogEntry], durableIsCommitted: Bool, ticket: PersistTicket,
+        hardState: HardState?, truncateFrom: Index? = nil, entries: [LogEntry],  ticket: PersistTicket,
         sendAfter: [PeerMessage] = []
     ) {
         self.hardState = hardState
         self.truncateFrom = truncateFrom
         self.entries = entries
-        self.durableIsCommitted = durableIsCommitted
         self.ticket = ticket
         self.sendAfter = sendAfter
     }
@@ -95,8 +92,7 @@ package struct ReplicaEffects: Sendable {
     /// Appends whose payloads are no longer cached, at most one per member. The caller reads at least one payload and up to
     /// `ReplicaSettings.maxMessageBytes` from the log (`LogReader.payloads`), and returns them with `fetched`.
     package var fetch: [Message] = []
-    /// Entries up to this index are committed and durable. The caller applies those not already dispatched through
-    /// `durableIsCommitted`.
+    /// Entries up to this index are committed and durable. The caller applies them.
     package var committed: Index?
     /// Reads that may now be served from the current or any later state. `index` is the read index that they waited for.
     package var readsReleased: [(number: UInt64, index: Index)] = []

@@ -71,18 +71,12 @@ extension ReplicaMachine {
             }
             entries.append(LogEntry(index: header.position.index, term: header.position.term, payload: payload))
         }
-        // The only member of a cluster has no peers to cache for. A member added later gets older entries from the log.
-        if !isOnlyMember { for entry in entries { cache.append(entry.payload, at: entry.index) } }
+        for entry in entries { cache.append(entry.payload, at: entry.index) }
         effects.persist.append(
             PersistRequest(
                 hardState: batch.hardState, truncateFrom: batch.truncateFrom, entries: entries,
-                durableIsCommitted: batch.durableIsCommitted, ticket: batch.ticket,
+                 ticket: batch.ticket,
                 sendAfter: batch.sendAfter.map { .raft($0, payloads: []) }))
-    }
-
-    private var isOnlyMember: Bool {
-        let configuration = core.configuration
-        return configuration.learners.isEmpty && configuration.voters.count == 1 && configuration.voters[0] == core.id
     }
 
     /// Sends a message. An append is sent as far as flow control and the cache allow, and the rest is reported to the core as

@@ -205,7 +205,7 @@ package struct ReplicaMachine: Sendable {
         let stepOutput = output
         output = CoreOutput()
         processOutput(stepOutput, source, into: &effects)
-        while let (member, index) = held.first {
+        while let (member, index) = held.min(by: { $0.key < $1.key }) {
             held[member] = nil
             step(.held(member, from: index), into: &effects)
         }

@@ -1,6 +1,6 @@
 /// Memory and flow-control limits of `ReplicaMachine`.
 package struct ReplicaSettings: Sendable {
-    /// The size of the cache of recent payloads for peers.
+    /// The size of the cache of recent payloads.
     package var maxCacheBytes = 32 << 20
     /// The size of the leader's uncommitted payloads at which it stops appending proposals.
     package var maxUncommittedBytes = 64 << 20

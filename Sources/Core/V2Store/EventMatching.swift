@@ -22,7 +22,7 @@ extension Event {
     }
 
     /// False for events that occupy an index in the history but reach no watcher.
-    var isVisibleToWatchers: Bool { !isRefresh && action != .cluster }
+    package var isVisibleToWatchers: Bool { !isRefresh && action != .cluster }
 
     private func hasHiddenSegment(below ancestor: TreePath) -> Bool {
         let rest = path.bytes.dropFirst(ancestor.bytes.count)

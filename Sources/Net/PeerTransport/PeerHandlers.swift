@@ -1,37 +1,6 @@
 import Codec
 import Raft
 
-/// A change in the state of a peer or its connections.
-package enum PeerEvent: Equatable, Sendable {
-    /// The outbound stream to the peer is open.
-    case linkUp(MemberID)
-    /// A connection has closed, and messages sent on it may have been lost.
-    case linkLost(MemberID, PeerDirection)
-    /// The peer's process is gone: all its connections have closed and a new one was refused. Reported once per outage.
-    case memberDown(MemberID)
-    /// The peer reports that its disk has free space again.
-    case diskSpaceAvailable(MemberID)
-    /// The peer reports that this member has been permanently removed from the cluster.
-    case removedFromCluster(by: MemberID)
-}
-
-package enum PeerDirection: Sendable {
-    case outgoing
-    case incoming
-}
-
-/// The result of sending a snapshot.
-package enum SnapshotOutcome: Equatable, Sendable {
-    /// The receiver has stored the snapshot durably and accepted it.
-    case delivered
-    /// The receiver rejected the snapshot, possibly only for now.
-    case rejected(String)
-    /// The transfer failed.
-    case failed(String)
-
-    package var succeeded: Bool { self == .delivered }
-}
-
 /// Callbacks from the transport to its owner. All run on the event loop and may call back into `PeerLinks`.
 package struct PeerHandlers {
     /// Decides whether to accept a handshake; nil accepts it. Cluster ID, recipient and protocol version have already been

@@ -1,3 +1,4 @@
+import Codec
 import Raft
 
 /// A peer transport event to log. The messages match etcd's where it has one.

@@ -1,3 +1,4 @@
+import Codec
 import NIOCore
 import Raft
 

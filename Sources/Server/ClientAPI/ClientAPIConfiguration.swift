@@ -1,4 +1,4 @@
-import ReplicaRuntime
+import ReplicaCore
 
 /// The operator's settings for the client API.
 package struct ClientAPIConfiguration: Sendable {

@@ -1,3 +1,4 @@
+import Codec
 import SQLite
 
 /// The reason why the data directory cannot be used, permanently or for now.
@@ -62,9 +63,6 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
         }
     }
 }
-
-/// The reason why a member temporarily cannot write to its files, although their contents are intact.
-package enum WriteStall: Sendable { case diskFull, locked, removed }
 
 /// Runs `body` and converts SQLite errors to storage errors.
 func mapErrors<Value>(_ body: () throws(SQLiteError) -> Value) throws(StorageError) -> Value {

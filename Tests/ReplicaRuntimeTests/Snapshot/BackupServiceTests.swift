@@ -1,3 +1,5 @@
+import Codec
+import ReplicaCore
 import Storage
 import TestSupport
 import Testing
@@ -18,7 +20,7 @@ struct BackupServiceTests {
             host.service.backup { result in
                 if case .failure(let reason) = result { failure.change { $0 = reason } }
             }
-            host.service.receive([.writeStalled(.state, stall), .writeStalled(.state, nil)])
+            host.service.replica.receive([.writeStalled(.state, stall), .writeStalled(.state, nil)])
         }
         try await eventually { failure.value != nil }
         #expect(failure.value == expected)

@@ -1,4 +1,5 @@
 import MVCC
+import ReplicaCore
 import ReplicaRuntime
 import TestSupport
 import Testing

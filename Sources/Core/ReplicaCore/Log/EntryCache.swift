@@ -1,9 +1,9 @@
 import Codec
 import Raft
 
-/// Caches the payloads of the newest entries, so that an up-to-date peer is served without reading the disk. The size is limited,
-/// but entries that are not yet both durable and committed are always retained, because log readers have no other source for
-/// them.
+/// Caches the payloads of the newest entries, so that the apply thread and an up-to-date peer get them without reading the disk.
+/// The size is limited, but entries that are not yet both durable and committed are always retained, because log readers have no
+/// other source for them.
 struct EntryCache: Sendable {
     /// The index of the first cached payload, or of the next entry if the cache is empty.
     private(set) var first: Index

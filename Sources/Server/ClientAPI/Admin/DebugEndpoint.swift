@@ -1,7 +1,7 @@
 import GoCompat
 import HTTPTransport
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 /// Serves `/debug/vars` and `/config/local/log`.
 struct DebugEndpoint {

@@ -1,6 +1,6 @@
 import HTTPTransport
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 /// Per-peer metrics. A single-member cluster has none.
 extension PrometheusHandler {

@@ -1,6 +1,7 @@
 import HTTPTransport
 import MVCC
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// Serves `/metrics` in the Prometheus text format, with etcd's metric names.

@@ -1,5 +1,5 @@
 import Auth
-import ReplicaRuntime
+import ReplicaCore
 
 /// Authenticates a request of either API and applies `AccessPolicy` to it before its handler runs.
 /// Confined to the replica's loop.

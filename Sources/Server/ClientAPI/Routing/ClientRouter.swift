@@ -1,5 +1,6 @@
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import V2Store
 

@@ -1,5 +1,6 @@
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// The cluster information that the peer port serves over HTTP.

@@ -1,4 +1,4 @@
-import ReplicaRuntime
+import ReplicaCore
 
 /// The requests that a member still serves after its state has diverged from the others': those that an operator needs for
 /// diagnosis.

@@ -1,6 +1,7 @@
 import Auth
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// The endpoints that need a ready replica, and the authorization check in front of them.

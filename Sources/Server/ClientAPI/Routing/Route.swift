@@ -1,5 +1,5 @@
 import HTTPTransport
-import ReplicaRuntime
+import ReplicaCore
 import V2Store
 
 /// The endpoint that a clean path maps to, with its allowed methods and access rule.

@@ -1,6 +1,7 @@
 import Auth
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// Serves `/v2/auth`: users, roles and the authentication switch.

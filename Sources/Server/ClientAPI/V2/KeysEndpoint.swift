@@ -1,6 +1,7 @@
 import Auth
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import V2Store
 
@@ -184,7 +185,7 @@ extension KeysEndpoint {
                 return respondWithOutcome(.refused(storeError), at: path, index: index, status, timing, on: exchange)
             case .listing(let body):
                 metrics.end(timing)
-                return succeed(.ok, index: index, status.origin, body: body, on: exchange)
+                return succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)
             }
         }
         let encoder = ListingWriter(now: replica.status.now)

@@ -1,6 +1,7 @@
 import GoCompat
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import V2Store
 

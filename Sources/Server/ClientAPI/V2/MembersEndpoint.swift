@@ -1,6 +1,7 @@
 import GoCompat
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// Serves `/v2/members`: lists, adds, updates and removes members.

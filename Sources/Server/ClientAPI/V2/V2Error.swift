@@ -1,6 +1,6 @@
 import HTTPTransport
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 import V2Store
 
 /// An error of the v2 keys API. All its error codes are defined in this file.

@@ -1,7 +1,7 @@
 import GoCompat
 import HTTPTransport
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 import V2Store
 
 /// Encodes v2 keys responses directly into a buffer, byte for byte as etcd does.

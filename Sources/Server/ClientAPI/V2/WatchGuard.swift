@@ -1,5 +1,5 @@
 import Auth
-import ReplicaRuntime
+import ReplicaCore
 import V2Store
 
 /// The read permission on which a v2 watch depends. It is rechecked whenever users or roles change, and the watch ends if it was

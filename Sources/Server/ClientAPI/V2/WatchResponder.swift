@@ -1,5 +1,6 @@
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import V2Store
 
@@ -61,7 +62,7 @@ final class WatchResponder: WatchSink {
     }
 
     func push(_ event: SharedEvent, twice: Bool) {
-        let chunk = StreamChunk(framed: event.encoded ?? Self.encode(event))
+        let chunk = StreamChunk(framed: event.encoded?.buffer ?? Self.encode(event))
         guard isStream else {
             watches.remove(self)
             exchange.push(chunk)

@@ -1,6 +1,7 @@
 import HTTPTransport
 import MVCC
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// The permission that a call needs, for `authorize`.

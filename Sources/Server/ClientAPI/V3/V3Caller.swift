@@ -1,5 +1,6 @@
 import Auth
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// The client of one v3 call: its credentials, and whether it has cancelled the call.

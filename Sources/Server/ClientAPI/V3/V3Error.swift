@@ -1,6 +1,6 @@
 import HTTPTransport
 import MVCC
-import ReplicaRuntime
+import ReplicaCore
 
 /// The gRPC status codes. `unimplemented` is returned for methods that etcd does not have either.
 enum GRPCCode: UInt8, Sendable {

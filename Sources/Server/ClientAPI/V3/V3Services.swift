@@ -1,7 +1,7 @@
 import EtcdProto
 import GRPCTransport
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 import SwiftProtobuf
 
 /// Discards the requests of a call that was rejected when it opened.

@@ -1,4 +1,5 @@
 import Auth
+import ReplicaCore
 
 /// The replica's interface for v3 users and roles. Confined to the replica's event loop, like `V2Backend`.
 package protocol AuthBackend: AnyObject {
@@ -22,4 +23,3 @@ package protocol AuthBackend: AnyObject {
     var appliedIndex: UInt64 { get }
 }
 
-package typealias V3AuthChangeResult = ChangeResult<V3AuthOutcome, V3AuthError>

@@ -1,5 +1,6 @@
 import MVCC
 import NIOCore
+import ReplicaCore
 
 /// The replica's interface for the v3 KV, Lease and Watch services.
 ///
@@ -54,78 +55,4 @@ package protocol KVBackend: AnyObject {
     func resume(_ stream: WatchStreamToken)
     /// Closes the stream. The sink receives no further calls.
     func close(_ stream: WatchStreamToken)
-}
-
-/// The result of a v3 request, with the store's revision at that time for the response header.
-package enum MVCCResult<Value: Sendable>: Sendable {
-    case done(Value, revision: Int64)
-    case refused(MVCCError, revision: Int64)
-    /// The caller had lost the permission by the time the entry was applied.
-    case denied
-    case unavailable(Unavailable)
-}
-
-/// The result of a lease keep-alive or time-to-live request.
-package struct LeaseTime: Equatable, Sendable {
-    package var grantedSeconds: Int64
-    /// Rounded as in etcd.
-    package var remainingSeconds: Int64
-    package var keys: [[UInt8]] = []
-
-    package init(grantedSeconds: Int64, remainingSeconds: Int64) {
-        self.grantedSeconds = grantedSeconds
-        self.remainingSeconds = remainingSeconds
-    }
-}
-
-/// Identifies an open watch stream.
-package struct WatchStreamToken: Hashable, Sendable {
-    package let number: UInt64
-
-    package init(_ number: UInt64) { self.number = number }
-}
-
-/// The options of one v3 watch.
-package struct MVCCWatch: Sendable {
-    /// Unique within the stream.
-    package var id: Int64
-    package var range: KeyRange
-    /// The start revision; 0 means the next revision.
-    package var since: Int64 = 0
-    package var wantsPrevious = false
-    package var withoutPuts = false
-    package var withoutDeletions = false
-    /// Whether the watch gets periodic progress notifications while it is idle.
-    package var wantsProgress = false
-
-    package init(id: Int64, range: KeyRange) {
-        self.id = id
-        self.range = range
-    }
-}
-
-/// The receiver of one watch stream. Calls are ordered: any call that reports a revision comes after all earlier events.
-package protocol MVCCWatchSink: AnyObject {
-    /// Backpressure: while this is false, no events are sent and none are lost. Call `resume` when it becomes true again.
-    var acceptsEvents: Bool { get }
-    func created(watch: Int64, revision: Int64)
-    /// Delivers the matching events of one or more revisions. A revision is never split.
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64)
-    /// All events up to `revision` have been sent to `watch`, or to every watch of the stream if it is nil.
-    func progress(watch: Int64?, revision: Int64)
-    /// `compacted` is the compaction revision if the watch needed events that have been compacted.
-    func cancelled(watch: Int64, compacted: Int64?, revision: Int64)
-    /// The current batch of calls is complete, and the sink should flush.
-    func flush()
-    /// The server is stopping or has no leader. This ends the stream.
-    func ended(_ reason: Unavailable)
-}
-
-/// An event shared by any number of watches, and encoded once for each form that is needed. Confined to the replica's event loop.
-package final class SharedMVCCEvent {
-    package let event: MVCCEvent
-    /// The client API's encodings of the event, without and with the previous value; opaque to this module.
-    package var encoded: (plain: ByteBuffer?, withPrevious: ByteBuffer?)
-
-    package init(_ event: MVCCEvent) { self.event = event }
 }

@@ -1,3 +1,5 @@
+import ReplicaCore
+
 /// The replica's interface for the v3 Cluster and Maintenance services.
 ///
 /// Confined to the replica's event loop, like `V2Backend`: each completion handler runs on it exactly once, possibly before the
@@ -33,55 +35,4 @@ package protocol MaintenanceBackend: AnyObject {
     /// Computes a checksum of the MVCC store at `revision` (0: the latest). It is equal on all members with the same compaction
     /// revision.
     func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void)
-}
-
-package struct MemberAlarm: Hashable, Sendable {
-    package enum Kind: Sendable {
-        /// The store has reached its quota. Writes that would grow it are rejected.
-        case noSpace
-        /// The member's data is corrupt.
-        case corrupt
-    }
-
-    package var member: UInt64
-    package var kind: Kind
-
-    package init(member: UInt64, kind: Kind) {
-        self.member = member
-        self.kind = kind
-    }
-}
-
-package enum PromotionResult: Sendable {
-    case done
-    case unknown
-    case notALearner
-    /// The learner lags too far behind the leader's log.
-    case notInSync
-    /// Rejected, temporarily or permanently, with a message for the user.
-    case refused(String)
-    case unavailable(Unavailable)
-}
-
-package enum LeadershipResult: Sendable {
-    case done
-    /// Only the leader can transfer the leadership.
-    case notLeader
-    /// The target is not a voting member.
-    case badTarget
-    case unavailable(Unavailable)
-}
-
-package struct MVCCHash: Equatable, Sendable {
-    package var hash: UInt32
-    /// The compaction revision. The hash covers the state at this revision and later changes.
-    package var compacted: Int64
-    /// The latest revision that the hash covers.
-    package var revision: Int64
-
-    package init(hash: UInt32, compacted: Int64, revision: Int64) {
-        self.hash = hash
-        self.compacted = compacted
-        self.revision = revision
-    }
 }

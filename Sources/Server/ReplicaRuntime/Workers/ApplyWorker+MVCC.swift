@@ -1,7 +1,9 @@
+import Codec
 import MVCC
+import ReplicaCore
 import Storage
 
-/// The apply thread's reads of the MVCC store. The caller holds `stateLock`.
+/// The apply thread's reads of the MVCC store.
 extension ApplyWorker {
     func read(_ number: UInt64, _ operation: Operation, _ messages: inout [LoopMessage]) throws(StorageError) {
         try reader.beginRead()
@@ -71,7 +73,7 @@ extension ApplyWorker {
         query.reply.submit(chunk)
     }
 
-    func readHistory(_ query: V3WatchHub.HistoryQuery, _ messages: inout [LoopMessage]) throws(StorageError) {
+    func readHistory(_ query: HistoryQuery, _ messages: inout [LoopMessage]) throws(StorageError) {
         if query.wantsPrevious { stateMachine.wantsPrevious = true }
         try reader.beginRead()
         let revisions = stateMachine.revisions

@@ -2,6 +2,7 @@ import Auth
 import Codec
 import MVCC
 import Raft
+import ReplicaCore
 import Storage
 import Synchronization
 import V2Store
@@ -12,14 +13,12 @@ import V2Store
 /// All work arrives through one queue and all results leave through another, so the loop sees results, events and reads in a
 /// consistent order.
 ///
-/// Under light load, a handoff between threads costs more than the work itself. The log thread may therefore apply a small batch
-/// inline if nothing is queued here; see `applyInline`.
-///
-/// `@unchecked Sendable`: mutable state is accessed only while `stateLock` is held; `inbox` has its own lock.
+/// `@unchecked Sendable`: confined to its thread, except for `inbox`, the atomics and the other workers, which are Sendable
+/// themselves.
 final class ApplyWorker: @unchecked Sendable {
     enum Item: Sendable {
-        /// The next entries to apply. The messages are posted to the loop ahead of their results.
-        case entries([LogEntry], [LoopMessage])
+        /// The next entries to apply.
+        case entries([LogEntry])
         case read(V2ScanWorker.Listing)
         case watch(V2ScanWorker.WatchScan)
         /// Continues a watch after `V2ScanWorker` has scanned the history in the file.
@@ -31,7 +30,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// One chunk of a read that `V3ScanWorker` runs.
         case chunk(V3ScanWorker.ChunkQuery)
         /// Reads the history for the unsynced watchers of a stream.
-        case changes(V3WatchHub.HistoryQuery)
+        case changes(HistoryQuery)
         /// No watcher needs previous values any more.
         case stopLoadingPrevious
         case leaseKeys(Int64)
@@ -49,15 +48,11 @@ final class ApplyWorker: @unchecked Sendable {
     private let inbox = Inbox<Item>()
     /// The payload bytes that are queued in `inbox` or being applied.
     private let queuedBytes = Atomic<Int>(0)
-    /// Notified when `isBacklogged` may have become false.
-    let backlogChanged = Condition()
     /// The approximate size of the changes that are applied but not flushed.
     private let unwritten = Atomic<Int>(0)
     var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
     /// Whether there has been significant write traffic recently. Callable from any thread.
     var isUnderLoad: Bool { bytesUnwritten > 256 << 10 }
-    /// Held while the applied state is accessed.
-    private let stateLock = Mutex<Void>(())
     var stateMachine: StateMachine
     var reader: StateReader
     private let statePath: String
@@ -123,7 +118,7 @@ final class ApplyWorker: @unchecked Sendable {
     }
 
     func submit(_ item: Item) {
-        if case .entries(let entries, _) = item { queuedBytes.add(entries.bytes, ordering: .relaxed) }
+        if case .entries(let entries) = item { queuedBytes.add(entries.bytes, ordering: .relaxed) }
         inbox.submit(item)
     }
 
@@ -138,8 +133,7 @@ final class ApplyWorker: @unchecked Sendable {
         do {
             var isStopping = false
             while !isStopping {
-                let items = inbox.takeAll(timeoutMilliseconds: stateLock.withLock { _ in waitMilliseconds })
-                try stateLock.withLock { _ throws(StorageError) in isStopping = try process(items) }
+                isStopping = try process(inbox.takeAll(timeoutMilliseconds: waitMilliseconds))
             }
             try flushAll()
         } catch {
@@ -151,24 +145,6 @@ final class ApplyWorker: @unchecked Sendable {
     /// notice a full disk, because only a successful flush wakes it.
     private var waitMilliseconds: Int? { bufferingSince == nil && flushWaiters.isEmpty ? nil : FlushPolicy.ageMilliseconds }
 
-    /// Called by the log thread. Applies `entries` on that thread if they are few and nothing is queued, and queues them
-    /// otherwise.
-    ///
-    /// - Parameter isLogIdle: Whether the log thread has nothing else to write.
-    func applyInline(_ entries: [LogEntry], _ messages: [LoopMessage], isLogIdle: Bool) throws(StorageError) {
-        guard entries.count <= (isLogIdle ? ApplyWorker.maxInlineEntriesWhenIdle : ApplyWorker.maxInlineEntries), inbox.isIdle
-        else { return submit(.entries(entries, messages)) }
-        let isDone: Void? = try stateLock.withLockIfAvailable { _ throws(StorageError) in
-            let wasBuffering = bufferingSince != nil
-            queuedBytes.add(entries.bytes, ordering: .relaxed)
-            _ = try process([.entries(entries, messages)])
-            if !wasBuffering { inbox.wake() }
-        }
-        if isDone == nil { submit(.entries(entries, messages)) }
-    }
-
-    private static let maxInlineEntries = 2
-    private static let maxInlineEntriesWhenIdle = 24
 
     /// Processes `items`. Returns true if one of them was `stop`.
     private func process(_ items: [Item]) throws(StorageError) -> Bool {
@@ -194,12 +170,10 @@ final class ApplyWorker: @unchecked Sendable {
 
     private func handle(_ item: Item, _ messages: inout [LoopMessage]) throws(StorageError) {
         switch item {
-        case .entries(let entries, let precedingMessages):
-            messages += precedingMessages
+        case .entries(let entries):
             for chunk in ApplyWorker.chunks(entries) {
                 try apply(chunk, &messages)
                 queuedBytes.subtract(entries.bytes(chunk.indices), ordering: .relaxed)
-                backlogChanged.notifyAll()
                 try flushIfFull(&messages)
             }
         case .read(let listing): try read(listing, &messages)
@@ -338,14 +312,7 @@ final class ApplyWorker: @unchecked Sendable {
             )
         }
         done()
-        messages.append(
-            .installed(
-                InstalledSnapshot(
-                    position: stateMachine.applied, newestTime: stateMachine.state.time, keysIndex: stateMachine.tree.index,
-                    earliestExpiration: stateMachine.earliestExpiration, members: stateMachine.members,
-                    clusterVersion: stateMachine.clusterVersion, authStore: stateMachine.access,
-                    revisions: stateMachine.revisions,
-                    leases: stateMachine.leases, leaseCheckpoint: stateMachine.leaseCheckpoint)))
+        messages.append(.installed(AppliedState(stateMachine, newestTime: stateMachine.state.time)))
     }
 
     /// Splits entries into chunks of bounded size, because their changes and the values that they replace stay in memory until

@@ -6,8 +6,8 @@ import Glibc
 /// The queue is unbounded, because the event loop must not block. The producers bound each instance:
 ///
 ///     log      proposals: `ProposalTracker`, `ApplyPipeline.bytesUnwritten`; replicated entries: the leader's in-flight limit
-///     apply    entries: `ApplyWorker.isBacklogged`, checked by the loop and the log thread; reads and watches: their trackers
-///     flush    one write buffer at a time; `FlushWorker.free` stops queueing when the thread lags
+///     apply    entries: `ApplyWorker.isBacklogged`, checked by the loop; reads and watches: their components
+///     flush    one write buffer at a time
 ///     fetch    one append per member
 ///
 /// `@unchecked Sendable`: `items`, `isWoken` and `isWaiting` are accessed only while the mutex of `changed` is held.
@@ -21,9 +21,6 @@ final class Inbox<Item>: @unchecked Sendable {
 
     /// The number of queued items.
     var count: Int { changed.withLock { items.count } }
-
-    /// Whether the consumer is asleep and the queue is empty.
-    var isIdle: Bool { changed.withLock { isWaiting && items.isEmpty } }
 
     /// Wakes the consumer without an item.
     func wake() { changed.notifyAll { isWoken = true } }

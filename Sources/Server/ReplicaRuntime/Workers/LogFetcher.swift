@@ -1,5 +1,4 @@
 import Codec
-import NIOCore
 import Raft
 import ReplicaCore
 import Storage
@@ -16,19 +15,13 @@ final class LogFetcher: @unchecked Sendable {
 
     private let inbox = Inbox<Item>()
     private let log: String
-    private let loop: any EventLoop
-    private let deliver: @Sendable (Message, [EntryPayload]?) -> Void
+    private let mailbox: LoopMailbox
     private let fail: @Sendable (StorageError) -> Never
 
-    /// `deliver` is called on the loop once for each message, with those of its payloads that are available.
-    init(
-        log: String, loop: any EventLoop, fail: @escaping @Sendable (StorageError) -> Never,
-        deliver: @escaping @Sendable (Message, [EntryPayload]?) -> Void
-    ) {
+    init(log: String, mailbox: LoopMailbox, fail: @escaping @Sendable (StorageError) -> Never) {
         self.log = log
-        self.loop = loop
+        self.mailbox = mailbox
         self.fail = fail
-        self.deliver = deliver
     }
 
     // MARK: On the loop
@@ -56,8 +49,7 @@ final class LogFetcher: @unchecked Sendable {
                         // Errors other than corruption are transient: the leader will probe the peer's position again.
                         if case .corrupted = error { fail(error) }
                     }
-                    let found = payloads
-                    loop.execute { self.deliver(message, found) }
+                    mailbox.post([.fetched(message, payloads)])
                 }
             }
         }

@@ -6,17 +6,15 @@ import Synchronization
 
 /// The log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one fsync (group commit).
 ///
-/// On a single voter the written entries are thereby committed, and it passes them to the apply thread. Between commits it only
-/// compacts and checkpoints the log.
+/// Between commits it only compacts and checkpoints the log, and reads the entries to apply that are no longer in memory.
 ///
 /// `@unchecked Sendable`: confined to its thread, except for `inbox`, `readerGuard`, the atomics and the closures, which are
 /// Sendable themselves.
 final class LogWriter: @unchecked Sendable {
     enum Item: Sendable {
-        /// If the request has `durableIsCommitted` set, all entries after `dispatched` go to the apply thread once it is written.
-        case persist(PersistRequest, dispatched: Index)
-        /// Reads committed, durable entries that are no longer in memory from the file and passes them to the apply thread.
-        case dispatchFromFile(after: Index, upTo: Index)
+        case persist(PersistRequest)
+        /// Reads committed, durable entries for the event loop: at least one, and as many as fit in `maxReadBytes`.
+        case read(after: Index, upTo: Index)
         /// Replaces the log and the state with a snapshot, after all earlier requests are written.
         case install(IncomingSnapshot)
         /// The state database has been swapped.
@@ -83,7 +81,6 @@ final class LogWriter: @unchecked Sendable {
     func stop() {
         isStopping.store(true, ordering: .relaxed)
         stopRequested.notifyAll()
-        applyWorker.backlogChanged.notifyAll()
         inbox.submit(.stop)
     }
 
@@ -107,11 +104,11 @@ final class LogWriter: @unchecked Sendable {
     /// Returns false if the thread must end.
     private func process(_ items: [Item]) throws(StorageError) -> Bool {
         var shouldContinue = true
-        var requests: [(PersistRequest, handedOn: Index)] = []
+        var requests: [PersistRequest] = []
         for item in items {
             switch item {
-            case .persist(let request, let dispatched): requests.append((request, dispatched))
-            case .dispatchFromFile(let index, let upTo): try dispatchFromFile(after: index, upTo: upTo)
+            case .persist(let request): requests.append(request)
+            case .read(let index, let upTo): try read(after: index, upTo: upTo)
             case .install(let incoming):
                 guard try write(requests), try install(incoming) else { return false }
                 requests = []
@@ -155,7 +152,7 @@ final class LogWriter: @unchecked Sendable {
         let budget = SpaceBudget(diskOf: directory)
         guard budget != store.budget else { return }
         store.budget = budget
-        mailbox.post([.spaceBudget(budget)])
+        mailbox.post([.logBytesAllowed(budget.logBytes)])
     }
 
     private func reclaimExcess(isIdle: Bool) throws(StorageError) {
@@ -204,12 +201,12 @@ final class LogWriter: @unchecked Sendable {
     private func updateStoreCommitIndex() { store.advanceCommitIndex(Index(committed.load(ordering: .relaxed))) }
 
     /// Returns false if the write is stalled and the thread must end.
-    private func write(_ pending: [(PersistRequest, handedOn: Index)]) throws(StorageError) -> Bool {
+    private func write(_ pending: [PersistRequest]) throws(StorageError) -> Bool {
         // Bound the size of a transaction: the WAL keeps the size of the largest one, and all of its responses are sent at once.
-        var group: [(PersistRequest, handedOn: Index)] = []
+        var group: [PersistRequest] = []
         var bytes = 0
         for item in pending {
-            let size = item.0.entries.bytes
+            let size = item.entries.bytes
             if !group.isEmpty, bytes + size > min(LogWriter.transactionBytes, store.budget.walBytes) {
                 guard try writeGroup(group) else { return false }
                 (group, bytes) = ([], 0)
@@ -222,10 +219,9 @@ final class LogWriter: @unchecked Sendable {
 
     private static let transactionBytes = 8 << 20
 
-    private func writeGroup(_ pending: [(PersistRequest, handedOn: Index)]) throws(StorageError) -> Bool {
-        guard let ticket = pending.last?.0.ticket else { return true }
+    private func writeGroup(_ requests: [PersistRequest]) throws(StorageError) -> Bool {
+        guard let ticket = requests.last?.ticket else { return true }
         updateStoreCommitIndex()
-        let requests = pending.map(\.0)
         let entries = LogWriter.entries(of: requests)
         let changes = requests.map { LogChange(hardState: $0.hardState, truncateFrom: $0.truncateFrom, entries: $0.entries) }
         var messages: [LoopMessage] = []
@@ -243,20 +239,7 @@ final class LogWriter: @unchecked Sendable {
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
         }
         messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
-        guard let first = pending.first(where: { $0.0.durableIsCommitted }),
-            let last = requests.last(where: { $0.durableIsCommitted })?.entries.last?.index
-        else {
-            mailbox.post(messages)
-            return true
-        }
-        store.advanceCommitIndex(last)
-        // If a voter has been added meanwhile, the entries after `last` need its acknowledgement.
-        let isAll = entries.first?.index == first.handedOn.next && entries.last?.index == last
-        let committed = isAll ? entries : entries.filter { $0.index > first.handedOn && $0.index <= last }
-        if let start = committed.first?.index { try dispatchFromFile(after: first.handedOn, upTo: start.previous) }
-        waitForApplyWorker()
-        // Pass the messages for the loop along with the entries, for one wake-up instead of two.
-        try applyWorker.applyInline(committed, messages, isLogIdle: inbox.count == 0)
+        mailbox.post(messages)
         return true
     }
 
@@ -272,27 +255,15 @@ final class LogWriter: @unchecked Sendable {
         return entries
     }
 
-    private func dispatchFromFile(after index: Index, upTo: Index) throws(StorageError) {
-        var index = index
-        while index < upTo {
-            let missing = try store.entries(
-                after: index, limit: Int(min(1000, upTo.value - index.value)), bytes: LogWriter.maxDispatchBytes)
-            guard let last = missing.last else {
-                throw .corrupted(file: "log.db", location: "table log, index \(index.next)", reason: "the entry is missing")
-            }
-            // The entries are safe in the file, so wait instead of piling them up in memory.
-            waitForApplyWorker()
-            applyWorker.submit(.entries(missing, []))
-            index = last.index
+    private func read(after index: Index, upTo: Index) throws(StorageError) {
+        let entries = try store.entries(after: index, limit: Int(upTo.value - index.value), bytes: LogWriter.maxReadBytes)
+        guard entries.first?.index == index.next else {
+            throw .corrupted(file: "log.db", location: "table log, index \(index.next)", reason: "the entry is missing")
         }
+        mailbox.post([.entriesRead(entries)])
     }
 
-    private static let maxDispatchBytes = 8 << 20
-
-    /// This cannot deadlock, because the apply thread never waits for the log thread.
-    private func waitForApplyWorker() {
-        applyWorker.backlogChanged.wait { !applyWorker.isBacklogged || isStopping.load(ordering: .relaxed) }
-    }
+    private static let maxReadBytes = 8 << 20
 
     /// Retries `body` while the disk is full or the write is stalled for another transient reason.
     ///

@@ -1,3 +1,4 @@
+import ReplicaCore
 import Storage
 import Synchronization
 

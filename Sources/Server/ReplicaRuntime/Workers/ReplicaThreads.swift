@@ -1,11 +1,13 @@
 import Raft
+import ReplicaCore
 import Storage
 
-/// The three long-lived worker threads of a replica (log, apply and flush), and its scan workers.
+/// The long-lived worker threads of a replica (log, apply, flush and fetch), and its scan workers.
 final class ReplicaThreads: Sendable {
     let log: LogWriter
     let applyWorker: ApplyWorker
     let flushWorker: FlushWorker
+    let fetcher: LogFetcher
     private let scanWorker: V2ScanWorker
     private let logThread: WorkerThread
     private let applyThread: WorkerThread
@@ -22,7 +24,7 @@ final class ReplicaThreads: Sendable {
         let scanWorker = V2ScanWorker(
             statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
             logEvent: logEvent, fail: fail)
-        opened.stateMachine.localRequestPrefix = ProposalTracker.requestIDPrefix(of: opened.log.identity.member)
+        opened.stateMachine.localRequestPrefix = Proposals.requestIDPrefix(of: opened.log.identity.member)
         let applyWorker = ApplyWorker(
             stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
             historyEvents: historyEvents, flushWorker: flushWorker, v2ScanWorker: scanWorker, mailbox: mailbox, fail: fail)
@@ -34,14 +36,19 @@ final class ReplicaThreads: Sendable {
         flushThread = WorkerThread(name: "tree") { flushWorker.run() }
         applyThread = WorkerThread(name: "apply") { applyWorker.run() }
         logThread = WorkerThread(name: "log") { log.run() }
+        let fetcher = LogFetcher(log: directory.log, mailbox: mailbox, fail: fail)
+        WorkerThread(name: "fetch") { fetcher.run() }.detach()
+        self.fetcher = fetcher
         self.log = log
         self.applyWorker = applyWorker
         self.flushWorker = flushWorker
         self.scanWorker = scanWorker
     }
 
-    /// Stops the threads in pipeline order, so that everything written is applied and everything applied is flushed.
+    /// Stops the threads in pipeline order, so that everything proposed is written, everything dispatched is applied and
+    /// everything applied is flushed.
     func stop() {
+        fetcher.stop()
         flushWorker.beginShutdown()
         scanWorker.stop()
         applyWorker.v3ScanWorker.stop()

@@ -1,5 +1,6 @@
 import Glibc
 import NIOCore
+import ReplicaCore
 import Storage
 import Synchronization
 import V2Store
@@ -153,7 +154,7 @@ final class V2ScanWorker: @unchecked Sendable {
         case .success(let node?) where !node.isDirectory: return ReadResult(.found(.file(node)), index: state.keysIndex)
         case .success(let node): directory = node
         }
-        guard var encoder = listing.encoder else { return ReadResult(.refused(.notAFile(listing.path)), index: state.keysIndex) }
+        guard var encoder = listing.encoder as? any ListingEncoding<ByteBuffer> else { return ReadResult(.refused(.notAFile(listing.path)), index: state.keysIndex) }
         guard let output = BodyFile(in: transfer) else {
             return unavailable([ENOSPC, EDQUOT].contains(errno) ? .diskFull : .overloaded)
         }
@@ -208,7 +209,7 @@ final class V2ScanWorker: @unchecked Sendable {
         register(scan)
     }
 
-    private func postResult(_ scan: WatchScan, _ lookup: StateMachine.HistoryLookup, _ index: UInt64) {
+    private func postResult(_ scan: WatchScan, _ lookup: HistoryLookup, _ index: UInt64) {
         mailbox.post([.watch(scan.token, scan.path, lookup, index: index)])
     }
 }

@@ -1,4 +1,5 @@
 import MVCC
+import ReplicaCore
 import Storage
 import Synchronization
 

@@ -1,7 +1,7 @@
 import ClientAPI
 import Glibc
 import HTTPTransport
-import ReplicaRuntime
+import ReplicaCore
 
 /// Responds with 503 on the peer port until a joining member knows its ID, so that callers do not wait for it.
 final class BootstrapHandler: HTTPResponder {

@@ -1,7 +1,7 @@
 import Discovery
 import GoCompat
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 extension ServerConfiguration {
     /// The URLs of the other members, sorted.

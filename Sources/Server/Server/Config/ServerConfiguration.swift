@@ -1,7 +1,7 @@
 import ClientAPI
 import Discovery
 import GoCompat
-import ReplicaRuntime
+import ReplicaCore
 import TLS
 
 /// The server's configuration, typed and validated. Created by `launch`.

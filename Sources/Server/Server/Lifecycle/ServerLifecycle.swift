@@ -10,6 +10,7 @@ import NIOPosix
 import PeerTransport
 import Proxy
 import Raft
+import ReplicaCore
 import ReplicaRuntime
 import Storage
 import Synchronization
@@ -257,11 +258,12 @@ final class ServerLifecycle: @unchecked Sendable {
         settings.watchProgressNanoseconds = configuration.watchProgressNanoseconds
         settings.checkpointsLeases = configuration.checkpointsLeases
         settings.forcesNewCluster = configuration.forceNewCluster
-        settings.peerTLS = certificates?.peers ?? .system
+        settings.retainedEntries = UInt64(clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(settings.retainedEntries)))
         let log = ReplicaLog()
         let service = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             try ReplicaService.open(
-                directory, settings, on: loop, logEvent: { log.write($0) }, fail: { ServerLifecycle.die($0.description) },
+                directory, settings, on: loop, peerTLS: certificates?.peers ?? .system, logEvent: { log.write($0) },
+                logPeerEvent: { log.write($0) }, fail: { ServerLifecycle.die($0.description) },
                 onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
                 onPublished: { self.serve(handlers.value.clients) })
         }

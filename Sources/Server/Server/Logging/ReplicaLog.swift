@@ -1,7 +1,7 @@
 import Logging
 import PeerTransport
 import Raft
-import ReplicaRuntime
+import ReplicaCore
 import Synchronization
 
 /// Logs the replica's events, in etcd's wording where etcd has an equivalent line.
@@ -14,6 +14,14 @@ final class ReplicaLog: Sendable {
     private let storage = Logger(label: "storage")
     /// The last known leader, for the "lost leader" line.
     private let leader = Mutex<MemberID?>(nil)
+
+    func write(_ event: PeerLogEvent) {
+        switch event.severity {
+        case .info: peers.info("\(event.text)")
+        case .warning: peers.warning("\(event.text)")
+        case .error: peers.error("\(event.text)")
+        }
+    }
 
     func write(_ notice: ReplicaLogEvent) {
         switch notice {
@@ -33,12 +41,6 @@ final class ReplicaLog: Sendable {
             raft.info("\(member) became leader at term \(term)")
             node.info("\(member) elected leader \(member) at term \(term)")
         case .core(let member, let event): write(event, of: member)
-        case .peer(let event):
-            switch event.severity {
-            case .info: peers.info("\(event.text)")
-            case .warning: peers.warning("\(event.text)")
-            case .error: peers.error("\(event.text)")
-            }
         case .v2AuthEnabled(let guestHasFullAccess):
             server.notice("auth: enabled auth")
             server.notice("auth: if v3 authentication is off, the v3 keys are closed unless --open-v3-keys is set")

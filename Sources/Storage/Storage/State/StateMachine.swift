@@ -4,25 +4,6 @@ import MVCC
 import Raft
 import V2Store
 
-/// The result of applying one entry.
-package enum AppliedOutcome: Sendable {
-    /// An empty entry, or one that changed nothing a client could see.
-    case nothing
-    case event(Event)
-    case rejected(V2StoreError, index: UInt64)
-    case expired([Event])
-    case membership(MembershipChange)
-    /// The change was rejected, identically on every member.
-    case membershipRejected(MembershipChange, MembershipError)
-    case access(V2AuthOutcome)
-    case accessRejected(V2AuthError)
-    /// An MVCC command: its response, its events, and the store's revision afterwards.
-    case revisions(Result<MVCCOutcome, MVCCError>, events: [MVCCEvent], revision: Int64)
-    case rangeAccess(Result<V3AuthOutcome, V3AuthError>)
-    /// The user no longer had permission when the entry was applied.
-    case denied
-}
-
 /// The replicated state machine. Applies log entries to the v2 store, the MVCC store, auth and membership, for the server, the
 /// offline tools and the simulator. The same entries produce the same state, byte for byte; the only clock is the entry's
 /// timestamp.
@@ -374,14 +355,6 @@ package final class StateMachine {
     }
 
     // MARK: v2 event history
-
-    package enum HistoryLookup: Sendable {
-        /// The first matching event at or after the requested index.
-        case event(Event)
-        /// No retained event matches; the watcher must wait.
-        case nothing
-        case cleared(oldest: UInt64)
-    }
 
     /// Finds the first retained event at or after `since` that matches a watch on `path`, as in etcd.
     package func searchHistory(of path: TreePath, recursive: Bool, since: UInt64) throws(StorageError) -> HistoryLookup {

@@ -3,7 +3,7 @@ import Raft
 import ReplicaCore
 import Storage
 
-/// The stores of a member's data directory, opened in the same steps as in `ReplicaService.open`.
+/// The stores of a member's data directory, opened in the same steps as in `OpenedStores.open`.
 struct OpenedMember {
     let directory: DataDirectory
     let log: LogStore

@@ -267,7 +267,6 @@ final class SimulatedMember {
             check(message)
             world.send(message, from: self)
         }
-        if request.durableIsCommitted, let last = request.entries.last { apply(upTo: last.index) }
         if !request.entries.isEmpty { try handle(.logGrew(bytes: request.entries.reduce(0) { $0 + $1.payload.size })) }
         try handle(.persisted(request.ticket))
     }

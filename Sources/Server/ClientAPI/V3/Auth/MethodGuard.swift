@@ -1,5 +1,5 @@
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 /// Puts `AccessGate` in front of the handler of one v3 method. Confined to the replica's event loop.
 struct MethodGuard {

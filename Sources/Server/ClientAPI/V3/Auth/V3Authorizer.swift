@@ -3,6 +3,7 @@ import Crypto
 import FoundationEssentials
 import GoCompat
 import MVCC
+import ReplicaCore
 import ReplicaRuntime
 
 /// Authenticates and authorizes v3 calls. Confined to the replica's event loop.

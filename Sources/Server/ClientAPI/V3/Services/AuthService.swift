@@ -3,7 +3,7 @@ import EtcdProto
 import FoundationEssentials
 import MVCC
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 /// `etcdserverpb.Auth`: users, roles and tokens.
 final class AuthService {

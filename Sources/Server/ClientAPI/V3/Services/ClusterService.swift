@@ -1,7 +1,7 @@
 import EtcdProto
 import GoCompat
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 /// `etcdserverpb.Cluster`. Its response headers have no revision, because the MVCC store is not involved.
 final class ClusterService {

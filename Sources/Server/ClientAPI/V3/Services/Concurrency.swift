@@ -1,5 +1,5 @@
 import MVCC
-import ReplicaRuntime
+import ReplicaCore
 
 /// The building blocks of locks and elections. Like etcd's `concurrency` package, they use ordinary KV operations, so other
 /// clients see the same keys. Confined to the replica's event loop.

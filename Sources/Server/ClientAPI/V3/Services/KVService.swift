@@ -1,5 +1,6 @@
 import MVCC
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// `etcdserverpb.KV`: ranges, puts, deletions, transactions and compaction.

@@ -2,7 +2,7 @@ import DequeModule
 import EtcdProto
 import MVCC
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 /// `etcdserverpb.Lease`, except for keep-alives, which `KeepAliveCall` serves.
 final class LeaseService {

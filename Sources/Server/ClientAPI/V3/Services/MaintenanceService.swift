@@ -1,7 +1,7 @@
 import EtcdProto
 import MVCC
 import NIOCore
-import ReplicaRuntime
+import ReplicaCore
 
 /// `etcdserverpb.Maintenance`, except for snapshots, which `SnapshotCall` serves.
 final class MaintenanceService {

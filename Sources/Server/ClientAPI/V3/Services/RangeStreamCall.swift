@@ -1,5 +1,6 @@
 import MVCC
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// `KV.RangeStream`: streams a range in chunks, all at the revision of the first. A chunk is read only when the client has

@@ -1,6 +1,7 @@
 import Crypto
 import NIOCore
 import NIOPosix
+import ReplicaCore
 import ReplicaRuntime
 
 #if canImport(Glibc)

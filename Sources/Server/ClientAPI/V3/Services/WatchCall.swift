@@ -1,6 +1,7 @@
 import DequeModule
 import MVCC
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 
 /// `etcdserverpb.Watch`: one stream with any number of watches. The replica delivers everything in order, and this type encodes
@@ -303,7 +304,7 @@ extension WatchCall: MVCCWatchSink {
 /// An event encoded as field 11 of `WatchResponse`. The first watch that needs it encodes and caches it.
 extension SharedMVCCEvent {
     fileprivate var plain: ByteBuffer {
-        if let cached = encoded.plain { return cached }
+        if let cached = encoded.plain { return cached.buffer }
         let buffer = encode(withPrevious: false)
         encoded.plain = buffer
         return buffer
@@ -311,7 +312,7 @@ extension SharedMVCCEvent {
 
     fileprivate var withPrevious: ByteBuffer {
         guard event.previous != nil else { return plain }
-        if let cached = encoded.withPrevious { return cached }
+        if let cached = encoded.withPrevious { return cached.buffer }
         let buffer = encode(withPrevious: true)
         encoded.withPrevious = buffer
         return buffer

@@ -1,0 +1,73 @@
+package struct MemberAlarm: Hashable, Sendable {
+    package enum Kind: Sendable {
+        /// The store has reached its quota. Writes that would grow it are rejected.
+        case noSpace
+        /// The member's data is corrupt.
+        case corrupt
+    }
+
+    package var member: UInt64
+    package var kind: Kind
+
+    package init(member: UInt64, kind: Kind) {
+        self.member = member
+        self.kind = kind
+    }
+}
+
+package enum PromotionResult: Sendable {
+    case done
+    case unknown
+    case notALearner
+    /// The learner lags too far behind the leader's log.
+    case notInSync
+    /// Rejected, temporarily or permanently, with a message for the user.
+    case refused(String)
+    case unavailable(Unavailable)
+}
+
+package enum LeadershipResult: Sendable {
+    case done
+    /// Only the leader can transfer the leadership.
+    case notLeader
+    /// The target is not a voting member.
+    case badTarget
+    case unavailable(Unavailable)
+}
+
+package struct MVCCHash: Equatable, Sendable {
+    package var hash: UInt32
+    /// The compaction revision. The hash covers the state at this revision and later changes.
+    package var compacted: Int64
+    /// The latest revision that the hash covers.
+    package var revision: Int64
+
+    package init(hash: UInt32, compacted: Int64, revision: Int64) {
+        self.hash = hash
+        self.compacted = compacted
+        self.revision = revision
+    }
+}
+
+/// A finished hot backup in a file.
+package struct BackupCopy {
+    package let path: String
+    /// Size of the file in bytes.
+    package let size: UInt64
+    /// The state hash of the backup, formatted for display.
+    package let stateHash: String
+    /// Whether another backup is waiting for this one to be released. Call it on the replica's event loop.
+    package let hasWaiter: () -> Bool
+    /// Removes the file. Call it once, on the replica's event loop.
+    package let done: () -> Void
+
+    package init(
+        path: String, size: UInt64, stateHash: String, hasWaiter: @escaping () -> Bool = { false }, done: @escaping () -> Void
+    ) {
+        self.path = path
+        self.size = size
+        self.stateHash = stateHash
+        self.hasWaiter = hasWaiter
+        self.done = done
+    }
+}

@@ -1,0 +1,70 @@
+import Codec
+import Raft
+
+/// The server settings that the replica needs.
+package struct ReplicaConfiguration: Sendable {
+    package var name: String
+    package var peerURLs: [String]
+    /// The default of `peerURLs`.
+    static let defaultPeerURL = "http://localhost:2380"
+    package var clientURLs: [String]
+    /// The identity for a new data directory. An existing directory stores its own.
+    package var member: MemberID
+    package var cluster: MemberID
+    /// The initial members for a new data directory. Empty means this member only.
+    package var initialMembers: [Member] = []
+    /// Whether a new data directory starts with an empty log and catches up from the existing members.
+    package var isJoining = false
+    /// The members that a joining member connects to.
+    package var joinPeers: [Member] = []
+    /// `--force-new-cluster`: turns an existing data directory into a single-member cluster.
+    package var forcesNewCluster = false
+    package var serverVersion = "3.4.23"
+    package var minimumClusterVersion = ClusterVersion.minimum.text
+    /// `--strict-reconfig-check`.
+    package var isStrict = true
+    /// Derives the ID of a new member from its peer URLs and the time in seconds since 1970 UTC.
+    package var makeMemberID: @Sendable ([String], Int64) -> MemberID = { _, time in MemberID(UInt64(bitPattern: time)) }
+    /// The number of entries between two log compactions.
+    package var snapshotCount: UInt64 = 100_000
+    /// The number of entries that a log compaction keeps for lagging members.
+    package var retainedEntries = LogCompactionPolicy.defaultRetainedEntries
+    /// The number of v2 events retained for watches with a past `waitIndex`.
+    package var historyEvents = 1000
+    /// The limit for pending proposals. Further ones are rejected.
+    package var maxPendingProposals = 16384
+    /// The limit for the payloads of pending proposals. A single proposal may be larger.
+    package var maxPendingProposalBytes = 128 << 20
+    /// The limit for each of: requests that wait for ReadIndex, and the v2 reads, v3 reads and v2 watches queued for the apply
+    /// thread. Further ones are rejected.
+    package var maxPendingReads = 65_536
+    package var heartbeatMilliseconds: UInt64 = 100
+    package var electionMilliseconds: UInt64 = 1000
+    /// The interval of progress notifications for idle watches that ask for them.
+    package var watchProgressNanoseconds: Int64 = 600_000_000_000
+    /// Whether this member, as the leader, writes the remaining TTLs of leases to the log.
+    package var checkpointsLeases = false
+    /// The size in use above which the store may not grow; 0 disables the quota.
+    package var quotaBytes: UInt64 = 0
+    /// Whether the NOSPACE alarm stays until an operator disarms it.
+    package var hasStrictAlarms = false
+    /// `--experimental-initial-corrupt-check`: verify the state hash and compare it with the peers' before serving.
+    package var checksStateAtStart = false
+    /// The idle time after which a simple token expires.
+    package var tokenSeconds: UInt32 = 300
+    package var accessPolicy = AccessPolicy()
+
+    package init(
+        name: String, peerURLs: [String], clientURLs: [String], member: MemberID, cluster: MemberID
+    ) {
+        self.name = name
+        self.peerURLs = peerURLs
+        self.clientURLs = clientURLs
+        self.member = member
+        self.cluster = cluster
+    }
+
+    /// The timeout of a request. As in etcd, it is 5 s plus two election timeouts.
+    package var requestTimeoutNanoseconds: Int64 { 5_000_000_000 + 2 * Int64(clamping: electionMilliseconds) * 1_000_000 }
+}
+

@@ -1,0 +1,54 @@
+import Raft
+
+/// An event for the operator, which the server writes to its log.
+package enum ReplicaLogEvent: Sendable {
+    case founded(MemberID, cluster: MemberID)
+    /// - Parameter version: The cluster version as applied on this member; may be empty.
+    case restarting(MemberID, cluster: MemberID, commit: Index, version: String)
+    case treeRebuilt(from: Index)
+    /// The file's WAL is corrupt, so its whole contents are verified before use.
+    case verifyingStateDatabase(file: String)
+    case tornTail(file: String, frames: Int)
+    case electionStarted(MemberID, term: Term)
+    case becameLeader(MemberID, term: Term)
+    case core(MemberID, CoreLogEvent)
+    /// `marker`: the path of the `DivergenceMarker`.
+    case comparison(StateFinding, marker: String)
+    case divergedEarlier(marker: String)
+    case divergenceNotRecorded(String)
+    case changeRefused(String)
+    /// v2 authentication was enabled.
+    case v2AuthEnabled(guestHasFullAccess: Bool)
+    case v2AuthDisabled
+    case v3AuthEnabled
+    case v3AuthDisabled
+    case joining(MemberID, cluster: MemberID)
+    /// `--force-new-cluster` has made this the only member.
+    case forcedNewCluster(MemberID, cluster: MemberID, commit: Index, hadOtherMembers: Bool)
+    /// `--force-new-cluster` has committed entries whose outcome was unknown. Carries their description.
+    case assumedCommitted(String)
+    case memberRemoved(MemberID, cluster: MemberID)
+    /// This member was removed from the cluster.
+    case removed
+    case memberAdded(MemberID, peerURLs: [String], cluster: MemberID)
+    /// `before` is empty if the cluster had no version.
+    case clusterVersionSet(String, before: String)
+    case published(name: String, clientURLs: [String], cluster: MemberID)
+    case logCompacted(upTo: Index)
+    case backupFailed(String)
+    /// A large directory listing or a history scan failed.
+    case scanFailed(String)
+    case snapshotFailed(String)
+    case snapshotInstalling(Index)
+    case snapshotInstalled(Index)
+    /// A process keeps a read transaction open on a database file, so its WAL grows. `holders` lists the processes that the
+    /// operating system reports, and may be empty.
+    case checkpointBlocked(file: String, bytes: Int, holders: [String])
+    case diskFull
+    /// Another program has a write transaction open on a database file.
+    case fileLocked(file: String, holders: [String])
+    /// The directory, or an open file in it, was removed or replaced.
+    case filesRemoved(String)
+    /// Writes are no longer stalled.
+    case diskWritable
+}

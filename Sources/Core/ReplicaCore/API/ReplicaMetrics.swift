@@ -1,0 +1,165 @@
+import Codec
+import MVCC
+
+/// The leader's statistics for one follower, as in `/v2/stats/leader`.
+package struct FollowerRecord: Equatable, Sendable {
+    package var id: UInt64
+    package var successes: UInt64
+    package var failures: UInt64
+    /// Round trips in milliseconds.
+    package var current: Double
+    package var average: Double
+    package var deviation: Double
+    package var minimum: Double
+    package var maximum: Double
+
+    package init(id: UInt64) {
+        self.id = id
+        (successes, failures) = (0, 0)
+        (current, average, deviation, minimum, maximum) = (0, 0, 0, 0, 0)
+    }
+}
+
+/// The counters of `/v2/stats/store`, in output order.
+package struct StoreStatistics: Equatable, Sendable {
+    package struct Pair: Equatable, Sendable {
+        package var success: UInt64 = 0
+        package var fail: UInt64 = 0
+
+        package init(success: UInt64 = 0, fail: UInt64 = 0) {
+            self.success = success
+            self.fail = fail
+        }
+    }
+
+    /// Counted on the member that served the read, for both `cached` and `read`.
+    package var gets = Pair()
+    package var sets = Pair()
+    package var deletes = Pair()
+    package var updates = Pair()
+    /// PUT with `prevExist=false`, and POST.
+    package var creates = Pair()
+    package var compareAndSwaps = Pair()
+    package var compareAndDeletes = Pair()
+    package var expires: UInt64 = 0
+    /// The current number of watchers.
+    package var watchers: UInt64 = 0
+
+    package init() {}
+}
+
+/// The replica's counters for `/metrics`; totals since the process started.
+package struct ReplicaCounters: Sendable {
+    package var leaderChanges: UInt64 = 0
+    package var proposalsPending: UInt64 = 0
+    package var proposalsFailed: UInt64 = 0
+    /// Quorum reads whose ReadIndex request timed out.
+    package var readsFailed: UInt64 = 0
+    /// Heartbeat rounds of the leader that started more than one heartbeat interval late.
+    package var lateHeartbeats: UInt64 = 0
+    /// The number of v2 watch requests.
+    package var watchRequests: UInt64 = 0
+    /// Payload bytes written to the log.
+    package var logBytesWritten: UInt64 = 0
+    /// Durations of commits of `log.db` with their fsync.
+    package var logCommits = DurationMetrics.disk
+    /// Durations of commits of `tree.db`.
+    package var stateCommits = DurationMetrics.disk
+    /// The time to apply an entry. Entries that are applied as a batch are recorded with the batch's average.
+    package var applies = DurationMetrics.apply
+    /// Entries that took more than 100 ms, or belonged to a batch whose average did.
+    package var slowApplies: UInt64 = 0
+    /// Durations of copies of the state database, for backups and snapshots.
+    package var copies = DurationMetrics.copy
+    /// Whether a snapshot is being installed.
+    package var isInstalling = false
+    /// The size of the state database, including free pages and changes that are not yet flushed.
+    package var stateBytes: UInt64 = 0
+    /// The size of each WAL while a long read transaction keeps it from restarting, otherwise 0.
+    package var pinnedWALBytes = (log: 0, tree: 0)
+    package var mvcc = MVCCMetrics()
+
+    package init() {}
+}
+
+/// The counters of the MVCC store; totals of what this member has applied or read since the process started.
+package struct MVCCMetrics: Sendable {
+    /// Operation counts, including operations inside transactions.
+    package var ranges: UInt64 = 0
+    package var puts: UInt64 = 0
+    package var deletions: UInt64 = 0
+    /// Transactions with more than one operation, as etcd counts them.
+    package var transactions: UInt64 = 0
+    package var leasesGranted: UInt64 = 0
+    /// Renewals handled by this member as the leader.
+    package var leasesRenewed: UInt64 = 0
+    package var leasesExpired: UInt64 = 0
+    /// Leases that were revoked explicitly or by expiry.
+    package var leasesRevoked: UInt64 = 0
+    /// Gauges: watch streams, watches and unsynced watches.
+    package var watchStreams: UInt64 = 0
+    package var watches: UInt64 = 0
+    package var unsyncedWatches: UInt64 = 0
+
+    package init() {}
+
+    /// Counts the operations of an applied write.
+    mutating func count(_ result: OperationResult) {
+        if add(result) > 1 { transactions += 1 }
+    }
+
+    /// Counts a read, once regardless of the number of chunks in its response. A transaction is assumed to take its success
+    /// branch.
+    mutating func count(read operation: Operation) {
+        switch operation {
+        case .range(let request): ranges += request.isContinuation ? 0 : 1
+        case .txn(let txn):
+            for nested in txn.success { count(read: nested) }
+            if txn.success.count > 1 { transactions += 1 }
+        case .put, .delete: break
+        }
+    }
+
+    /// - Returns: The number of operations.
+    private mutating func add(_ result: OperationResult) -> Int {
+        switch result {
+        case .range: ranges += 1
+        case .put: puts += 1
+        case .deleted: deletions += 1
+        case .txn(_, let all): return all.reduce(0) { $0 + add($1) }
+        }
+        return 1
+    }
+}
+
+/// An alias for the client APIs, which do not import `Codec`.
+package typealias DurationMetrics = DurationHistogram
+
+/// The statistics of this member's connections to one peer; totals since the process started.
+package struct PeerRecord: Sendable {
+    package struct Snapshots: Sendable {
+        package var sending: UInt64 = 0
+        package var sent: UInt64 = 0
+        package var sendFailures: UInt64 = 0
+        package var sendDurations = DurationMetrics.transfer
+        package var receiving: UInt64 = 0
+        package var received: UInt64 = 0
+        package var receiveFailures: UInt64 = 0
+        /// From the first byte until the snapshot is verified.
+        package var receiveDurations = DurationMetrics.transfer
+
+        package init() {}
+    }
+
+    package var id: UInt64
+    package var isConnected = false
+    package var disconnects: UInt64 = 0
+    package var bytesSent: UInt64 = 0
+    package var bytesReceived: UInt64 = 0
+    /// Messages that could not be sent.
+    package var sendFailures: UInt64 = 0
+    package var roundTrips = DurationMetrics.roundTrip
+    package var snapshots = Snapshots()
+
+    package init(id: UInt64) { self.id = id }
+}

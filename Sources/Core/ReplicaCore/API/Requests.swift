@@ -1,0 +1,57 @@
+import Auth
+
+/// A transient failure, which is never written to the log. v2 clients see error 300 with a specific cause.
+package enum Unavailable: Error, Equatable, Sendable {
+    case timedOut
+    /// The leader was lost while the request was pending. It may still be applied.
+    case timedOutLeaderLost
+    /// The connection to the leader was lost while the request was pending. It may still be applied.
+    case timedOutConnectionLost
+    /// No leader was known at all.
+    case noLeader
+    case stopped
+    case diskFull
+    /// Another program has a write transaction open on the member's files.
+    case filesLocked
+    /// The member's files were removed while it was running.
+    case filesRemoved
+    /// This member cannot write and another member is the leader. The request had no effect and can be retried on another member.
+    case servedByOthers
+    /// The state of this member differs from that of other members.
+    case corrupt
+    /// Too many requests are pending.
+    case overloaded
+    /// A failure that a retry will not fix, with a message for the operator.
+    case failed(String)
+
+    /// The response to a v2 write under a NOSPACE alarm.
+    static let quotaExceeded = Unavailable.failed("database space exceeded; delete keys or raise --quota-backend-bytes")
+}
+
+/// Identifies a pending proposal, read or backup.
+package enum RequestToken: Hashable, Sendable {
+    /// The request completed before the call returned.
+    case completed
+    case proposal(UInt64)
+    case read(UInt64)
+    case backup(UInt64)
+}
+
+/// The result of a change of users or roles.
+package enum ChangeResult<Outcome: Sendable, Rejection: Error>: Sendable {
+    case done(Outcome)
+    case refused(Rejection)
+    /// The caller had lost the permission by the time the entry was applied.
+    case denied
+    /// The cluster may still contain a member that cannot apply the change. Carries a message for the user.
+    case notYet(String)
+    case unavailable(Unavailable)
+}
+
+package typealias V2AuthChangeResult = ChangeResult<V2AuthOutcome, V2AuthError>
+package typealias V3AuthChangeResult = ChangeResult<V3AuthOutcome, V3AuthError>
+
+/// A response or an event as the client API has encoded it. The replica only stores it.
+package protocol EncodedBytes: Sendable {
+    var readableBytes: Int { get }
+}

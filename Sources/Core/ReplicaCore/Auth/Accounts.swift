@@ -1,0 +1,133 @@
+import Auth
+import Codec
+import Raft
+
+/// The applied users and roles of both APIs, their changes, and the simple tokens.
+package final class Accounts: ReplicaComponent {
+    let context: ReplicaContext
+    /// The state as applied on this member.
+    package private(set) var store: V2AuthStore
+    /// Incremented on every change of `store`.
+    package private(set) var version: UInt64 = 0
+    /// Called after `store` has changed.
+    package var onChange: (() -> Void)?
+    /// Called after `store.v3` has changed.
+    package var onV3Change: (() -> Void)?
+    private let membership: Membership
+    private let proposals: Proposals
+    private var tokens: SimpleTokenStore
+
+    init(_ context: ReplicaContext, _ store: V2AuthStore, _ membership: Membership, _ proposals: Proposals) {
+        self.context = context
+        self.store = store
+        self.membership = membership
+        self.proposals = proposals
+        tokens = SimpleTokenStore(timeToLive: Int64(context.configuration.tokenSeconds) * 1_000_000_000)
+    }
+
+    // Every request checks these, and reading them through `store` from another module would copy it.
+    package var isV2Enabled: Bool { store.isEnabled }
+    package var isV3Enabled: Bool { store.v3.isEnabled }
+    package var v3Store: V3AuthStore { store.v3 }
+
+    package func user(ofToken digest: [UInt8]) -> AuthName? {
+        let now = timers.monotonic
+        return tokens.user(digest, store.v3, at: now)
+    }
+
+    // MARK: Changes
+
+    package func change(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void) {
+        propose(completion) { time, request in
+            V2AuthCodec.encode(command, time: time, client: client, request: request)
+        } outcome: { outcome in
+            switch outcome {
+            case .access(let outcome): .done(outcome)
+            case .accessRejected(let error): .refused(error)
+            default: nil
+            }
+        }
+    }
+
+    package func change(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
+        propose(completion) { time, request in
+            V3AuthCodec.encode(command, time: time, client: client, request: request)
+        } outcome: { outcome in
+            switch outcome {
+            case .rangeAccess(.success(let outcome)): .done(outcome)
+            case .rangeAccess(.failure(let error)): .refused(error)
+            default: nil
+            }
+        }
+    }
+
+    private func propose<Outcome: Sendable, Rejection: Error>(
+        _ completion: @escaping (ChangeResult<Outcome, Rejection>) -> Void,
+        _ payload: (_ time: Int64, _ request: UInt64) -> EntryPayload,
+        outcome: @escaping (AppliedOutcome) -> ChangeResult<Outcome, Rejection>?
+    ) {
+        if let reason = proposals.adminRejection { return completion(.unavailable(reason)) }
+        let payload = payload(clock.now, proposals.newRequest())
+        if let reason = rejectionReason(of: payload) { return completion(.notYet(reason)) }
+        let handleOutcome = { (result: ProposalTracker.AdminOutcome) in
+            switch result {
+            case .unavailable(let reason): completion(.unavailable(reason))
+            case .applied(.denied): completion(.denied)
+            case .applied(let applied): completion(outcome(applied) ?? .unavailable(.stopped))
+            }
+        }
+        proposals.propose(payload, .admin(handleOutcome))
+    }
+
+    /// Returns an error message if `payload` is the first auth entry of its API and some member might not be able to apply it.
+    ///
+    /// Such a member would stop. A member that joins later is either too old or finds the entry in the log. A disconnected member
+    /// may have been replaced by an older version.
+    private func rejectionReason(of payload: EntryPayload) -> String? {
+        let isV3 = payload.kind == EntryKind.rangeAccess.rawValue
+        guard isV3 ? store.v3.isUntouched : store.isUntouched else { return nil }
+        for member in membership.others {
+            let name = member.name.isEmpty ? "\(member.id)" : member.name
+            guard network.isConnected(member.id), let features = membership.features(of: member.id) else {
+                return "auth: member \(name) must be connected when users are set up for the first time"
+            }
+            guard features.contains(isV3 ? .mvcc : .auth) else {
+                return "auth: member \(name) runs a version that does not support authentication; upgrade it first"
+            }
+        }
+        return nil
+    }
+
+    // MARK: Applied entries
+
+    func handleApplied(_ batch: AppliedBatch) {
+        if let store = batch.authStore { update(store) }
+        // Logins go through the log, so every member learns of them.
+        for index in batch.results.indices {
+            guard case .rangeAccess(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else { continue }
+            let now = timers.monotonic
+            tokens.add(user, digest: digest, at: now)
+        }
+    }
+
+    func update(_ new: V2AuthStore) {
+        let old = store
+        guard new != old else { return }
+        store = new
+        version += 1
+        if new.v3 != old.v3 {
+            if new.v3.isEnabled != old.v3.isEnabled {
+                tokens.removeAll()
+                logEvent(new.v3.isEnabled ? .v3AuthEnabled : .v3AuthDisabled)
+            }
+            if let onV3Change { work.add(.other(onV3Change)) }
+        }
+        if new.isEnabled, !old.isEnabled {
+            logEvent(.v2AuthEnabled(guestHasFullAccess: new.role(BuiltIn.guest)?.permissions == .everything))
+        } else if old.isEnabled, !new.isEnabled {
+            logEvent(.v2AuthDisabled)
+        }
+        // Queued before the response to the change, so that a watch that has lost its permission ends first.
+        if let onChange { work.add(.other(onChange)) }
+    }
+}

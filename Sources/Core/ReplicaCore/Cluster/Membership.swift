@@ -1,0 +1,117 @@
+import Codec
+import Raft
+
+/// This member's view of the others: keeps the connections in line with `ClusterMembership`, sends each peer only the messages
+/// that it supports, and ends the process when this member is removed.
+package final class Membership: ReplicaComponent {
+    let context: ReplicaContext
+    var state: ClusterMembership
+    /// The features that each peer announced in its last handshake.
+    private var features: [MemberID: PeerFeatures] = [:]
+    private static let maxTrackedPeers = 64
+
+    init(_ context: ReplicaContext, _ stored: StoredReplica) {
+        self.context = context
+        state = ClusterMembership(
+            localID: context.id, context.configuration, stored.state.members, clusterVersion: stored.state.clusterVersion,
+            unapplied: UnappliedMembership(entries: stored.log.unapplied))
+    }
+
+    /// All members, ordered by ID.
+    package var records: [MemberRecord] { state.records(raftConfiguration: raft.configuration) }
+    package var isLearner: Bool { state.isLearner }
+    /// The applied members other than this one.
+    var others: [Member] { state.active.filter { $0.id != context.id } }
+
+    // MARK: Peers
+
+    /// Nil if the member has never connected.
+    func features(of member: MemberID) -> PeerFeatures? { features[member] }
+    func supports(_ feature: PeerFeatures, _ member: MemberID) -> Bool { features[member]?.contains(feature) ?? false }
+
+    /// Returns the reason to reject a peer's handshake, or records its version and features. Needs no update.
+    func checkHandshake(_ handshake: PeerIntroduction) -> HandshakeRejection? {
+        if let rejection = state.checkHandshake(of: handshake) { return rejection }
+        // Unknown peers must not exhaust memory.
+        if features.count >= Self.maxTrackedPeers { features = features.filter { id, _ in state.isKnown(id) } }
+        features[handshake.from] = handshake.features
+        return nil
+    }
+
+    func send(_ messages: [PeerMessage]) {
+        for message in messages {
+            if case .stateReport = message, !supports(.stateReports, message.to) { continue }
+            if disk.isFull { subscribeToResults(of: message) }
+            network.send(message)
+        }
+    }
+
+    /// Asks the leader for the results of a forwarded batch, which a member with a full disk cannot apply itself. Must precede
+    /// the batch.
+    private func subscribeToResults(of message: PeerMessage) {
+        guard case .forward(let from, let to, let term, _, let payloads) = message, supports(.outcomes, to) else { return }
+        let requests = payloads.map(\.request).filter { $0 != 0 }
+        if !requests.isEmpty { network.send(.outcomeRequest(from: from, to: to, term: term, requests: requests)) }
+    }
+
+    /// Connects to the current members. Needs no update.
+    func connect() {
+        updatePeers()
+        // Delay the exit, because other members may still need to learn what was just applied.
+        if state.isLocalRemovalApplied { exitAfterRemoval(after: 200_000_000) }
+    }
+
+    private func updatePeers() {
+        let peers = state.peers
+        network.setPeers(peers.list, removed: peers.removed)
+    }
+
+    // MARK: Changes
+
+    /// Records entries that are being appended to the log, and returns the requests that complete once they are durable.
+    func recordAppended(_ entries: [LogEntry]) -> [UInt64] {
+        let isLeading = raft.isLeading
+        let appended = state.recordAppended(entries, isLeading: isLeading)
+        if appended.isChanged { updatePeers() }
+        return appended.completed
+    }
+
+    func handleApplied(_ batch: AppliedBatch) {
+        // Every membership entry that takes effect sets `members`.
+        guard let members = batch.members else { return }
+        update(members)
+        for result in batch.results {
+            guard case .membership(let change) = result.outcome else { continue }
+            switch change {
+            case .add(let member): logEvent(.memberAdded(member.id, peerURLs: member.peerURLs, cluster: context.cluster))
+            case .clusterVersion(let version): update(clusterVersion: version)
+            case .remove(let member): logEvent(.memberRemoved(member, cluster: context.cluster))
+            case .update, .publish, .alarm: break
+            }
+        }
+    }
+
+    func update(_ members: [Member]) {
+        state.update(members)
+        connect()
+    }
+
+    func update(clusterVersion version: String) {
+        logEvent(.clusterVersionSet(version, before: state.clusterVersion))
+        if let reason = state.update(clusterVersion: version) { context.host.fail(reason) }
+    }
+
+    /// Handles a peer's report that this member was removed. Only a known member can make this one exit permanently.
+    func handleRemoval(reportedBy member: MemberID) { if state.isKnown(member) { exitAfterRemoval(after: nil) } }
+
+    /// Exits because this member was removed from the cluster.
+    ///
+    /// A member that learns this from a peer exits at once (`nanoseconds` is nil). Together with another member that does not
+    /// know yet, it could otherwise form a quorum of the old configuration and acknowledge writes that the cluster will never see.
+    private func exitAfterRemoval(after nanoseconds: Int64?) {
+        guard !disk.isStopping, state.markRemoved() else { return }
+        logEvent(.removed)
+        guard let nanoseconds else { return context.host.onRemoved() }
+        timers.schedule(after: nanoseconds, context.host.onRemoved)
+    }
+}

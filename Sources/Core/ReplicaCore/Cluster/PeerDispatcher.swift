@@ -1,0 +1,70 @@
+import Codec
+import Raft
+
+/// Routes the messages and events from `PeerNetwork` to the components.
+package final class PeerDispatcher: ReplicaComponent {
+    let context: ReplicaContext
+    private let membership: Membership
+    private let forwarded: ForwardedWrites
+    private let leases: Leases
+    private let snapshots: Snapshots
+    private let startup: Startup
+
+    init(
+        _ context: ReplicaContext, _ membership: Membership, _ forwarded: ForwardedWrites, _ leases: Leases,
+        _ snapshots: Snapshots, _ startup: Startup
+    ) {
+        self.context = context
+        self.membership = membership
+        self.forwarded = forwarded
+        self.leases = leases
+        self.snapshots = snapshots
+        self.startup = startup
+    }
+
+    /// Returns the reason to reject a peer's handshake, or nil. Must precede the peer's messages.
+    package func checkHandshake(_ handshake: PeerIntroduction) -> HandshakeRejection? { membership.checkHandshake(handshake) }
+
+    package func receive(_ messages: [PeerMessage]) {
+        guard !disk.isStopping else { return }
+        work.perform { for message in messages { receive(message) } }
+    }
+
+    private func receive(_ message: PeerMessage) {
+        switch message {
+        case .raft, .forwarded, .stateReport: raft.step(.received(message))
+        case .forward(let from, let to, let term, let number, let payloads):
+            let checked = forwarded.check(payloads, number: number, from: from, term: term)
+            raft.step(.received(.forward(from: from, to: to, term: term, number: number, payloads: checked)))
+        case .outcomeRequest(let member, _, let term, let requests): forwarded.subscribe(member, to: requests, term: term)
+        case .outcome(_, _, _, let request, let outcome): forwarded.handleResult(of: request, outcome)
+        case .leaseRequest(let member, _, _, let number, let lease, let renews):
+            leases.serveRequest(number, lease, renews: renews, to: member)
+        case .leaseResponse(_, _, _, let number, let response): leases.handleResponse(number, response)
+        }
+    }
+
+    /// May be called during an update, because a send can close a connection.
+    package func handle(_ event: PeerEvent) {
+        work.performOrDefer { [self] in
+            guard !disk.isStopping else { return }
+            switch event {
+            case .linkUp(let member):
+                startup.decideClusterVersion()
+                snapshots.endBackoff(for: member)
+            case .diskSpaceAvailable(let member): snapshots.endBackoff(for: member)
+            case .linkLost(let member, _): raft.step(.linkLost(member))
+            case .memberDown(let member): raft.step(.memberDown(member))
+            case .removedFromCluster(let member): membership.handleRemoval(reportedBy: member)
+            }
+        }
+    }
+
+    /// The time to send to peers. Only the leader's clock counts, so that a TTL means the same on all members and under the next
+    /// leader.
+    package var leaderTime: Int64? { raft.isLeading && !disk.isStopping ? clock.now : nil }
+
+    package func handleLeaderTime(_ time: Int64, from member: MemberID) {
+        if !disk.isStopping, !raft.isLeading { clock.synchronize(time, from: member.value) }
+    }
+}

@@ -1,0 +1,60 @@
+import Raft
+
+/// Acts on the findings of `StateComparison`: a member whose state differs from that of the others serves no data.
+package final class Quarantine: ReplicaComponent {
+    let context: ReplicaContext
+    private let proposals: Proposals
+    private let reads: Reads
+    private let leases: Leases
+    private let copies: StateCopies
+    private let v2Watches: V2Watches
+    private let v3Watches: V3Watches
+
+    init(
+        _ context: ReplicaContext, _ proposals: Proposals, _ reads: Reads, _ leases: Leases, _ copies: StateCopies,
+        _ v2Watches: V2Watches, _ v3Watches: V3Watches
+    ) {
+        self.context = context
+        self.proposals = proposals
+        self.reads = reads
+        self.leases = leases
+        self.copies = copies
+        self.v2Watches = v2Watches
+        self.v3Watches = v3Watches
+    }
+
+    package var isActive: Bool { disk.isQuarantined }
+    /// The members known to be quarantined, including this one.
+    package var members: [UInt64] { raft.machine.comparison.quarantined(in: raft.configuration).map(\.value) }
+
+    /// Starts a round of the comparison.
+    func requestDigests() {
+        guard !disk.isStopping, !raft.isSingleVoter || !raft.configuration.learners.isEmpty || disk.isQuarantined else { return }
+        stateQueue.computeDigests()
+    }
+
+    func handle(_ finding: StateFinding) {
+        logEvent(.comparison(finding, marker: files.divergenceMarker))
+        switch finding {
+        case .diverged:
+            begin()
+            files.recordDivergence()
+        case .disputed: begin()
+        case .resolved:
+            disk.isQuarantined = false
+            leases.extendAll()
+        case .peerStatus: break
+        }
+    }
+
+    private func begin() {
+        disk.isQuarantined = true
+        // These writes may still be committed, and a timeout is the error that expresses this.
+        raft.step(.abandoned(proposals.failAll(.timedOut)))
+        reads.failAll(.corrupt)
+        leases.failAll(.corrupt)
+        copies.failBackups(.corrupt)
+        v2Watches.endAll()
+        v3Watches.endAll(.corrupt)
+    }
+}

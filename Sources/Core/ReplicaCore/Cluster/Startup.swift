@@ -1,0 +1,102 @@
+import Codec
+import Raft
+
+/// Brings this member into service: it catches up, publishes its name and URLs, and then admits clients. On the leader it also
+/// keeps the cluster version up to date.
+final class Startup: ReplicaComponent {
+    let context: ReplicaContext
+    /// Whether the applied state is at least as new as any response that this member sent before a restart.
+    private(set) var hasCaughtUp = false
+    private let membership: Membership
+    private let proposals: Proposals
+    private let reads: Reads
+    /// The number of a ReadIndex request without a client. When it is released, everything committed before it is applied.
+    private var barrier: UInt64?
+    /// Called once, when clients may be served.
+    private var onPublished: (() -> Void)?
+
+    init(_ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads) {
+        self.context = context
+        self.membership = membership
+        self.proposals = proposals
+        self.reads = reads
+    }
+
+    func begin(onPublished: @escaping () -> Void) {
+        self.onPublished = onPublished
+        guard !raft.isSingleVoter, !hasCaughtUp else { return }
+        // Wait for a ReadIndex round, so that clients never see older state than this member showed them before the restart.
+        let number = reads.newNumber()
+        barrier = number
+        raft.step(.readRequested(number))
+    }
+
+    func isBarrier(_ number: UInt64) -> Bool { barrier == number }
+
+    /// Records that all previously acknowledged writes are applied on this member.
+    func handleCaughtUp() {
+        guard !hasCaughtUp else { return }
+        (hasCaughtUp, barrier) = (true, nil)
+        publishSelf()
+        publishIfReady()
+    }
+
+    // MARK: Publishing this member
+
+    /// Repeats a publish proposal that has timed out, and proposes a new cluster version if one is due.
+    func republishIfDue(at now: Int64) {
+        if hasCaughtUp, membership.state.shouldRepublish(at: now) { publishSelf() } else { decideClusterVersion() }
+    }
+
+    private func publishSelf() {
+        let (isSingleVoter, now) = (raft.isSingleVoter, timers.monotonic)
+        for change in membership.state.selfRegistrationChanges(isSingleVoter: isSingleVoter, at: now) { propose(change) }
+        decideClusterVersion()
+    }
+
+    /// On the leader, proposes a new cluster version if one is due.
+    func decideClusterVersion() {
+        guard raft.isLeading, hasCaughtUp, !disk.isStopping else { return }
+        let (since, now, connected) = (raft.leaderTracker.sinceMonotonic, timers.monotonic, network.connections.keys)
+        guard let version = membership.state.versionToPropose(leadingSince: since, at: now, connected: connected) else { return }
+        propose(.clusterVersion(version.text))
+    }
+
+    private func propose(_ change: MembershipChange) {
+        proposals.addToBatch(MembershipCodec.encode(change, time: clock.now, request: proposals.newRequest()))
+    }
+
+    // MARK: Admitting clients
+
+    /// Starts serving clients once this member has caught up and has published its name and URLs.
+    ///
+    /// It also waits briefly for a cluster version, so that client writes follow the cluster's own initial entries. A member that
+    /// starts on a full disk cannot catch up. It serves the state that it had before the restart, provided that it has applied
+    /// all entries that it knows to be committed.
+    func publishIfReady() {
+        guard let onPublished, hasCaughtUp || isStalledFollower && raft.applied.index >= raft.committed,
+            membership.state.isPublished, !membership.state.clusterVersion.isEmpty || hasVersionWaitExpired,
+            !awaitsInitialComparison
+        else { return }
+        self.onPublished = nil
+        let configuration = context.configuration
+        logEvent(.published(name: configuration.name, clientURLs: configuration.clientURLs, cluster: context.cluster))
+        work.add(.other(onPublished))
+    }
+
+    private var nanosecondsSinceLeaderChange: Int64 { timers.monotonic - raft.leaderTracker.sinceMonotonic }
+
+    private var hasVersionWaitExpired: Bool {
+        raft.leaderTracker.current != .none && nanosecondsSinceLeaderChange > Self.versionWaitNanoseconds
+    }
+
+    /// With `--experimental-initial-corrupt-check`, clients wait for the first result. Peers that are too old never report, so
+    /// the wait is bounded.
+    private var awaitsInitialComparison: Bool {
+        guard context.configuration.checksStateAtStart, !raft.isSingleVoter, !disk.isQuarantined else { return false }
+        return !raft.machine.comparison.wasConfirmed && nanosecondsSinceLeaderChange < Self.comparisonWaitNanoseconds
+    }
+
+    private static let versionWaitNanoseconds: Int64 = 250_000_000
+    private static let comparisonWaitNanoseconds: Int64 = 5_000_000_000
+}

@@ -1,0 +1,46 @@
+import Codec
+import Raft
+
+/// The cluster's alarms, and this member's quota.
+package final class Alarms: ReplicaComponent {
+    let context: ReplicaContext
+    private let membership: Membership
+    private let changes: MemberChanges
+    private var quota: Quota
+
+    init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges) {
+        self.context = context
+        self.membership = membership
+        self.changes = changes
+        quota = Quota(maxBytes: context.configuration.quotaBytes, isStrict: context.configuration.hasStrictAlarms)
+    }
+
+    package var active: [MemberAlarm] { membership.state.alarms }
+
+    /// Returns false if the store would exceed the quota. If it is also nearly full, the NOSPACE alarm is raised.
+    package func mayGrow(by bytes: Int) -> Bool {
+        guard quota.maxBytes > 0 else { return true }
+        let inUse = stateQueue.storeBytes.inUse
+        if quota.mayGrow(by: bytes, inUse: inUse) { return true }
+        work.perform { updateQuotaAlarm() }
+        return false
+    }
+
+    package func set(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
+        if active.contains(alarm) == isRaised { return completion(nil) }
+        let kind: Member.Alarm = alarm.kind == .noSpace ? .noSpace : .corrupt
+        work.perform {
+            changes.propose(.alarm(MemberID(alarm.member), kind, isRaised: isRaised)) { result in
+                if case .unavailable(let reason) = result { completion(reason) } else { completion(nil) }
+            }
+        }
+    }
+
+    /// Raises or clears this member's NOSPACE alarm if necessary.
+    func updateQuotaAlarm() {
+        guard !disk.isStopping, raft.leader != .none else { return }
+        let (inUse, wasRaised) = (stateQueue.storeBytes.inUse, active.contains(MemberAlarm(member: context.id.value, kind: .noSpace)))
+        guard let isRaised = quota.requiredAlarmState(inUse: inUse, isRaised: wasRaised) else { return }
+        changes.propose(.alarm(context.id, .noSpace, isRaised: isRaised)) { [weak self] _ in self?.quota.alarmChangeCompleted() }
+    }
+}

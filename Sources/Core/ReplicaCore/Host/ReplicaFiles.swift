@@ -1,0 +1,69 @@
+import Raft
+
+/// The files of the data directory other than the two databases. Each completion handler is called once, on the event loop.
+package protocol ReplicaFiles: AnyObject {
+    /// Paths for the log messages.
+    var memberDirectory: String { get }
+    var divergenceMarker: String { get }
+    /// The size of the largest snapshot that fits on the disk; nil if it is unknown.
+    var maxSnapshotBytes: UInt64? { get }
+    /// Copies the state database for a client.
+    ///
+    /// - Parameter number: Unique within this process.
+    func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+        -> any RunningCopy
+    /// Copies the state database for a member.
+    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy
+    /// Verifies a received snapshot. The replica then installs or removes it.
+    func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void)
+    /// Removes a backup or a snapshot.
+    func remove(_ path: String)
+    /// Records across restarts that the state differs from the majority's.
+    func recordDivergence()
+    /// Creates the ballast file if it is missing.
+    func ensureBallastFile()
+}
+
+/// A copy of the state database in progress. If it is cancelled, it still completes.
+package protocol RunningCopy: Cancellable {
+    func stopThrottling()
+}
+
+/// A complete snapshot in a file.
+package struct SnapshotCopy: Sendable {
+    package let path: String
+    package let position: LogPosition
+    package let configuration: Configuration
+    package let stateHash: String
+
+    package init(path: String, position: LogPosition, configuration: Configuration, stateHash: String) {
+        self.path = path
+        self.position = position
+        self.configuration = configuration
+        self.stateHash = stateHash
+    }
+}
+
+/// A complete backup in a file.
+package struct FinishedBackup: Sendable {
+    let path: String
+    let size: UInt64
+    let stateHash: String
+
+    package init(path: String, size: UInt64, stateHash: String) {
+        self.path = path
+        self.size = size
+        self.stateHash = stateHash
+    }
+}
+
+/// The reason why a copy could not be made or verified.
+package struct CopyFailure: Error {
+    let reason: String
+    let isDiskFull: Bool
+
+    package init(_ reason: String, isDiskFull: Bool) {
+        self.reason = reason
+        self.isDiskFull = isDiskFull
+    }
+}

@@ -1,0 +1,143 @@
+import Codec
+import MVCC
+import Raft
+import V2Store
+
+/// Everything outside a `Replica`. The server implements it with threads, files and sockets.
+///
+/// All calls are made on the replica's event loop, and all closures must be called on it. Only `PeerNetwork` may call a closure
+/// or the replica before it returns.
+package struct ReplicaHost {
+    let timers: any ReplicaTimers
+    let log: any LogQueue
+    let state: any StateQueue
+    let files: any ReplicaFiles
+    let network: any PeerNetwork
+    let logEvent: (ReplicaLogEvent) -> Void
+    let fail: (String) -> Never
+    let onRemoved: () -> Void
+
+    /// - Parameters:
+    ///   - fail: Called with the reason why this member cannot continue.
+    ///   - onRemoved: Called when the cluster has removed this member. Must end the process.
+    package init(
+        timers: any ReplicaTimers, log: any LogQueue, state: any StateQueue, files: any ReplicaFiles, network: any PeerNetwork,
+        logEvent: @escaping (ReplicaLogEvent) -> Void, fail: @escaping (String) -> Never, onRemoved: @escaping () -> Void
+    ) {
+        self.timers = timers
+        self.log = log
+        self.state = state
+        self.files = files
+        self.network = network
+        self.logEvent = logEvent
+        self.fail = fail
+        self.onRemoved = onRemoved
+    }
+}
+
+/// A timer or a running operation. Cancelling it after it has ended does nothing.
+package protocol Cancellable {
+    func cancel()
+}
+
+/// The clocks and the event loop. All times are nanoseconds.
+package protocol ReplicaTimers: AnyObject {
+    /// From an arbitrary origin; never negative.
+    var monotonic: Int64 { get }
+    /// Like `monotonic`, but it also counts while the host is suspended.
+    var bootTime: Int64 { get }
+    /// Since 1970 UTC. Read only at startup.
+    var systemTime: Int64 { get }
+    /// Runs `body` at the end of the current event-loop tick.
+    func execute(_ body: @escaping () -> Void)
+    @discardableResult
+    func schedule(after nanoseconds: Int64, _ body: @escaping () -> Void) -> any Cancellable
+}
+
+/// The queue of the log thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
+///
+/// `persist`, `read` and `install` take effect in the order of the calls.
+package protocol LogQueue: AnyObject {
+    /// Result: `persisted`, after the fsync. Consecutive requests may share one.
+    func persist(_ request: PersistRequest)
+    /// Reads committed, durable entries: at least the first, and as many as a size limit allows. Result: `entriesRead`.
+    func read(after: Index, upTo: Index)
+    /// Records the commit index, to be stored with the next write and at shutdown.
+    func recordCommitIndex(_ index: Index)
+    /// Result: `logCompacted`.
+    func compact(upTo index: Index)
+    /// Reads the payloads of an append for a peer. Result: `fetched`.
+    func fetch(_ message: Message)
+    /// Replaces the log, and then the state, with a snapshot from `ReplicaFiles.verifySnapshot`. Result: `installed`, after the
+    /// results of all entries that were dispatched before.
+    func install(_ snapshot: SnapshotCopy)
+}
+
+/// The queue of the apply thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
+///
+/// A request sees at least the entries that were submitted before it. The result of a history lookup is ordered with the
+/// `applied` messages: it reflects exactly the entries that were reported before it.
+package protocol StateQueue: AnyObject {
+    /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a backlog.
+    var isBacklogged: Bool { get }
+    /// The size of the state database, and the part of it that is in use. Changes that are not yet flushed count too.
+    var storeBytes: (total: UInt64, inUse: UInt64) { get }
+    /// Result: one or more `applied`.
+    func apply(_ entries: [LogEntry])
+    /// Result: `read`, even if it is cancelled.
+    func read(_ request: V2Read) -> any Cancellable
+    /// Result: `v3Read`, unless it is cancelled.
+    func read(_ operation: Operation, number: UInt64)
+    func cancelV3Read(_ number: UInt64)
+    /// Result: `watch` or `watchRefused`. In both cases the path is watched until `unwatch`.
+    func watch(_ lookup: V2WatchLookup) -> any Cancellable
+    func unwatch(_ path: TreePath)
+    /// Result: `changes`. After a query that wants previous values, applied events carry them until `stopLoadingPrevious`.
+    func readHistory(_ query: HistoryQuery)
+    func stopLoadingPrevious()
+    /// Result: `leaseKeys`.
+    func readKeys(ofLease lease: Int64)
+    /// Finds the end of the next slice of v2 keys that have expired by `time`. Result: `expirySlice`.
+    func findExpirySlice(upTo time: Int64)
+    /// Result: `digests`.
+    func computeDigests()
+    /// Flushes all applied changes to the state database. Result: `flushed`.
+    func flush()
+    /// Checkpoints the state database. Result: `stateDurable`.
+    func makeDurable(upTo index: Index)
+    /// Returns free space to the file system.
+    func vacuum(completion: @escaping () -> Void)
+}
+
+/// The connections to the other members. Messages and events arrive through `PeerDispatcher`.
+package protocol PeerNetwork: AnyObject {
+    /// The nanoseconds for which each connected peer has been continuously connected.
+    var connections: [MemberID: Int64] { get }
+    func isConnected(_ member: MemberID) -> Bool
+    func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID>)
+    /// Queues a message until `flush`. It may be lost.
+    func send(_ message: PeerMessage)
+    func flush()
+    /// Sends `PeerDispatcher.leaderTime` to all peers now, in addition to the periodic time messages.
+    func broadcastTime()
+    func broadcastDiskSpaceAvailable()
+    func logRejectedEntry(from member: MemberID, at index: Index)
+    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
+    func close()
+}
+
+/// The contents of a peer's handshake that the replica checks and records.
+package struct PeerIntroduction {
+    let from: MemberID
+    let serverVersion: String
+    /// The lowest cluster version that the peer can work with.
+    let minimumVersion: String
+    let features: PeerFeatures
+
+    package init(from: MemberID, serverVersion: String, minimumVersion: String, features: PeerFeatures) {
+        self.from = from
+        self.serverVersion = serverVersion
+        self.minimumVersion = minimumVersion
+        self.features = features
+    }
+}

@@ -1,0 +1,239 @@
+import Codec
+import MVCC
+import Raft
+
+/// Lease renewal, time-to-live requests and expiry, all of which the leader decides.
+package final class Leases: ReplicaComponent {
+    let context: ReplicaContext
+    private let membership: Membership
+    private let proposals: Proposals
+    private let reads: Reads
+    private var lessor: Lessor
+    /// The requests of this member's clients that wait for the leader.
+    private var forwarder: LeaseForwarder
+
+    init(_ context: ReplicaContext, _ state: AppliedState, _ membership: Membership, _ proposals: Proposals, _ reads: Reads) {
+        self.context = context
+        self.membership = membership
+        self.proposals = proposals
+        self.reads = reads
+        lessor = Lessor(state.leases, checkpoint: state.leaseCheckpoint)
+        forwarder = LeaseForwarder(lastNumber: (context.incarnation & 0xff_ffff_ffff) << 20)
+    }
+
+    // MARK: Requests
+
+    /// Ordered by expiry time on the leader and by ID elsewhere.
+    package var ids: [Int64] { lessor.ids }
+
+    package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+        startRequest(lease, renews: true, withKeys: false, completion)
+    }
+
+    package func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+        startRequest(lease, renews: false, withKeys: withKeys, completion)
+    }
+
+    private func startRequest(
+        _ lease: Int64, renews: Bool, withKeys: Bool, _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+    ) {
+        if disk.isQuarantined { return completion(.failure(.corrupt)) }
+        let deadline = timers.monotonic + context.requestTimeout
+        guard !disk.isStopping,
+            let number = forwarder.add(lease, renews: renews, withKeys: withKeys, deadline: deadline, completion)
+        else { return completion(.failure(disk.isStopping ? .stopped : .overloaded)) }
+        work.perform { attemptRequest(number) }
+    }
+
+    /// Serves the request locally on the leader, or forwards it. Retries until the deadline while no leader can respond.
+    private func attemptRequest(_ number: UInt64) {
+        guard !disk.isStopping, let request = forwarder.pendingRequest(number) else { return }
+        if raft.isLeading {
+            serveRequest(request.lease, renews: request.renews) { [self] in handleResponse(number, $0) }
+        } else if raft.leader != .none, membership.supports(.mvcc, raft.leader),
+            network.isConnected(raft.leader)
+        {
+            let leader = raft.leader
+            membership.send([
+                .leaseRequest(
+                    from: context.id, to: leader, term: raft.term, number: number, lease: request.lease,
+                    renews: request.renews)
+            ])
+            // The response may be lost with its connection.
+            scheduleRetry(number, after: 1_000_000_000)
+        } else {
+            scheduleRetry(number, after: 50_000_000)
+        }
+    }
+
+    private func scheduleRetry(_ number: UInt64, after nanoseconds: Int64) {
+        // Only the latest timer counts, because each attempt schedules the next.
+        guard let attempt = forwarder.newAttempt(number) else { return }
+        timers.schedule(after: nanoseconds) { [self] in
+            guard forwarder.pendingRequest(number)?.attempt == attempt else { return }
+            work.perform { attemptRequest(number) }
+        }
+    }
+
+    /// Serves a request on the leader. On `.unknown`, the member that received it retries until its deadline.
+    private func serveRequest(_ lease: Int64, renews: Bool, _ completion: @escaping (LeaseLookupResult) -> Void) {
+        guard lessor.isLeading, !disk.isQuarantined else { return completion(.unknown) }
+        if renews, lessor.beginRenewal(lease, at: timers.monotonic) { return confirmRenewal(of: lease, completion) }
+        // An overdue lease is neither renewed nor gone until its expiry is applied: a leader change can still bring it back.
+        if renews, lessor.contains(lease) { return completion(.unknown) }
+        // Another member may have applied more, and acknowledged a grant or a revoke.
+        reads.waitForReadIndex { [self] failure in
+            work.perform {
+                guard failure == nil, lessor.isLeading else { return completion(.unknown) }
+                guard lessor.contains(lease) else { return completion(.none) }
+                if renews { return serveRequest(lease, renews: true, completion) }
+                completion(Self.leaseResponse(lessor.time(lease, at: timers.monotonic)))
+            }
+        }
+    }
+
+    /// Acknowledges a renewal once a quorum has confirmed the leadership and the reset of the lease's checkpoint, if it has one,
+    /// is committed. It does not wait for apply.
+    private func confirmRenewal(of lease: Int64, _ completion: @escaping (LeaseLookupResult) -> Void) {
+        if let reset = lessor.checkpointReset(of: lease, at: timers.monotonic) { append(reset) }
+        reads.confirmLeadership(committed: lessor.resetIndex(of: lease)) { [self] failure in
+            work.perform {
+                let committed = failure == nil ? raft.committed : nil
+                let time = lessor.finishRenewal(lease, at: timers.monotonic, committed: committed)
+                if time != nil { metrics.counters.mvcc.leasesRenewed += 1 }
+                completion(Self.leaseResponse(time))
+            }
+        }
+    }
+
+    private static func leaseResponse(_ time: LeaseTime?) -> LeaseLookupResult {
+        time.map { .alive(granted: $0.grantedSeconds, remaining: $0.remainingSeconds) } ?? .unknown
+    }
+
+    /// Serves a request that another member has forwarded.
+    func serveRequest(_ number: UInt64, _ lease: Int64, renews: Bool, to member: MemberID) {
+        serveRequest(lease, renews: renews) { [self] response in
+            membership.send([.leaseResponse(from: context.id, to: member, term: raft.term, number: number, response)])
+        }
+    }
+
+    func handleResponse(_ number: UInt64, _ response: LeaseLookupResult) {
+        let time: LeaseTime?
+        switch response {
+        case .unknown: return scheduleRetry(number, after: 50_000_000)
+        case .none: time = nil
+        case .alive(let granted, let remaining): time = LeaseTime(grantedSeconds: granted, remainingSeconds: remaining)
+        }
+        switch forwarder.handleResponse(number, time) {
+        case .callback(let callback): work.add(callback)
+        case .lookUpKeys(let lease): lookUpKeys(of: lease)
+        case nil: break
+        }
+    }
+
+    func handleKeys(of lease: Int64, _ keys: [[UInt8]]) {
+        let (callbacks, isWantedAgain) = forwarder.keys(lease, lessor.contains(lease) ? keys : nil)
+        for callback in callbacks { work.add(callback) }
+        if isWantedAgain { lookUpKeys(of: lease) }
+    }
+
+    /// Looks up the lease's keys locally, once all acknowledged writes are applied.
+    private func lookUpKeys(of lease: Int64) {
+        reads.waitForReadIndex { [self] failure in
+            if let failure {
+                work.perform { work.add(contentsOf: forwarder.failKeys(of: lease, failure)) }
+            } else {
+                stateQueue.readKeys(ofLease: lease)
+            }
+        }
+    }
+
+    func failTimedOut(at now: Int64) { work.add(contentsOf: forwarder.failTimedOut(at: now)) }
+    func failAll(_ reason: Unavailable) { work.add(contentsOf: forwarder.failAll(reason)) }
+
+    // MARK: Applied entries
+
+    func handleApplied(_ batch: AppliedBatch) {
+        let (now, noOpIndex) = (timers.monotonic, raft.machine.noOpIndex)
+        for offset in batch.results.indices {
+            // Timers start after the entries of earlier terms, which may reset checkpoints, and before this leader's own grants.
+            let index = Index(batch.upTo.index.value - UInt64(batch.results.count - 1 - offset))
+            if index == noOpIndex { startTimers(at: now) }
+            guard case .revisions(.success(let outcome), _, _) = batch.results[offset].outcome else { continue }
+            switch outcome {
+            case .granted(let lease, let seconds): lessor.granted(lease, seconds: seconds, at: now)
+            case .revoked(let leases): lessor.revoked(leases)
+            case .checkpointed(let change): lessor.checkpointed(change)
+            case .operation, .compacted, .responseTooLarge: break
+            }
+        }
+        lessor.recordApplied(upTo: batch.upTo.index)
+    }
+
+    func handleInstalled(_ state: AppliedState) { lessor.replace(state.leases, checkpoint: state.leaseCheckpoint) }
+
+    // MARK: Expiry
+
+    func stopLeading() { lessor.stopLeading() }
+
+    /// Gives every lease its full TTL again, after a quarantine in which this leader rejected renewals.
+    func extendAll() { lessor.extendAll(from: timers.monotonic) }
+
+    /// Starts the timers of all leases when this member becomes the leader.
+    private func startTimers(at now: Int64) {
+        guard !lessor.isLeading, raft.isEstablishedLeader else { return }
+        lessor.startLeading(at: now, grace: raft.electionTimeout)
+    }
+
+    func maintain(at now: Int64) {
+        guard raft.isEstablishedLeader else { return }
+        startTimers(at: now)
+        if writesLeaseCheckpoints, let checkpoint = lessor.takeCheckpoint(at: now) { append(checkpoint) }
+        guard lessor.hasExpired(at: now), !disk.isFull, !disk.isQuarantined else { return }
+        if raft.isSingleVoter { expireLeases() } else { reads.afterReadIndex { [self] in expireLeases() } }
+    }
+
+    /// Proposes the expiry of overdue leases. Requires that a quorum has confirmed the leadership, or that this is the only
+    /// voter.
+    private func expireLeases() {
+        // A quarantined leader rejects renewals, so it must not expire leases either.
+        guard raft.isEstablishedLeader, lessor.isLeading, !disk.isFull, !disk.isStopping, !disk.isQuarantined else {
+            return
+        }
+        let due = lessor.takeExpired(at: timers.monotonic, maxCount: Self.maxExpiriesPerTick)
+        metrics.counters.mvcc.leasesExpired += UInt64(due.count)
+        // One entry per lease: its keys are deleted at one revision, and a lease with very many keys does not delay other
+        // expiries.
+        let expiries = due.map {
+            MVCCCodec.encode(.revoke(leases: [$0], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest())
+        }
+        // Never forward these: the confirmation may predate a pause during which the leases were renewed with another leader.
+        raft.step(.leaderProposed(expiries))
+    }
+
+    /// Records the lease changes among entries that this leader has appended to its log.
+    func recordAppended(_ entries: [LogEntry]) {
+        for entry in entries {
+            if let command = MVCCCodec.decodeLeaseChange(entry.payload) { lessor.recordAppended(command, at: entry.index) }
+        }
+    }
+
+    /// An older member would stop at a checkpoint entry, so the first one waits until every member has announced support for it.
+    private var writesLeaseCheckpoints: Bool {
+        guard context.configuration.checkpointsLeases, !disk.isFull, !disk.isStopping, !disk.isQuarantined else {
+            return false
+        }
+        return lessor.checkpoint.clock > 0
+            || membership.state.peers.list.allSatisfy { $0.0 == context.id || membership.supports(.leaseCheckpoints, $0.0) }
+    }
+
+    /// Appends the checkpoint to this leader's log or drops it. It is never forwarded, because another leader has another lease
+    /// clock.
+    private func append(_ checkpoint: LeaseCheckpoint) {
+        let payload = MVCCCodec.encode(.checkpoint(checkpoint), time: clock.now, client: [], request: proposals.newRequest())
+        raft.step(.leaderProposed([payload]))
+    }
+
+    /// A tick is 250 ms.
+    private static let maxExpiriesPerTick = 250
+}

@@ -1,0 +1,275 @@
+import HeapModule
+import MVCC
+import Raft
+
+/// The applied leases and, on the leader, their timers.
+///
+/// The existence of a lease is replicated through the log, but only the leader knows when it expires. As in etcd, a new leader
+/// grants each lease its full TTL again, or the remainder from its checkpoint, so a leader change never expires a lease early. An
+/// expiry is a log entry, proposed only by a leader that a quorum has just confirmed.
+///
+/// The leader also tracks its own log ahead of apply (`recordAppended`), because a follower may already have applied and
+/// acknowledged those entries. Times are monotonic nanoseconds, except on the lease clock (`LeaseCheckpoint`).
+struct Lessor {
+    /// The TTL in seconds by lease ID, as applied on this member.
+    private var seconds: [Int64: Int64]
+    /// The checkpoint as applied on this member.
+    private(set) var checkpoint: LeaseCheckpoint
+    /// Nil unless this member leads and has applied the first entry of its term.
+    private var leadership: Leadership?
+    private var timers: [Int64: Timer] = [:]
+    /// One entry per lease, whose time may predate a renewal, plus stale entries of revoked leases.
+    private var expiryHeap = Heap<Expiry>()
+    /// Leases that have no checkpoint at the end of the leader's log.
+    private var withoutCheckpoint: Set<Int64> = []
+    /// The index of the last revoke or expiry of each lease that is in the leader's log and not yet applied.
+    private var pendingRevokes: [Int64: Index] = [:]
+
+    private struct Leadership {
+        let since: Int64
+        /// The lease clock at `since`.
+        let clock: Int64
+        var nextCheckpoint: Int64
+
+        /// The lease clock at `time`, rounded down.
+        func clock(at time: Int64) -> Int64 { saturatingSum(clock, max(0, time - since) / Lessor.millisecond) }
+    }
+
+    private struct Timer {
+        /// The end that clients were promised. Time-to-live calls report it and checkpoints record it.
+        var promisedEnd: Int64
+        /// The time of expiry: `promisedEnd`, or later during a grace period and after a renewal that was not acknowledged.
+        var end: Int64
+        /// The time of this lease's valid entry in `expiryHeap`. Other entries may exist, because an ID can be granted again.
+        var heapTime: Int64
+        /// The index of the entry that last reset the checkpoint.
+        var resetIndex: Index = 0
+        /// Renewals between `beginRenewal` and `finishRenewal`. A new checkpoint meanwhile would make them start over.
+        var renewals = 0
+    }
+
+    private struct Expiry: Comparable {
+        var at: Int64
+        var lease: Int64
+
+        static func < (left: Expiry, right: Expiry) -> Bool { (left.at, left.lease) < (right.at, right.lease) }
+    }
+
+    private static let millisecond: Int64 = 1_000_000
+    private static let second: Int64 = 1_000_000_000
+    /// An expiry is proposed again after this interval if the lease still exists.
+    private static let expiryRetryInterval = 3 * second
+    /// A leader change extends a lease by about this much. It is well below the shortest time to live at default settings, 2 s.
+    private static let checkpointInterval = 400 * millisecond
+    /// Keeps a checkpoint entry below 200 KB; further leases go into the next one.
+    private static let maxDeadlinesPerCheckpoint = 5000
+    /// Up to this many stale entries do not justify rebuilding the heap.
+    private static let maxStaleHeapEntries = 1024
+
+    init(_ leases: [(id: Int64, seconds: Int64)], checkpoint: LeaseCheckpoint = LeaseCheckpoint()) {
+        seconds = Dictionary(leases.map { ($0.id, $0.seconds) }) { first, _ in first }
+        self.checkpoint = checkpoint
+    }
+
+    var isLeading: Bool { leadership != nil }
+
+    /// The lease IDs, ordered by expiry time on the leader and by ID elsewhere.
+    var ids: [Int64] { seconds.keys.map { Expiry(at: timers[$0]?.end ?? .max, lease: $0) }.sorted().map(\.lease) }
+
+    func contains(_ lease: Int64) -> Bool { seconds[lease] != nil }
+
+    /// The number of heap entries, including those of revoked leases.
+    var heapCount: Int { expiryHeap.count }
+
+    // MARK: Applied entries
+
+    mutating func granted(_ lease: Int64, seconds ttl: Int64, at now: Int64) {
+        seconds[lease] = ttl
+        if isLeading { startFullTimer(lease, seconds: ttl, from: now) }
+    }
+
+    mutating func revoked(_ leases: [Int64]) {
+        for lease in leases {
+            seconds[lease] = nil
+            checkpoint.deadlines[lease] = nil
+            timers[lease] = nil
+            withoutCheckpoint.remove(lease)
+        }
+        // A heap cannot remove an arbitrary entry, and a revoked lease may have had years left, so rebuild it.
+        if expiryHeap.count > 2 * timers.count + Self.maxStaleHeapEntries {
+            expiryHeap = Heap(timers.map { Expiry(at: $0.value.heapTime, lease: $0.key) })
+        }
+    }
+
+    mutating func checkpointed(_ change: LeaseCheckpoint) { checkpoint.apply(change) }
+
+    /// Records that all entries up to `index` are applied, including rejected revokes.
+    mutating func recordApplied(upTo index: Index) {
+        if !pendingRevokes.isEmpty { pendingRevokes = pendingRevokes.filter { $0.value > index } }
+    }
+
+    /// Replaces all leases with those of an installed snapshot.
+    mutating func replace(_ leases: [(id: Int64, seconds: Int64)], checkpoint: LeaseCheckpoint) {
+        let pending = pendingRevokes
+        self = Lessor(leases, checkpoint: checkpoint)
+        pendingRevokes = pending
+    }
+
+    // MARK: Leadership
+
+    /// Starts the timers. Every entry of earlier terms must have been reported as applied.
+    ///
+    /// - Parameter grace: extra time for clients to find the new leader. The lease clock runs during it, so repeated leader
+    ///   changes cannot keep a lease with a checkpoint alive.
+    mutating func startLeading(at now: Int64, grace: Int64) {
+        guard !isLeading else { return }
+        leadership = Leadership(since: now, clock: checkpoint.clock, nextCheckpoint: now)
+        for (lease, ttl) in seconds {
+            guard let deadline = checkpoint.deadlines[lease] else {
+                startFullTimer(lease, seconds: ttl, from: saturatingSum(now, grace))
+                continue
+            }
+            let remaining = deadline > checkpoint.clock ? deadline &- checkpoint.clock : 0
+            let end = saturatingSum(now, saturatingProduct(remaining, Self.millisecond))
+            startTimer(lease, promisedEnd: end, end: remaining > 0 ? saturatingSum(end, grace) : end)
+        }
+    }
+
+    /// Gives every lease its full TTL again, after a period in which this leader rejected renewals.
+    mutating func extendAll(from now: Int64) {
+        for (lease, ttl) in seconds {
+            if let end = timers[lease]?.end { timers[lease]?.end = max(end, Self.end(ttl, from: now)) }
+        }
+    }
+
+    mutating func stopLeading() {
+        leadership = nil
+        timers = [:]
+        expiryHeap = Heap()
+        withoutCheckpoint = []
+        pendingRevokes = [:]
+    }
+
+    /// Records that this member, as the leader, has appended `command` to its log.
+    mutating func recordAppended(_ command: MVCCCommand, at index: Index) {
+        switch command {
+        case .revoke(let leases, _):
+            for lease in leases { pendingRevokes[lease] = index }
+        case .checkpoint(let change):
+            for (lease, deadline) in change.deadlines where timers[lease] != nil {
+                if deadline == LeaseCheckpoint.reset {
+                    withoutCheckpoint.insert(lease)
+                    timers[lease]?.resetIndex = index
+                } else {
+                    withoutCheckpoint.remove(lease)
+                }
+            }
+        case .operation, .compact, .grant: break
+        }
+    }
+
+    private mutating func startFullTimer(_ lease: Int64, seconds ttl: Int64, from start: Int64) {
+        let end = Self.end(ttl, from: start)
+        startTimer(lease, promisedEnd: end, end: end)
+        withoutCheckpoint.insert(lease)
+    }
+
+    private mutating func startTimer(_ lease: Int64, promisedEnd: Int64, end: Int64) {
+        timers[lease] = Timer(promisedEnd: promisedEnd, end: end, heapTime: end)
+        expiryHeap.insert(Expiry(at: end, lease: lease))
+    }
+
+    private static func end(_ seconds: Int64, from start: Int64) -> Int64 {
+        saturatingSum(start, saturatingProduct(seconds, second))
+    }
+
+    // MARK: Renewal and time to live
+
+    /// Defers the expiry of a lease while its renewal is confirmed. If it returns true, `finishRenewal` must follow.
+    ///
+    /// - Returns: false if the lease has no timer here or its time is over.
+    mutating func beginRenewal(_ lease: Int64, at now: Int64) -> Bool {
+        guard let ttl = seconds[lease], var timer = timers[lease], timer.end > now else { return false }
+        timer.end = max(timer.end, Self.end(ttl, from: now))
+        timer.renewals += 1
+        timers[lease] = timer
+        return true
+    }
+
+    /// The entry that must go into the log before the lease can be renewed; nil if it has no checkpoint.
+    func checkpointReset(of lease: Int64, at now: Int64) -> LeaseCheckpoint? {
+        guard let leadership, timers[lease] != nil, pendingRevokes[lease] == nil else { return nil }
+        guard !withoutCheckpoint.contains(lease) else { return nil }
+        return LeaseCheckpoint(clock: leadership.clock(at: now), deadlines: [lease: LeaseCheckpoint.reset])
+    }
+
+    /// The index that must be committed before the lease can be renewed.
+    func resetIndex(of lease: Int64) -> Index { timers[lease]?.resetIndex ?? 0 }
+
+    /// Completes a renewal that `beginRenewal` started.
+    ///
+    /// - Parameter committed: The commit index if a quorum has confirmed the leadership since `beginRenewal`, otherwise nil.
+    /// - Returns: The response for the client, or nil if the renewal must not be acknowledged.
+    mutating func finishRenewal(_ lease: Int64, at now: Int64, committed: Index?) -> LeaseTime? {
+        guard let ttl = seconds[lease], var timer = timers[lease] else { return nil }
+        defer { timers[lease] = timer }
+        timer.renewals = max(0, timer.renewals - 1)
+        guard let committed, timer.end > now, pendingRevokes[lease] == nil else { return nil }
+        // The next leader would end the lease at the deadline of a checkpoint whose reset is lost.
+        guard withoutCheckpoint.contains(lease), timer.resetIndex <= committed else { return nil }
+        timer.promisedEnd = max(timer.promisedEnd, Self.end(ttl, from: now))
+        timer.end = max(timer.end, timer.promisedEnd)
+        return LeaseTime(grantedSeconds: ttl, remainingSeconds: ttl)
+    }
+
+    /// Nil if the lease has no timer here, or a revoke of it waits to be applied.
+    func time(_ lease: Int64, at now: Int64) -> LeaseTime? {
+        guard let ttl = seconds[lease], let timer = timers[lease], pendingRevokes[lease] == nil else { return nil }
+        return LeaseTime(grantedSeconds: ttl, remainingSeconds: max(0, (timer.promisedEnd - now) / Self.second))
+    }
+
+    // MARK: Checkpoints and expiry
+
+    /// The periodic checkpoint, if one is due: the lease clock, and deadlines for the leases that have none.
+    mutating func takeCheckpoint(at now: Int64) -> LeaseCheckpoint? {
+        guard let current = leadership, now >= current.nextCheckpoint, !timers.isEmpty else { return nil }
+        leadership?.nextCheckpoint = saturatingSum(now, Self.checkpointInterval)
+        var change = LeaseCheckpoint(clock: current.clock(at: now))
+        for lease in withoutCheckpoint.sorted() where change.deadlines.count < Self.maxDeadlinesPerCheckpoint {
+            // After a pending revoke the id may be granted again, and the deadline would then apply to the new lease.
+            guard let timer = timers[lease], timer.renewals == 0, pendingRevokes[lease] == nil else { continue }
+            change.deadlines[lease] = saturatingSum(current.clock(at: timer.promisedEnd), 1)
+        }
+        return change
+    }
+
+    /// Whether a lease may have expired, which justifies confirming the leadership with a quorum.
+    func hasExpired(at now: Int64) -> Bool { expiryHeap.min.map { $0.at <= now } ?? false }
+
+    /// Returns the leases whose expiry should be proposed now. A lease is returned again only after `expiryRetryInterval`.
+    ///
+    /// Leases with a pending revoke are skipped: after a revoke and a grant of the same ID, the expiry would end the new lease.
+    mutating func takeExpired(at now: Int64, maxCount: Int) -> [Int64] {
+        var due: [Int64] = []
+        while due.count < maxCount, let first = expiryHeap.min, first.at <= now {
+            _ = expiryHeap.popMin()
+            guard let timer = timers[first.lease], timer.heapTime == first.at else { continue }
+            if timer.end <= now, pendingRevokes[first.lease] == nil { due.append(first.lease) }
+            let heapTime = timer.end <= now ? now + Self.expiryRetryInterval : timer.end
+            timers[first.lease]?.heapTime = heapTime
+            expiryHeap.insert(Expiry(at: heapTime, lease: first.lease))
+        }
+        return due
+    }
+}
+
+private func saturatingSum(_ left: Int64, _ right: Int64) -> Int64 {
+    let sum = left.addingReportingOverflow(right)
+    return sum.overflow ? .max : sum.partialValue
+}
+
+/// Zero for a negative `count`.
+private func saturatingProduct(_ count: Int64, _ unit: Int64) -> Int64 {
+    let product = max(0, count).multipliedReportingOverflow(by: unit)
+    return product.overflow ? .max : product.partialValue
+}

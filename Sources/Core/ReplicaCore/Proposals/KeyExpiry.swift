@@ -1,0 +1,49 @@
+import Codec
+import V2Store
+
+/// Removes expired v2 keys, on the leader.
+///
+/// Keys expire in slices of one entry each, because many keys with the same expiration would otherwise block other requests for
+/// seconds. The apply thread computes where a slice ends, and the entry expires everything up to its timestamp.
+final class KeyExpiry: ReplicaComponent {
+    let context: ReplicaContext
+    private let proposals: Proposals
+    /// The next expiration in nanoseconds since 1970 UTC.
+    var earliest: Int64?
+    /// Whether a slice is in flight. It stays in flight until its entry is applied or the leader changes.
+    private var isExpiring = false
+
+    init(_ context: ReplicaContext, _ proposals: Proposals, earliest: Int64?) {
+        self.context = context
+        self.proposals = proposals
+        self.earliest = earliest
+    }
+
+    /// Starts a slice if a key has expired. A new leader first applies its opening entry, and thereby learns how far the previous
+    /// leader's clock had advanced.
+    func expire() {
+        guard raft.isEstablishedLeader, !disk.isFull else { return }
+        let now = clock.now
+        guard !isExpiring, let earliest, earliest <= now else { return }
+        isExpiring = true
+        stateQueue.findExpirySlice(upTo: now)
+    }
+
+    func proposeSlice(upTo time: Int64) {
+        guard raft.isEstablishedLeader, !disk.isFull, !disk.isStopping else { return endSlice() }
+        proposals.addToBatch(CommandCodec.encode(Command(.expire, .root), time: time, client: [], request: proposals.newRequest()))
+    }
+
+    func endSlice() { isExpiring = false }
+
+    /// Returns true if the batch has expired a slice.
+    func handleApplied(_ batch: AppliedBatch) -> Bool {
+        earliest = batch.earliestExpiration
+        for index in batch.results.indices {
+            guard case .expired = batch.results[index].outcome else { continue }
+            endSlice()
+            return true
+        }
+        return false
+    }
+}

@@ -1,0 +1,220 @@
+import Codec
+import MVCC
+import Raft
+import V2Store
+
+/// Tracks the pending proposals of this member and batches them for group commit.
+///
+/// Admission is bounded by count and by bytes. An admitted proposal waits until its batch is due. It completes exactly once, with
+/// its result or with an error, unless its client withdraws it.
+struct ProposalTracker {
+    /// A write that a client of this member is waiting for.
+    struct Pending {
+        let request: UInt64
+        /// Monotonic nanoseconds.
+        let start: Int64
+        fileprivate let bytes: Int
+        fileprivate let completion: Completion
+    }
+
+    /// The completion handler of a proposal.
+    enum Completion {
+        /// A write to the v2 store.
+        case v2((ProposalResult) -> Void)
+        /// A write to the MVCC store.
+        case v3((MVCCResult<MVCCOutcome>) -> Void)
+        /// A change of the membership, of users or of roles.
+        case admin((AdminOutcome) -> Void)
+    }
+
+    enum AdminOutcome {
+        case applied(AppliedOutcome)
+        case unavailable(Unavailable)
+    }
+
+    enum Schedule { case now, endOfTick, alreadyScheduled }
+
+    private var waitList: WaitList<Pending>
+    /// The total size of the pending proposals.
+    private(set) var bytes = 0
+    private var adminCount = 0
+    private var batch: [EntryPayload] = []
+    private var batchBytes = 0
+    private var policy = GroupCommitPolicy()
+    /// Whether a task is scheduled to propose the batch at the end of this event-loop tick.
+    private var isScheduled = false
+    private var lastRequest: UInt64
+    private let maxBytes: Int
+
+    private static let maxAdminRequests = 64
+    /// The memory that a proposal uses in addition to its value and path.
+    private static let overhead = 256
+    private static let maxBatchCount = 512
+
+    /// - Parameters:
+    ///   - lastRequest: The IDs after this one must differ from those of other members and of earlier runs of this member.
+    ///   - maxBytes: The limit for the payloads of all pending proposals. A single proposal of any size is admitted.
+    init(maxPending: Int, maxBytes: Int, lastRequest: UInt64) {
+        waitList = WaitList(maxPending: maxPending)
+        self.maxBytes = maxBytes
+        self.lastRequest = lastRequest
+    }
+
+    var count: Int { waitList.count - adminCount }
+
+    mutating func newRequest() -> UInt64 {
+        lastRequest &+= 1
+        return lastRequest
+    }
+
+    // MARK: Admission
+
+    /// - Parameter size: The payload size of the command in bytes.
+    func hasCapacity(for size: Int) -> Bool { !waitList.isFull && (bytes == 0 || bytes + size + Self.overhead <= maxBytes) }
+
+    var hasAdminCapacity: Bool { adminCount < Self.maxAdminRequests }
+
+    /// - Parameters:
+    ///   - start: The current time in monotonic nanoseconds.
+    ///   - timeout: Nanoseconds. Must be the same for all proposals.
+    mutating func add(_ payload: EntryPayload, start: Int64, timeout: Int64, _ completion: Completion) {
+        let size = payload.size + Self.overhead
+        bytes += size
+        if case .admin = completion { adminCount += 1 }
+        waitList.add(
+            payload.request, deadline: start + timeout,
+            Pending(request: payload.request, start: start, bytes: size, completion: completion))
+    }
+
+    // MARK: Batching
+
+    /// Adds a proposal to the current batch and returns when to propose it.
+    ///
+    /// The requests of one event-loop tick share a batch, because each batch costs every member a commit and a wake-up of all its
+    /// threads.
+    mutating func addToBatch(_ payload: EntryPayload) -> Schedule {
+        batch.append(payload)
+        batchBytes += payload.size
+        if  batch.count >= Self.maxBatchCount { return .now }
+        if isScheduled { return .alreadyScheduled }
+        isScheduled = true
+        return .endOfTick
+    }
+
+    /// Records that the task scheduled for the end of the tick has run.
+    mutating func handleEndOfTick() { isScheduled = false }
+
+    /// Returns the time until which the batch waits for more proposals (see `GroupCommitPolicy`), or nil if it is due.
+    mutating func delayDeadline(isSingleVoter: Bool, at now: Int64) -> Int64? {
+        policy.delayDeadline(
+            count: batch.count, bytes: batchBytes, waiting: waitList.count, isSingleVoter: isSingleVoter, at: now)
+    }
+
+    /// While true, call `delayDeadline` again when proposals complete and when the deadline passes.
+    var isDelaying: Bool { policy.isDelaying }
+
+    /// Call after `complete`.
+    mutating func recordCompletions(at now: Int64) { if waitList.count <= batch.count { policy.recordCompletion(at: now) } }
+
+    /// Removes and returns the current batch, which may be empty.
+    mutating func takeBatch(at now: Int64) -> [EntryPayload] {
+        var taken: [EntryPayload] = []
+        swap(&taken, &batch)
+        batch.reserveCapacity(taken.count)
+        batchBytes = 0
+        policy.recordProposal(waiting: waitList.count, at: now)
+        return taken
+    }
+
+    // MARK: Completion
+
+    /// Completes an applied request of any member. Returns nil if no client of this member is waiting for it.
+    mutating func complete(_ request: UInt64, _ outcome: AppliedOutcome) -> DeferredCallback? {
+        remove(request).map { Self.callback(of: outcome, to: $0.completion) }
+    }
+
+    /// Completes a batch of applied requests.
+    mutating func complete(_ results: [AppliedRequest], into callbacks: inout [DeferredCallback]) {
+        for index in results.indices {
+            if let pending = remove(results[index].request) {
+                callbacks.append(Self.callback(of: results[index].outcome, to: pending.completion))
+            }
+        }
+    }
+
+    private static func callback(of outcome: AppliedOutcome, to completion: Completion) -> DeferredCallback {
+        switch completion {
+        case .admin(let completion): return .other { completion(.applied(outcome)) }
+        case .v2(let completion):
+            switch outcome {
+            case .event(let event): return .proposal(Reply(completion, .applied(event)))
+            case .rejected(let error, let index): return .proposal(Reply(completion, .refused(error, index: index)))
+            case .denied: return .proposal(Reply(completion, .denied))
+            case .revisions(.failure(.noSpace), _, _): return .proposal(Reply(completion, .unavailable(.quotaExceeded)))
+            case .nothing, .expired, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions:
+                return .proposal(Reply(completion, .unavailable(.stopped)))
+            }
+        case .v3(let completion):
+            switch outcome {
+            case .revisions(.success(let outcome), _, let revision):
+                return .v3Write(Reply(completion, .done(outcome, revision: revision)))
+            case .revisions(.failure(let error), _, let revision):
+                return .v3Write(Reply(completion, .refused(error, revision: revision)))
+            case .denied: return .v3Write(Reply(completion, .denied))
+            default: return .v3Write(Reply(completion, .unavailable(.stopped)))
+            }
+        }
+    }
+
+    /// Fails a request that, as far as this member knows, will not be applied.
+    mutating func fail(_ request: UInt64, _ reason: Unavailable) -> DeferredCallback? {
+        remove(request).map { Self.failure(of: $0, reason) }
+    }
+
+    /// Removes all pending proposals, including those still in the batch. The caller fails each with `failure(of:_:)`.
+    mutating func takeAll() -> [Pending] {
+        let taken = releaseCapacity(waitList.removeAll())
+        let requests = Set(taken.map(\.request))
+        batch.removeAll { requests.contains($0.request) }
+        batchBytes = batch.reduce(0) { $0 + $1.size }
+        return taken
+    }
+
+    /// Removes the proposals that have timed out. The caller fails each with `failure(of:_:)`.
+    mutating func takeTimedOut(at now: Int64) -> [Pending] { releaseCapacity(waitList.removeExpired(at: now)) }
+
+    static func failure(of pending: Pending, _ reason: Unavailable) -> DeferredCallback {
+        switch pending.completion {
+        case .v2(let completion): .proposal(Reply(completion, .unavailable(reason)))
+        // A v3 client takes a disk-full error to mean that the write will never be applied, but this one still may be.
+        case .v3(let completion): .v3Write(Reply(completion, .unavailable(reason == .diskFull ? .timedOut : reason)))
+        case .admin(let completion): .other { completion(.unavailable(reason)) }
+        }
+    }
+
+    enum Withdrawn { case notPending, notYetProposed, proposed }
+
+    /// Removes a proposal whose client has disconnected, without completing it. If it is still in the batch, it is not proposed.
+    mutating func withdraw(_ request: UInt64) -> Withdrawn {
+        guard remove(request) != nil else { return .notPending }
+        guard let index = batch.lastIndex(where: { $0.request == request }) else { return .proposed }
+        batchBytes -= batch.remove(at: index).size
+        return .notYetProposed
+    }
+
+    private mutating func remove(_ request: UInt64) -> Pending? {
+        guard let pending = waitList.remove(request) else { return nil }
+        releaseCapacity(pending)
+        return pending
+    }
+
+    private mutating func releaseCapacity(_ all: [Pending]) -> [Pending] {
+        for pending in all { releaseCapacity(pending) }
+        return all
+    }
+
+    private mutating func releaseCapacity(_ pending: Pending) {
+        bytes -= pending.bytes
+        if case .admin = pending.completion { adminCount -= 1 }
+    }
+}

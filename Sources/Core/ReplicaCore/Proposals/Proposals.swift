@@ -1,0 +1,130 @@
+import Codec
+import Raft
+
+/// The proposals of this member from admission to completion, with the timers of group commit.
+package final class Proposals: ReplicaComponent {
+    let context: ReplicaContext
+    private let pipeline: CommitPipeline
+    private var tracker: ProposalTracker
+    /// Ends the delay of a batch, at `timerDue` in monotonic nanoseconds.
+    private var timer: (any Cancellable)?
+    private var timerDue: Int64?
+
+    init(_ context: ReplicaContext, _ pipeline: CommitPipeline) {
+        self.context = context
+        self.pipeline = pipeline
+        tracker = ProposalTracker(
+            maxPending: context.configuration.maxPendingProposals, maxBytes: context.configuration.maxPendingProposalBytes,
+            lastRequest: Self.firstRequest(of: context.id, incarnation: context.incarnation))
+    }
+
+    /// The upper 16 bits of a member's request IDs.
+    package static func requestIDPrefix(of member: MemberID) -> UInt64 { member.value & 0xffff }
+
+    /// Makes request IDs distinct from those of other members and of earlier runs of this member.
+    static func firstRequest(of member: MemberID, incarnation: UInt64) -> UInt64 {
+        requestIDPrefix(of: member) << 48 | (incarnation & 0xff_ffff_ffff) << 8
+    }
+
+    /// The number of pending client writes.
+    var count: Int { tracker.count }
+
+    func newRequest() -> UInt64 { tracker.newRequest() }
+
+    // MARK: Admission
+
+    /// Whether a write can be admitted. Withdrawn and timed-out proposals count too, until the log thread has written them.
+    func hasCapacity(for size: Int) -> Bool {
+        tracker.hasCapacity(for: size) && pipeline.bytesUnwritten <= context.configuration.maxPendingProposalBytes
+    }
+
+    /// The reason to reject a change of the membership, of users or of roles, if any.
+    var adminRejection: Unavailable? { disk.writeRejection() ?? (tracker.hasAdminCapacity ? nil : .overloaded) }
+
+    /// Proposes an admitted payload for which a client waits. Starts an update if none is in progress.
+    func propose(_ payload: EntryPayload, _ completion: ProposalTracker.Completion) {
+        let now = timers.monotonic
+        tracker.add(payload, start: now, timeout: context.requestTimeout, completion)
+        work.perform { addToBatch(payload) }
+    }
+
+    // MARK: Group commit
+
+    /// Adds a payload to the current batch, and proposes or schedules the batch.
+    func addToBatch(_ payload: EntryPayload) {
+        switch tracker.addToBatch(payload) {
+        case .now: proposeBatch()
+        case .alreadyScheduled: break
+        case .endOfTick:
+            timers.execute { [self] in
+                tracker.handleEndOfTick()
+                work.perform { proposeOrDelay() }
+            }
+        }
+    }
+
+    /// Proposes a delayed batch if it has become due.
+    func proposeIfDelayed() { if tracker.isDelaying { proposeOrDelay() } }
+
+    private func proposeOrDelay() {
+        let (now, isSingleVoter) = (timers.monotonic, raft.isSingleVoter)
+        guard let deadline = tracker.delayDeadline(isSingleVoter: isSingleVoter, at: now) else { return proposeBatch() }
+        if let timerDue, timerDue <= deadline { return }
+        timer?.cancel()
+        timerDue = deadline
+        timer = timers.schedule(after: deadline - now) { [weak self] in self?.handleTimer() }
+    }
+
+    private func handleTimer() {
+        (timer, timerDue) = (nil, nil)
+        if tracker.isDelaying { work.perform { proposeOrDelay() } }
+    }
+
+    private func proposeBatch() {
+        let now = timers.monotonic
+        let payloads = tracker.takeBatch(at: now)
+        if !payloads.isEmpty { raft.step(.proposed(payloads)) }
+    }
+
+    // MARK: Completion
+
+    func handleApplied(_ batch: AppliedBatch) {
+        let now = timers.monotonic
+        tracker.complete(batch.results, into: &work.callbacks)
+        tracker.recordCompletions(at: now)
+    }
+
+    func complete(_ request: UInt64, _ outcome: AppliedOutcome) { work.add(tracker.complete(request, outcome)) }
+    func fail(_ request: UInt64, _ reason: Unavailable) { work.add(tracker.fail(request, reason)) }
+
+    /// Fails a request that the machine will never propose.
+    func reject(_ request: UInt64) {
+        metrics.counters.proposalsFailed += 1
+        fail(request, .noLeader)
+    }
+
+    /// Withdraws a proposal whose client has disconnected. Starts an update if it needs one.
+    func withdraw(_ request: UInt64) {
+        if case .proposed = tracker.withdraw(request) { work.perform { raft.step(.abandoned([request])) } }
+    }
+
+    func failTimedOut(at now: Int64) {
+        let late = tracker.takeTimedOut(at: now)
+        guard !late.isEmpty else { return }
+        let connections = network.connections
+        metrics.counters.proposalsFailed += UInt64(late.count)
+        for pending in late {
+            let reason = raft.timeoutReason(since: pending.start, at: now, connections: connections)
+            work.add(ProposalTracker.failure(of: pending, reason))
+        }
+        raft.step(.abandoned(late.map(\.request)))
+    }
+
+    /// Fails all pending proposals, and returns their request IDs. They may still be applied.
+    @discardableResult
+    func failAll(_ reason: Unavailable) -> [UInt64] {
+        let all = tracker.takeAll()
+        for pending in all { work.add(ProposalTracker.failure(of: pending, reason)) }
+        return all.map(\.request)
+    }
+}

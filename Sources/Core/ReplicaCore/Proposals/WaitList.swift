@@ -1,0 +1,53 @@
+import DequeModule
+
+/// A bounded set of pending requests with deadlines, each of which is removed exactly once. `Waiter` is the caller's state for a
+/// request.
+struct WaitList<Waiter> {
+    private struct Deadline {
+        let request: UInt64
+        let time: Int64
+    }
+
+    private var waiters: [UInt64: Waiter] = [:]
+    /// Requests in deadline order, which is also arrival order.
+    private var deadlines = Deque<Deadline>()
+    private let maxPending: Int
+
+    init(maxPending: Int) { self.maxPending = maxPending }
+
+    var count: Int { waiters.count }
+    var isFull: Bool { waiters.count >= maxPending }
+
+    /// `deadline` is in the caller's time unit and must not be earlier than the previous deadline.
+    mutating func add(_ request: UInt64, deadline: Int64, _ waiter: Waiter) {
+        waiters[request] = waiter
+        deadlines.append(Deadline(request: request, time: deadline))
+    }
+
+    /// The waiter of `request`. The setter can update a waiter, but cannot add or remove one.
+    subscript(_ request: UInt64) -> Waiter? {
+        get { waiters[request] }
+        set { if let newValue, waiters[request] != nil { waiters[request] = newValue } }
+    }
+
+    /// Returns nil if the request has already completed or was proposed by another member.
+    mutating func remove(_ request: UInt64) -> Waiter? { waiters.removeValue(forKey: request) }
+
+    /// Removes and returns the waiters whose deadline has passed.
+    mutating func removeExpired(at now: Int64) -> [Waiter] {
+        var expired: [Waiter] = []
+        // Also drop completed requests, so that the queue does not grow with the traffic.
+        while let first = deadlines.first, first.time <= now || waiters[first.request] == nil {
+            if let waiter = waiters.removeValue(forKey: first.request) { expired.append(waiter) }
+            deadlines.removeFirst()
+        }
+        return expired
+    }
+
+    /// Removes and returns all waiters in arrival order.
+    mutating func removeAll() -> [Waiter] {
+        let all = deadlines.compactMap { waiters.removeValue(forKey: $0.request) }
+        deadlines.removeAll()
+        return all
+    }
+}

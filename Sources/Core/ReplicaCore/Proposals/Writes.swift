@@ -1,0 +1,67 @@
+import Codec
+import MVCC
+import Raft
+import V2Store
+
+/// Admits and encodes the clients' writes to the v2 store and the MVCC store.
+package final class Writes: ReplicaComponent {
+    let context: ReplicaContext
+    private let membership: Membership
+    private let proposals: Proposals
+    private let alarms: Alarms
+    private let v3Watches: V3Watches
+
+    init(_ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ alarms: Alarms, _ v3Watches: V3Watches) {
+        self.context = context
+        self.membership = membership
+        self.proposals = proposals
+        self.alarms = alarms
+        self.v3Watches = v3Watches
+    }
+
+    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
+        let size = command.value.count + command.path.bytes.count
+        if let reason = disk.writeRejection(isServedByOthers: isServedByOthers)
+            ?? (proposals.hasCapacity(for: size) ? nil : .overloaded)
+        {
+            if reason != .stopped { metrics.counters.proposalsFailed += 1 }
+            completion(.unavailable(reason))
+            return .completed
+        }
+        if command.addsData, alarms.active.contains(where: { $0.kind == .noSpace }) || !alarms.mayGrow(by: size) {
+            completion(.unavailable(.quotaExceeded))
+            return .completed
+        }
+        let request = proposals.newRequest()
+        proposals.propose(CommandCodec.encode(command, time: clock.now, client: client, request: request), .v2(completion))
+        return .proposal(request)
+    }
+
+    package func propose(
+        _ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void
+    ) -> RequestToken {
+        let request = proposals.newRequest()
+        let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
+        if let reason = (isStalledFollower ? .servedByOthers : disk.writeRejection())
+            ?? (proposals.hasCapacity(for: payload.size) ? nil : .overloaded) ?? oldMemberRejection
+        {
+            if reason != .stopped { metrics.counters.proposalsFailed += 1 }
+            completion(.unavailable(reason))
+            return .completed
+        }
+        proposals.propose(payload, .v3(completion))
+        return .proposal(request)
+    }
+
+    /// Whether another member is the leader, accepts this member's writes and relays their results.
+    private var isServedByOthers: Bool {
+        raft.hasOtherLeader && membership.supports(.outcomes, raft.leader) && network.isConnected(raft.leader)
+    }
+
+    /// Rejects the first v3 write while a member is known not to support v3, because that member would stop. A member that has
+    /// never connected is assumed to support it; otherwise a new cluster would have to wait for its last member.
+    private var oldMemberRejection: Unavailable? {
+        guard v3Watches.revisions.current <= 1, !raft.isSingleVoter else { return nil }
+        return membership.others.allSatisfy { membership.features(of: $0.id)?.contains(.mvcc) ?? true } ? nil : .noLeader
+    }
+}

@@ -1,0 +1,68 @@
+import V2Store
+
+/// The event loop's cache of the v2 tree: recently read or written files, and encoded directory listings. Bounded by bytes.
+///
+/// The cache is consistent with the index of the last event that the loop has seen, because each event updates or invalidates the
+/// affected entries before any read can see them.
+struct ReadCache {
+    /// The encoded responses to a non-recursive and a recursive listing.
+    private struct Listings {
+        var flat: (any EncodedBytes)?
+        var deep: (any EncodedBytes)?
+    }
+
+    private var files: PathCache<TreeNode>
+    private var listings: PathCache<Listings>
+    /// While no listings are cached, an event need not invalidate its ancestors.
+    private var hasListings = false
+
+    init(maxBytes: Int) {
+        files = PathCache(maxBytes: maxBytes / 4 * 3)
+        listings = PathCache(maxBytes: maxBytes / 4)
+    }
+
+    mutating func lookUp(_ path: TreePath, recursive: Bool) -> CachedRead? {
+        if let file = files.find(path) { return .file(file) }
+        guard hasListings, let found = listings.find(path) else { return nil }
+        return (recursive ? found.deep : found.flat).map { .listing($0) }
+    }
+
+    mutating func insert(_ file: TreeNode, at path: TreePath) {
+        files.insert(file, at: path, bytes: 160 + path.bytes.count + file.value.count)
+    }
+
+    mutating func insert(_ body: any EncodedBytes, path: TreePath, recursive: Bool) {
+        var found = listings.find(path) ?? Listings()
+        if recursive { found.deep = body } else { found.flat = body }
+        let bytes = (found.flat?.readableBytes ?? 0) + (found.deep?.readableBytes ?? 0)
+        listings.insert(found, at: path, bytes: 200 + path.bytes.count + bytes)
+        hasListings = true
+    }
+
+    /// Updates the cache for one change of the tree.
+    ///
+    /// - Parameter insertsNew: Whether to cache a file that is not cached yet, because its writer is likely to read it soon.
+    mutating func apply(_ event: Event, insertsNew: Bool) {
+        guard event.action != .cluster else { return }
+        if event.action.isRemoval {
+            // Removing a directory removes its whole subtree. This is rare enough to clear the cache.
+            if event.node.isDirectory { return removeAll() }
+            files.remove(event.path)
+        } else if event.node.isDirectory {
+            files.remove(event.path)
+        } else if insertsNew || files.find(event.path) != nil {
+            insert(event.node, at: event.path)
+        }
+        guard hasListings else { return }
+        listings.remove(event.path)
+        listings.remove(.root)
+        for ancestor in event.path.ancestors { listings.remove(ancestor) }
+    }
+
+    mutating func removeAll() {
+        files.removeAll()
+        listings.removeAll()
+        hasListings = false
+    }
+
+}

@@ -1,0 +1,299 @@
+import Codec
+import MVCC
+import Raft
+import V2Store
+
+/// The pending reads of both stores, the other requests that wait for ReadIndex, and the read caches.
+///
+///     serializable    served from a cache, otherwise by the apply thread
+///     linearizable    waits for ReadIndex (`enqueue` → `release`), then proceeds like a serializable read
+package final class Reads: ReplicaComponent {
+    /// The step that follows when the read index is applied.
+    private enum Continuation {
+        case v2(V2Read, (ReadResult) -> Void)
+        case v3(Operation, (MVCCResult<OperationResult>) -> Void)
+        case barrier((Unavailable?) -> Void)
+        /// Work of the replica itself. It runs within the update, and is dropped if the round fails.
+        case action(() -> Void)
+    }
+
+    private struct Waiter {
+        let number: UInt64
+        /// Monotonic nanoseconds.
+        let start: Int64
+        let continuation: Continuation
+    }
+
+    /// A v2 read on the apply thread.
+    private struct RunningV2Read {
+        let path: TreePath
+        let operation: any Cancellable
+        /// Nil if the client has disconnected.
+        var completion: ((ReadResult) -> Void)?
+    }
+
+    let context: ReplicaContext
+    /// The applied v2 index, with which the v2 cache is consistent.
+    private(set) var keysIndex: UInt64
+    private let pipeline: CommitPipeline
+    private let maxPending: Int
+    private var waiters: WaitList<Waiter>
+    private var runningV2: [UInt64: RunningV2Read] = [:]
+    private var runningV3: [UInt64: (MVCCResult<OperationResult>) -> Void] = [:]
+    private var v2Cache = ReadCache(maxBytes: 8 << 20)
+    private var rangeCache = RangeCache()
+    /// The applied revision, with which `rangeCache` is consistent.
+    private var revision: Int64
+    private var lastNumber: UInt64 = 0
+
+    init(_ context: ReplicaContext, _ state: AppliedState, _ pipeline: CommitPipeline) {
+        self.context = context
+        self.pipeline = pipeline
+        keysIndex = state.keysIndex
+        revision = state.revisions.current
+        maxPending = context.configuration.maxPendingReads
+        waiters = WaitList(maxPending: maxPending)
+    }
+
+    /// Returns a number for a read or a ReadIndex request.
+    func newNumber() -> UInt64 {
+        lastNumber += 1
+        return lastNumber
+    }
+
+    /// Whether a linearizable read needs no ReadIndex round: a single voter is its own quorum.
+    ///
+    /// A single voter that has just become the leader may hold entries that are committed, and were even acknowledged by the
+    /// previous leader, but are not yet known to be. Until its opening entry is applied it uses ReadIndex, which waits for that
+    /// entry.
+    private var skipsReadIndex: Bool {
+        raft.isSingleVoter && raft.isEstablishedLeader && pipeline.hasDispatchedAcknowledgedWrites
+    }
+
+    // MARK: v2
+
+    package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
+        guard !disk.isQuarantined, let cached = v2Cache.lookUp(path, recursive: recursive) else { return nil }
+        metrics.countGetHit()
+        return cached
+    }
+
+    package func cacheListing(_ body: any EncodedBytes, path: TreePath, recursive: Bool) {
+        v2Cache.insert(body, path: path, recursive: recursive)
+    }
+
+    package func read(
+        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
+        completion: @escaping (ReadResult) -> Void
+    ) -> RequestToken {
+        func complete(_ result: ReadResult) -> RequestToken {
+            completion(result)
+            return .completed
+        }
+        if let reason = disk.readRejection { return complete(ReadResult(.unavailable(reason), index: 0)) }
+        let request = V2Read(number: newNumber(), path: path, isRecursive: recursive, encoder: encoder)
+        if quorum {
+            guard skipsReadIndex else {
+                if requestReadIndex(request.number, .v2(request, completion)) { return .read(request.number) }
+                return complete(ReadResult(.unavailable(.overloaded), index: 0))
+            }
+            // The read must see everything committed so far. If the loop has seen all of it, the cache is current; otherwise
+            // those entries are ahead of this read in the apply thread's queue.
+            let applied = raft.applied.index
+            if raft.committed == applied, raft.machine.core.last.index == applied, let cached = cachedFile(request) {
+                return complete(cached)
+            }
+        }
+        guard runningV2.count < maxPending else { return complete(ReadResult(.unavailable(.overloaded), index: 0)) }
+        dispatch(request, completion)
+        return .read(request.number)
+    }
+
+    private func cachedFile(_ request: V2Read) -> ReadResult? {
+        guard case .file(let node) = v2Cache.lookUp(request.path, recursive: request.isRecursive) else { return nil }
+        metrics.countGetHit()
+        return ReadResult(.found(.file(node)), index: keysIndex)
+    }
+
+    private func dispatch(_ request: V2Read, _ completion: @escaping (ReadResult) -> Void) {
+        let operation = stateQueue.read(request)
+        runningV2[request.number] = RunningV2Read(path: request.path, operation: operation, completion: completion)
+    }
+
+    func complete(_ number: UInt64, _ result: ReadResult) {
+        metrics.count(result)
+        guard let read = runningV2.removeValue(forKey: number) else { return }
+        // A result from the scan thread can have another index than the cache, and the file may have changed in between.
+        if result.index == keysIndex, case .found(.file(let node)) = result.outcome { v2Cache.insert(node, at: read.path) }
+        if let completion = read.completion { work.add(.read(Reply(completion, result))) }
+    }
+
+    // MARK: v3
+
+    package func cachedResponse(to request: RangeRequest) -> (any EncodedBytes)? {
+        let response = disk.isQuarantined ? nil : rangeCache.find(request)
+        if response != nil { metrics.counters.mvcc.ranges += 1 }
+        return response
+    }
+
+    package func cacheResponse(_ response: any EncodedBytes, to request: RangeRequest, revision: Int64) {
+        if revision == self.revision { rangeCache.insert(response, to: request) }
+    }
+
+    package func read(
+        _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
+    ) -> RequestToken {
+        func reject(_ reason: Unavailable) -> RequestToken {
+            completion(.unavailable(reason))
+            return .completed
+        }
+        if let reason = disk.readRejection { return reject(reason) }
+        metrics.counters.mvcc.count(read: operation)
+        let number = newNumber()
+        guard isSerializable || skipsReadIndex else {
+            return requestReadIndex(number, .v3(operation, completion)) ? .read(number) : reject(.overloaded)
+        }
+        guard runningV3.count < maxPending else { return reject(.overloaded) }
+        dispatch(operation, number, completion)
+        return .read(number)
+    }
+
+    private func dispatch(_ operation: Operation, _ number: UInt64, _ completion: @escaping (MVCCResult<OperationResult>) -> Void) {
+        runningV3[number] = completion
+        stateQueue.read(operation, number: number)
+    }
+
+    func complete(_ number: UInt64, _ result: MVCCResult<OperationResult>) {
+        if let completion = runningV3.removeValue(forKey: number) { work.add(.v3Read(Reply(completion, result))) }
+    }
+
+    // MARK: ReadIndex
+
+    /// Completes when everything that was committed before the call is applied on this member.
+    @discardableResult
+    package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
+        let reason = disk.readRejection
+        if reason == nil, !skipsReadIndex {
+            let number = newNumber()
+            if requestReadIndex(number, .barrier(completion)) { return .read(number) }
+            completion(.overloaded)
+        } else {
+            completion(reason)
+        }
+        return .completed
+    }
+
+    /// Runs `action` within the update in which a ReadIndex round succeeds, or never.
+    func afterReadIndex(_ action: @escaping () -> Void) { _ = requestReadIndex(newNumber(), .action(action)) }
+
+    /// Completes when a quorum has confirmed that this member is still the leader and `index` is committed. It does not wait for
+    /// apply.
+    func confirmLeadership(committed index: Index, completion: @escaping (Unavailable?) -> Void) {
+        if raft.isSingleVoter, raft.isLeading, index <= raft.committed { return completion(nil) }
+        let number = newNumber()
+        guard enqueue(number, .barrier(completion)) else { return completion(.overloaded) }
+        work.perform { raft.step(.leadershipCheckRequested(number, committed: index)) }
+    }
+
+    /// Asks the leader for the index that this member must have applied first. Returns false if too many requests are waiting.
+    private func requestReadIndex(_ number: UInt64, _ continuation: Continuation) -> Bool {
+        guard enqueue(number, continuation) else { return false }
+        work.perform { raft.step(.readRequested(number)) }
+        return true
+    }
+
+    private func enqueue(_ number: UInt64, _ continuation: Continuation) -> Bool {
+        guard !waiters.isFull else { return false }
+        let now = timers.monotonic
+        waiters.add(number, deadline: now + context.requestTimeout, Waiter(number: number, start: now, continuation: continuation))
+        return true
+    }
+
+    /// Resumes a request whose read index has been applied. It was already admitted, so the limit for running reads does not
+    /// apply.
+    func release(_ number: UInt64) {
+        guard let waiter = waiters.remove(number) else { return }
+        switch waiter.continuation {
+        case .v2(let request, let completion):
+            guard let cached = cachedFile(request) else { return dispatch(request, completion) }
+            work.add(.read(Reply(completion, cached)))
+        case .v3(let operation, let completion): dispatch(operation, number, completion)
+        case .barrier(let completion): work.add(.other { completion(nil) })
+        case .action(let action): action()
+        }
+    }
+
+    // MARK: Failure and cancellation
+
+    func fail(_ number: UInt64, _ reason: Unavailable) {
+        if let waiter = waiters.remove(number) { fail(waiter, reason) }
+    }
+
+    private func fail(_ waiter: Waiter, _ reason: Unavailable) {
+        switch waiter.continuation {
+        case .v2(_, let completion): work.add(.read(Reply(completion, ReadResult(.unavailable(reason), index: 0))))
+        case .v3(_, let completion): work.add(.v3Read(Reply(completion, .unavailable(reason))))
+        case .barrier(let completion): work.add(.other { completion(reason) })
+        case .action: break
+        }
+    }
+
+    /// The read timeout of a stalled follower in nanoseconds: about the time that one commit may take on a nearly full disk.
+    private static let stalledTimeout: Int64 = 500_000_000
+
+    func failTimedOut(at now: Int64) {
+        // A stalled follower may never reach the read index, while other members can respond at once.
+        let isStalled = isStalledFollower
+        let limit = isStalled ? now + max(0, context.requestTimeout - Self.stalledTimeout) : now
+        let late = waiters.removeExpired(at: limit)
+        guard !late.isEmpty else { return }
+        let connections = network.connections
+        metrics.counters.readsFailed += UInt64(late.count)
+        for waiter in late {
+            fail(waiter, isStalled ? .servedByOthers : raft.timeoutReason(since: waiter.start, at: now, connections: connections))
+        }
+        raft.step(.readsAbandoned(late.map(\.number)))
+    }
+
+    func failAll(_ reason: Unavailable) {
+        for waiter in waiters.removeAll() { fail(waiter, reason) }
+        let (v2, v3) = (runningV2.sorted { $0.key < $1.key }, runningV3.sorted { $0.key < $1.key })
+        (runningV2, runningV3) = ([:], [:])
+        let result = ReadResult(.unavailable(reason), index: 0)
+        for completion in v2.compactMap(\.value.completion) { work.add(.read(Reply(completion, result))) }
+        for (_, completion) in v3 { work.add(.v3Read(Reply(completion, .unavailable(reason)))) }
+    }
+
+    /// Withdraws a read whose client has disconnected. Starts an update if it needs one.
+    func withdraw(_ number: UInt64) {
+        if waiters.remove(number) != nil { return work.perform { raft.step(.readsAbandoned([number])) } }
+        if let read = runningV2[number] {
+            runningV2[number]?.completion = nil
+            read.operation.cancel()
+        } else {
+            _ = runningV3.removeValue(forKey: number)
+            stateQueue.cancelV3Read(number)
+        }
+    }
+
+    // MARK: Cache maintenance
+
+    func handleApplied(_ batch: AppliedBatch) {
+        (keysIndex, revision) = (batch.keysIndex, batch.revisions.current)
+        let insertsNew = raft.isLeading
+        for index in batch.results.indices {
+            switch batch.results[index].outcome {
+            case .event(let event): v2Cache.apply(event, insertsNew: insertsNew)
+            case .expired(let events): for event in events { v2Cache.apply(event, insertsNew: insertsNew) }
+            case .revisions(_, let events, _): rangeCache.invalidate(events)
+            case .nothing, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .denied: break
+            }
+        }
+    }
+
+    func handleInstalled(_ state: AppliedState) {
+        (keysIndex, revision) = (state.keysIndex, state.revisions.current)
+        v2Cache.removeAll()
+        rangeCache.clear()
+    }
+}

@@ -1,0 +1,67 @@
+import Codec
+import MVCC
+
+/// The operator's requests about this member's store: its hash, and reclaiming its space.
+package final class StoreMaintenance: ReplicaComponent {
+    let context: ReplicaContext
+    private let reads: Reads
+    private let v3Watches: V3Watches
+
+    init(_ context: ReplicaContext, _ reads: Reads, _ v3Watches: V3Watches) {
+        self.context = context
+        self.reads = reads
+        self.v3Watches = v3Watches
+    }
+
+    /// Space is normally reclaimed when the member is idle. This reclaims it now, concurrently with other requests.
+    package func reclaimSpace(completion: @escaping (Unavailable?) -> Void) {
+        guard !disk.isStopping else { return completion(.stopped) }
+        stateQueue.vacuum { completion(nil) }
+    }
+
+    package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
+        let now = v3Watches.revisions
+        let targetRevision = revision == 0 ? now.current : revision
+        // An empty store has a hash too.
+        var sum = CRC32C()
+        sum.update(UInt64(bitPattern: targetRevision))
+        hash(sum, from: [0], MVCCHash(hash: 0, compacted: now.compacted, revision: targetRevision), completion)
+    }
+
+    /// Hashes the keys at one revision chunk by chunk, so that other requests are not delayed for long.
+    private func hash(
+        _ sum: CRC32C, from key: [UInt8], _ result: MVCCHash, _ completion: @escaping (MVCCResult<MVCCHash>) -> Void
+    ) {
+        var request = RangeRequest(KeyRange(key, .open))
+        (request.revision, request.limit, request.maxChunkBytes) = (result.revision, Self.hashChunkKeys, Self.hashChunkBytes)
+        // A concurrent compaction does not abort the scan.
+        request.isContinuation = key != [0]
+        request.isInProgress = request.isContinuation
+        _ = reads.read(.range(request), isSerializable: true) { [weak self] found in
+            switch found {
+            case .done(.range(let page), let revision):
+                var sum = sum
+                for state in page.keyValues {
+                    for number in [state.created, state.modified, state.version, state.lease, Int64(state.key.count)] {
+                        sum.update(UInt64(bitPattern: number))
+                    }
+                    sum.update(state.key)
+                    sum.update(state.value)
+                }
+                guard page.hasMore, let last = page.keyValues.last, let self else {
+                    var result = result
+                    result.hash = sum.value
+                    return completion(.done(result, revision: revision))
+                }
+                hash(sum, from: last.key + [0], result, completion)
+            case .done: completion(.unavailable(.stopped))
+            case .refused(let error, let revision): completion(.refused(error, revision: revision))
+            case .denied: completion(.denied)
+            case .unavailable(let reason): completion(.unavailable(reason))
+            }
+        }
+    }
+
+    private static let hashChunkKeys: Int64 = 512
+    private static let hashChunkBytes = 1 << 20
+}

@@ -1,0 +1,77 @@
+/// Runs each update of a replica in phases, so that callbacks never run in the middle of a state change:
+///
+///     1. body               changes the machine and the components, and collects callbacks
+///     2. deferred updates   triggered by connections during the body
+///     3. callbacks          notify clients; a client that calls back starts a nested update, whose callbacks are queued last
+///     4. flush              sends messages to peers
+///
+/// No sink, completion handler or channel is called while the machine or a component is being mutated. A write can close a
+/// channel, and the close is reported synchronously; handling it during a mutation would violate exclusive access and crash the
+/// process.
+final class DeferredWork {
+    /// The callbacks to clients, in order.
+    var callbacks: [DeferredCallback] = []
+    /// The components that run the callbacks to watchers.
+    weak var v2Watches: V2Watches?
+    weak var v3Watches: V3Watches?
+    private let network: any PeerNetwork
+    private var isUpdating = false
+    private var isRunningCallbacks = false
+    /// Updates that connections triggered synchronously during the current update.
+    private var updates: [() -> Void] = []
+
+    init(network: any PeerNetwork) { self.network = network }
+
+    /// Runs `body` as an update, or as part of the update in progress.
+    func perform(_ body: () -> Void) {
+        performWithoutFlush(body)
+        if !isUpdating { network.flush() }
+    }
+
+    /// Runs phases 1 to 3 of an update.
+    func performWithoutFlush(_ body: () -> Void) {
+        guard !isUpdating else { return body() }
+        isUpdating = true
+        body()
+        while !updates.isEmpty {
+            var taken: [() -> Void] = []
+            swap(&taken, &updates)
+            for update in taken { update() }
+        }
+        isUpdating = false
+        runCallbacks()
+    }
+
+    /// For calls that a connection may make synchronously in response to something that the replica does.
+    func performOrDefer(_ body: @escaping () -> Void) {
+        if isUpdating { updates.append(body) } else { perform(body) }
+    }
+
+    func add(_ callback: consuming DeferredCallback?) { if let callback { callbacks.append(callback) } }
+    func add(contentsOf more: [DeferredCallback]) { callbacks += more }
+
+    private func runCallbacks() {
+        guard !isRunningCallbacks, !callbacks.isEmpty else { return }
+        isRunningCallbacks = true
+        let (v2Watches, v3Watches) = (v2Watches, v3Watches)
+        var batch: [DeferredCallback] = []
+        while !callbacks.isEmpty {
+            swap(&batch, &callbacks)
+            for position in batch.indices {
+                switch batch[position] {
+                case .proposal(let reply): reply.complete()
+                case .read(let reply): reply.complete()
+                case .v3Write(let reply): reply.complete()
+                case .v3Read(let reply): reply.complete()
+                case .event, .flush, .started, .cleared, .ended, .unavailable: v2Watches?.run(batch[position])
+                case .v3Events, .v3History, .progress, .flushV3, .catchUp: v3Watches?.run(batch[position])
+                case .other(let body): body()
+                }
+            }
+            batch.removeAll(keepingCapacity: batch.count < 4096)
+        }
+        // Reuse the array's storage.
+        callbacks = batch
+        isRunningCallbacks = false
+    }
+}

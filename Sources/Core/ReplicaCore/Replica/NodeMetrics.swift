@@ -1,0 +1,104 @@
+import Codec
+import MVCC
+import Raft
+import V2Store
+
+/// The counters and histograms that the event loop maintains for this member.
+final class NodeMetrics {
+    /// For `/v2/stats/store`.
+    private(set) var store = StoreStatistics()
+    /// For `/metrics`.
+    var counters = ReplicaCounters()
+    /// Snapshot transfers by peer. Entries of removed members remain until the process exits.
+    var snapshots: [MemberID: PeerRecord.Snapshots] = [:]
+    /// The start time of each incoming snapshot by sender, in monotonic nanoseconds.
+    private var receiveStarts: [MemberID: Int64] = [:]
+
+    func count(_ batch: AppliedBatch) {
+        recordApply(batch.results.count, nanoseconds: batch.nanoseconds)
+        for index in batch.results.indices {
+            switch batch.results[index].outcome {
+            case .expired(let events): store.expires += UInt64(events.count)
+            case .revisions(.success(let outcome), _, _): count(outcome)
+            default: break
+            }
+            if let operation = batch.results[index].operation { count(operation, batch.results[index].outcome) }
+        }
+    }
+
+    /// - Parameter nanoseconds: The total for all `entries`.
+    private func recordApply(_ entries: Int, nanoseconds: UInt64) {
+        guard entries > 0 else { return }
+        let each = nanoseconds / UInt64(entries)
+        counters.applies.record(nanoseconds: each, times: UInt64(entries))
+        if each > Self.slowApplyNanoseconds { counters.slowApplies += UInt64(entries) }
+    }
+
+    func recordSnapshotSent(to member: MemberID, nanoseconds: UInt64, succeeded: Bool) {
+        var peerMetrics = snapshots[member] ?? PeerRecord.Snapshots()
+        peerMetrics.sending -= min(peerMetrics.sending, 1)
+        if succeeded { peerMetrics.sent += 1 } else { peerMetrics.sendFailures += 1 }
+        if succeeded { peerMetrics.sendDurations.record(nanoseconds: nanoseconds) }
+        snapshots[member] = peerMetrics
+    }
+
+    func recordSnapshotReceiveStart(from member: MemberID, at now: Int64) {
+        receiveStarts[member] = now
+        snapshots[member, default: PeerRecord.Snapshots()].receiving = 1
+    }
+
+    /// Records that an incoming snapshot was verified, did not match its header or was incomplete. A snapshot that was never
+    /// admitted is not counted.
+    func recordSnapshotReceived(from member: MemberID, at now: Int64, succeeded: Bool) {
+        guard let start = receiveStarts.removeValue(forKey: member) else { return }
+        var peerMetrics = snapshots[member] ?? PeerRecord.Snapshots()
+        peerMetrics.receiving = 0
+        if succeeded { peerMetrics.received += 1 } else { peerMetrics.receiveFailures += 1 }
+        if succeeded { peerMetrics.receiveDurations.record(nanoseconds: UInt64(max(0, now - start))) }
+        snapshots[member] = peerMetrics
+    }
+
+    /// The same threshold as in etcd.
+    private static let slowApplyNanoseconds: UInt64 = 100_000_000
+
+    /// Counts a get that was served from the cache.
+    func countGetHit() { store.gets.success += 1 }
+
+    func count(_ result: ReadResult) {
+        switch result.outcome {
+        case .found, .listed: store.gets.success += 1
+        case .refused: store.gets.fail += 1
+        case .unavailable: break
+        }
+    }
+
+    /// Counts an applied v3 command.
+    private func count(_ outcome: MVCCOutcome) {
+        switch outcome {
+        case .operation(let result): counters.mvcc.count(result)
+        case .granted: counters.mvcc.leasesGranted += 1
+        case .revoked(let leases): counters.mvcc.leasesRevoked += UInt64(leases.count)
+        case .checkpointed, .compacted, .responseTooLarge: break
+        }
+    }
+
+    /// Counts a v2 write. As in etcd, every member counts the writes that it applies, regardless of which member received the
+    /// request.
+    private func count(_ operation: Command.Operation, _ outcome: AppliedOutcome) {
+        let counter: WritableKeyPath<StoreStatistics, StoreStatistics.Pair>
+        switch operation {
+        case .set: counter = \.sets
+        case .create, .createInOrder: counter = \.creates
+        case .update: counter = \.updates
+        case .compareAndSwap: counter = \.compareAndSwaps
+        case .delete: counter = \.deletes
+        case .compareAndDelete: counter = \.compareAndDeletes
+        case .expire: return
+        }
+        if case .rejected = outcome {
+            store[keyPath: counter].fail += 1
+        } else {
+            store[keyPath: counter].success += 1
+        }
+    }
+}

@@ -1,0 +1,125 @@
+import Raft
+
+/// Drives `ReplicaMachine`: passes it one event at a time, hands its effects to the `Replica` and runs its timer.
+package final class RaftNode {
+    package private(set) var machine: ReplicaMachine
+    /// The position that the event loop has seen applied. It advances before the results of a batch are handled, and
+    /// `machine.applied` afterwards.
+    var applied: LogPosition
+    private(set) var leaderTracker = LeaderTracker()
+    weak var replica: Replica?
+    /// The election timeout in nanoseconds.
+    let electionTimeout: Int64
+    private let id: MemberID
+    private let heartbeatMilliseconds: UInt64
+    private let timers: any ReplicaTimers
+    private let work: DeferredWork
+    private let disk: DiskState
+    private let metrics: NodeMetrics
+    private var isStepping = false
+    /// Events that arose while effects were being executed.
+    private var events: [ReplicaEvent] = []
+    /// The timer for the machine's next deadline, and its time in monotonic milliseconds.
+    private var timer: (any Cancellable)?
+    private var timerDue: UInt64?
+
+    init(
+        _ machine: ReplicaMachine, _ configuration: ReplicaConfiguration, timers: any ReplicaTimers, work: DeferredWork,
+        disk: DiskState, metrics: NodeMetrics
+    ) {
+        self.machine = machine
+        self.timers = timers
+        self.work = work
+        self.disk = disk
+        self.metrics = metrics
+        applied = machine.applied
+        id = machine.core.id
+        heartbeatMilliseconds = configuration.heartbeatMilliseconds
+        electionTimeout = Int64(clamping: configuration.electionMilliseconds) * 1_000_000
+    }
+
+    var leader: MemberID { machine.core.leader }
+    var term: Term { machine.core.term }
+    var committed: Index { machine.core.committed }
+    var configuration: Configuration { machine.core.configuration }
+    /// Whether this member is the only voter.
+    package var isSingleVoter: Bool { machine.isSingleVoter }
+    package var isLeading: Bool { machine.core.role == .leader }
+    var hasOtherLeader: Bool { leader != .none && leader != id }
+
+    /// Whether this member is the leader and has applied its term's opening entry, and therefore all previously acknowledged
+    /// writes.
+    var isEstablishedLeader: Bool { isLeading && (machine.noOpIndex.map { applied.index >= $0 } ?? false) }
+
+    /// Passes one event to the machine and executes its effects. Events that result from them are queued, so that persist
+    /// requests stay in order.
+    func step(_ event: ReplicaEvent) {
+        guard !isStepping else { return events.append(event) }
+        isStepping = true
+        stepOnce(event)
+        while !events.isEmpty {
+            var taken: [ReplicaEvent] = []
+            swap(&taken, &events)
+            for event in taken { stepOnce(event) }
+        }
+        isStepping = false
+    }
+
+    private func stepOnce(_ event: ReplicaEvent) {
+        var effects = ReplicaEffects()
+        let now = timers.monotonicMilliseconds
+        machine.handle(event, at: now, into: &effects)
+        replica?.execute(effects)
+        scheduleTimer()
+    }
+
+    /// Records the machine's leader. Returns false if it has not changed.
+    func updateLeader(_ clock: ClusterClock) -> Bool {
+        let leader = leader
+        guard leader != leaderTracker.current else { return false }
+        return leaderTracker.update(leader, wall: clock.now, monotonic: timers.monotonic)
+    }
+
+    /// Classifies the timeout of a request that began at `start`. Times are monotonic nanoseconds.
+    func timeoutReason(since start: Int64, at now: Int64, connections: [MemberID: Int64]) -> Unavailable {
+        leaderTracker.timeoutReason(
+            since: start, at: now, localID: id, election: electionTimeout, configuration: configuration, connections: connections)
+    }
+
+    /// Returns the lines for the server log, and counts this member's elections.
+    func logEvents(for event: CoreLogEvent) -> [ReplicaLogEvent] {
+        guard case .becameLeader(let term) = event else { return isSingleVoter ? [] : [.core(id, event)] }
+        metrics.counters.leaderChanges += 1
+        return (isSingleVoter ? [.electionStarted(id, term: term)] : []) + [.becameLeader(id, term: term)]
+    }
+
+    // MARK: The timer
+
+    /// Schedules one timer for the machine's next deadline. If the deadline moves later, as the election deadline does with each
+    /// heartbeat, the timer is not rescheduled: it fires, finds nothing due and is scheduled again.
+    private func scheduleTimer() {
+        guard !disk.isStopping, let due = machine.wakeUp else { return }
+        if let timerDue, timerDue <= due { return }
+        timer?.cancel()
+        let now = timers.monotonicMilliseconds
+        let delay = due > now ? min(due - now, Self.maxDelayMilliseconds) : 1
+        timerDue = now + delay
+        timer = timers.schedule(after: Int64(delay) * 1_000_000) { [weak self] in self?.handleTimer() }
+    }
+
+    /// A day, so that the delay fits in nanoseconds.
+    private static let maxDelayMilliseconds: UInt64 = 86_400_000
+
+    private func handleTimer() {
+        (timer, timerDue) = (nil, nil)
+        guard !disk.isStopping else { return }
+        work.perform {
+            let now = timers.monotonicMilliseconds
+            guard let due = machine.wakeUp, due <= now else { return scheduleTimer() }
+            if isLeading, now - due > heartbeatMilliseconds { metrics.counters.lateHeartbeats += 1 }
+            step(.tick)
+        }
+    }
+
+    func stop() { timer?.cancel() }
+}

@@ -1,0 +1,246 @@
+import Codec
+import Raft
+
+/// One member without its I/O. It creates the components and routes events between them; the state and the decisions are theirs.
+///
+/// A write takes this path:
+///
+/// 1. `Writes` admits it, and `Proposals` adds it to a batch, which goes to the machine at the end of the event-loop tick.
+/// 2. The log thread commits the batch while the peers write it too, and reports back.
+/// 3. `CommitPipeline` passes the entries to the apply thread once they are committed and locally durable.
+/// 4. In `handleApplied`, watchers get the events and then the client gets its response.
+///
+/// Confined to one event loop. `DeferredWork` explains how callbacks are kept from re-entering a state change.
+package final class Replica: ReplicaComponent {
+    let context: ReplicaContext
+    let pipeline: CommitPipeline
+    let relay: ForwardedWrites
+    let expiry: KeyExpiry
+    let startup: Startup
+    let diskMonitor: DiskMonitor
+    package let membership: Membership
+    package let proposals: Proposals
+    package let reads: Reads
+    package let v2Watches: V2Watches
+    package let v3Watches: V3Watches
+    package let leases: Leases
+    package let accounts: Accounts
+    package let memberChanges: MemberChanges
+    package let alarms: Alarms
+    package let writes: Writes
+    package let copies: StateCopies
+    package let snapshots: Snapshots
+    package let leadership: LeadershipTransfer
+    package let maintenance: StoreMaintenance
+    package let quarantine: Quarantine
+    package let peers: PeerDispatcher
+    package let statistics: Statistics
+    private var ticker: (any Cancellable)?
+
+    package init(_ configuration: ReplicaConfiguration, _ stored: StoredReplica, host: ReplicaHost) {
+        context = ReplicaContext(configuration, stored, host)
+        membership = Membership(context, stored)
+        pipeline = CommitPipeline(context)
+        proposals = Proposals(context, pipeline)
+        reads = Reads(context, stored.state, pipeline)
+        v2Watches = V2Watches(context)
+        v3Watches = V3Watches(context, revisions: stored.state.revisions)
+        leases = Leases(context, stored.state, membership, proposals, reads)
+        expiry = KeyExpiry(context, proposals, earliest: stored.state.earliestExpiration)
+        accounts = Accounts(context, stored.state.authStore, membership, proposals)
+        memberChanges = MemberChanges(context, membership, proposals, reads, accounts)
+        alarms = Alarms(context, membership, memberChanges)
+        relay = ForwardedWrites(context, membership, proposals, accounts)
+        writes = Writes(context, membership, proposals, alarms, v3Watches)
+        copies = StateCopies(context)
+        snapshots = Snapshots(context, copies, pipeline)
+        leadership = LeadershipTransfer(context, membership)
+        maintenance = StoreMaintenance(context, reads, v3Watches)
+        startup = Startup(context, membership, proposals, reads)
+        diskMonitor = DiskMonitor(context, pipeline, proposals, copies, v3Watches)
+        quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)
+        peers = PeerDispatcher(context, membership, relay, leases, snapshots, startup)
+        statistics = Statistics(context, membership, proposals, reads, v2Watches, v3Watches)
+        raft.replica = self
+    }
+
+    package var node: RaftNode { raft }
+
+    /// - Parameter onPublished: Called once, when clients may be served.
+    package func start(onPublished: @escaping () -> Void) {
+        membership.connect()
+        scheduleTick()
+        work.perform {
+            raft.step(.started)
+            startup.begin(onPublished: onPublished)
+        }
+    }
+
+    /// Closes the peer connections and fails all pending requests. `LeadershipTransfer.handOver` should precede it.
+    ///
+    /// - Returns: False if the replica had already stopped.
+    package func stop() -> Bool {
+        guard !disk.isStopping else { return false }
+        work.perform {
+            disk.enter(.stopping)
+            ticker?.cancel()
+            raft.stop()
+            network.close()
+            proposals.failAll(.stopped)
+            reads.failAll(.stopped)
+            v2Watches.endAll()
+            v3Watches.endAll(.stopped)
+            leases.failAll(.stopped)
+            copies.stop()
+            leadership.stop()
+        }
+        return true
+    }
+
+    /// Withdraws a request whose client has disconnected.
+    package func withdraw(_ token: RequestToken) {
+        switch token {
+        case .completed: break
+        case .proposal(let request): proposals.withdraw(request)
+        case .read(let number): reads.withdraw(number)
+        case .backup(let number): copies.withdraw(number)
+        }
+    }
+
+    /// Schedules the periodic work that needs no precise timing.
+    private func scheduleTick() {
+        guard !disk.isStopping else { return }
+        ticker = timers.schedule(after: 250_000_000) { [weak self] in
+            guard let self else { return }
+            work.perform { self.tick(at: self.timers.monotonic) }
+            scheduleTick()
+        }
+    }
+
+    private func tick(at now: Int64) {
+        leases.failTimedOut(at: now)
+        proposals.failTimedOut(at: now)
+        reads.failTimedOut(at: now)
+        snapshots.reportDueFailures(at: now)
+        startup.republishIfDue(at: now)
+        quarantine.requestDigests()
+        startup.publishIfReady()
+        expiry.expire()
+        leases.maintain(at: now)
+        v3Watches.sendPeriodicProgress(at: now)
+        diskMonitor.tick(at: now)
+        alarms.updateQuotaAlarm()
+    }
+
+    /// Executes the effects of one step of `ReplicaMachine`.
+    func execute(_ effects: ReplicaEffects) {
+        for request in effects.rejected { proposals.reject(request) }
+        for request in effects.persist {
+            let completed = membership.recordAppended(request.entries)
+            if raft.isLeading { leases.recordAppended(request.entries) }
+            pipeline.persist(request, completing: completed)
+        }
+        pipeline.dispatchCommitted()
+        membership.send(effects.send)
+        for message in effects.fetch { context.host.log.fetch(message) }
+        for read in effects.readsReleased {
+            if startup.isBarrier(read.number) { startup.handleCaughtUp() } else { reads.release(read.number) }
+        }
+        for number in effects.readsFailed { reads.fail(number, .overloaded) }
+        if effects.makeStateDurable { stateQueue.makeDurable(upTo: raft.committed) }
+        if let target = effects.compactLog { pipeline.compactLog(upTo: target) }
+        for member in effects.sendSnapshot { copies.requestSnapshot(for: member) }
+        if let position = effects.installSnapshot { snapshots.install(position) }
+        if let position = effects.dropSnapshot { snapshots.drop(position) }
+        for event in effects.logEvents { for line in raft.logEvents(for: event) { logEvent(line) } }
+        for finding in effects.findings { quarantine.handle(finding) }
+        if let rejected = effects.rejectedAppend { network.logRejectedEntry(from: rejected.from, at: rejected.index) }
+        guard raft.updateLeader(clock) else { return }
+        leadership.handleLeaderChange()
+        guard raft.isLeading else { return leases.stopLeading() }
+        expiry.endSlice()
+        network.broadcastTime()
+    }
+
+    /// Handles the messages of the worker threads.
+    package func receive(_ messages: [LoopMessage]) {
+        // Each read completes before the next change is processed, so that a listing cached by `cacheListing` is never older than
+        // the cache.
+        for message in messages { work.performWithoutFlush { receive(message) } }
+        work.perform { v2Watches.flush() }
+    }
+
+    private func receive(_ message: LoopMessage) {
+        switch message {
+        case .persisted(let ticket, let requests, let bytes):
+            for afterPersist in pipeline.completePersists(requests) {
+                membership.send(afterPersist.messages)
+                for request in afterPersist.completedRequests { proposals.complete(request, .nothing) }
+            }
+            pipeline.handlePersisted(ticket, bytes: bytes)
+        case .entriesRead(let entries): pipeline.handleRead(entries)
+        case .fetched(let message, let payloads): if !disk.isStopping { raft.step(.fetched(message, payloads)) }
+        case .applied(let batch): handleApplied(batch)
+        case .read(let number, let result): reads.complete(number, result)
+        case .v3Read(let number, let result): reads.complete(number, result)
+        case .changes(let query, let events, let next): v3Watches.handleHistory(query, events, next: next)
+        case .leaseKeys(let lease, let keys): leases.handleKeys(of: lease, keys)
+        case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)
+        case .watchRefused(let token, let path): v2Watches.handleRejectedLookup(token, path)
+        case .expirySlice(let time): expiry.proposeSlice(upTo: time)
+        case .stateDurable(let index, let isIdle): raft.step(.stateDurable(index, isIdle: isIdle))
+        case .logCompacted(let position): raft.step(.logCompacted(position))
+        case .logBytesAllowed(let bytes): raft.step(.logBytesAllowed(bytes))
+        case .writeStalled(let file, let stall): diskMonitor.handleWriteStall(of: file, reason: stall)
+        case .commitDuration(let nanoseconds, isLog: true): metrics.counters.logCommits.record(nanoseconds: nanoseconds)
+        case .commitDuration(let nanoseconds, isLog: false): metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
+        case .installed(let snapshot): handleInstalled(snapshot)
+        case .flushed: copies.handleStateFlushed()
+        case .digests(let digests): if !disk.isStopping { raft.step(.digests(digests)) }
+        }
+    }
+
+    private func handleApplied(_ batch: AppliedBatch) {
+        raft.applied = batch.upTo
+        pipeline.recordProgress(applied: batch.upTo.index)
+        clock.advance(to: batch.newestTime)
+        metrics.count(batch)
+        membership.handleApplied(batch)
+        accounts.handleApplied(batch)
+        let hasExpired = expiry.handleApplied(batch)
+        // The caches come first, so that a client that has seen an event cannot read the state before it.
+        reads.handleApplied(batch)
+        v2Watches.handleApplied(batch)
+        leases.handleApplied(batch)
+        v3Watches.handleApplied(batch)
+        // After the events, so that watchers are notified before the writer gets its response.
+        proposals.handleApplied(batch)
+        relay.handleApplied(batch)
+        let requests = raft.machine.wantsAppliedRequests ? batch.results.map(\.request) : []
+        raft.step(.applied(batch.upTo, requests: requests, members: batch.members))
+        proposals.proposeIfDelayed()
+        if raft.isEstablishedLeader { startup.handleCaughtUp() }
+        startup.publishIfReady()
+        // Expire the next slice, if there is one.
+        if hasExpired { expiry.expire() }
+    }
+
+    /// Continues from a snapshot that has replaced the log and the state. The events in between were never applied individually
+    /// on this member.
+    private func handleInstalled(_ state: AppliedState) {
+        let firstSkipped = reads.keysIndex + 1
+        raft.applied = state.position
+        expiry.earliest = state.earliestExpiration
+        pipeline.recordProgress(applied: state.position.index)
+        clock.advance(to: state.newestTime)
+        if state.clusterVersion != membership.state.clusterVersion { membership.update(clusterVersion: state.clusterVersion) }
+        reads.handleInstalled(state)
+        snapshots.handleInstalled(state)
+        membership.update(state.members)
+        accounts.update(state.authStore)
+        v2Watches.resync(since: firstSkipped)
+        leases.handleInstalled(state)
+        v3Watches.resync(state.revisions)
+        startup.publishIfReady()
+    }
+}

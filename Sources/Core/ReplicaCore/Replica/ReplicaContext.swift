@@ -1,0 +1,69 @@
+import Raft
+
+/// The references that all components of a `Replica` share. It has no logic and nothing in it is replaced.
+final class ReplicaContext {
+    let configuration: ReplicaConfiguration
+    let id: MemberID
+    let cluster: MemberID
+    /// Nanoseconds.
+    let requestTimeout: Int64
+    /// The system time of this run's start in milliseconds. It makes numbers distinct from those of earlier runs.
+    ///
+    /// Not taken from `clock`: while the system time is behind the newest log entry, that starts at the same time in every run,
+    /// and the leader would take this run's forwarded writes for duplicates.
+    let incarnation: UInt64
+    let host: ReplicaHost
+    let work: DeferredWork
+    let clock: ClusterClock
+    let disk: DiskState
+    let metrics = NodeMetrics()
+    let raft: RaftNode
+
+    init(_ configuration: ReplicaConfiguration, _ stored: StoredReplica, _ host: ReplicaHost) {
+        self.configuration = configuration
+        self.host = host
+        id = stored.member
+        cluster = stored.cluster
+        requestTimeout = configuration.requestTimeoutNanoseconds
+        incarnation = UInt64(max(0, host.timers.systemTime) / 1_000_000)
+        work = DeferredWork(network: host.network)
+        clock = ClusterClock(host.timers, notBefore: stored.state.newestTime)
+        disk = DiskState(isQuarantined: stored.isDiverged)
+        let machine = stored.makeMachine(
+            configuration, now: host.timers.monotonicMilliseconds, incarnation: incarnation,
+            seed: Proposals.firstRequest(of: id, incarnation: incarnation))
+        raft = RaftNode(machine, configuration, timers: host.timers, work: work, disk: disk, metrics: metrics)
+    }
+}
+
+/// A part of a `Replica` that owns one concern, with its state and its logic.
+///
+/// A `package` method is an entry point, and starts an update (`DeferredWork`) if it needs one. Unless its comment says otherwise,
+/// an internal method that changes state must be called within an update.
+///
+/// A component holds strong references only to components that were created before it, so a stopped replica is freed.
+protocol ReplicaComponent: AnyObject {
+    var context: ReplicaContext { get }
+}
+
+extension ReplicaComponent {
+    var work: DeferredWork { context.work }
+    var raft: RaftNode { context.raft }
+    var disk: DiskState { context.disk }
+    var metrics: NodeMetrics { context.metrics }
+    var clock: ClusterClock { context.clock }
+    var timers: any ReplicaTimers { context.host.timers }
+    var stateQueue: any StateQueue { context.host.state }
+    var files: any ReplicaFiles { context.host.files }
+    var network: any PeerNetwork { context.host.network }
+
+    func logEvent(_ event: ReplicaLogEvent) { context.host.logEvent(event) }
+
+    /// Whether this member cannot write, so that its state grows stale, while another member is the leader.
+    var isStalledFollower: Bool { disk.isFull && !disk.isStopping && raft.hasOtherLeader }
+}
+
+extension ReplicaTimers {
+    /// The monotonic clock in the unit of the consensus core.
+    var monotonicMilliseconds: UInt64 { UInt64(max(monotonic, 0)) / 1_000_000 }
+}

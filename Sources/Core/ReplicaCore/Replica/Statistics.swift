@@ -1,0 +1,76 @@
+import Raft
+
+/// Assembles the status and the counters that the client APIs show.
+package final class Statistics: ReplicaComponent {
+    let context: ReplicaContext
+    private let membership: Membership
+    private let proposals: Proposals
+    private let reads: Reads
+    private let v2Watches: V2Watches
+    private let v3Watches: V3Watches
+    /// Nanoseconds since 1970 UTC.
+    private let startTime: Int64
+
+    init(
+        _ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads, _ v2Watches: V2Watches,
+        _ v3Watches: V3Watches
+    ) {
+        self.context = context
+        self.membership = membership
+        self.proposals = proposals
+        self.reads = reads
+        self.v2Watches = v2Watches
+        self.v3Watches = v3Watches
+        startTime = context.clock.now
+    }
+
+    package var appliedIndex: UInt64 { raft.applied.index.value }
+
+    package var status: ReplicaStatus {
+        var status = ReplicaStatus()
+        status.memberID = context.id.value
+        status.clusterID = context.cluster.value
+        status.name = context.configuration.name
+        status.leader = raft.leader.value
+        status.leaderSince = raft.leaderTracker.since
+        status.startTime = startTime
+        status.term = raft.term.value
+        status.commitIndex = raft.committed.value
+        status.appliedIndex = appliedIndex
+        status.clusterVersion = membership.state.clusterVersion
+        status.keysIndex = reads.keysIndex
+        status.isLeader = raft.isLeading
+        status.writeStall = disk.stallReason
+        status.now = clock.now
+        status.electionTimeoutMilliseconds = context.configuration.electionMilliseconds
+        return status
+    }
+
+    package var origin: ResponseOrigin {
+        ResponseOrigin(
+            clusterID: context.cluster.value, memberID: context.id.value, term: raft.term.value, commitIndex: raft.committed.value)
+    }
+
+    package var store: StoreStatistics {
+        var result = metrics.store
+        result.watchers = UInt64(v2Watches.count)
+        return result
+    }
+
+    package func counters(pinnedWALBytes: (log: Int, tree: Int)) -> ReplicaCounters {
+        var result = metrics.counters
+        result.proposalsPending = UInt64(proposals.count)
+        result.stateBytes = stateQueue.storeBytes.total
+        result.pinnedWALBytes = pinnedWALBytes
+        let watches = v3Watches.counts
+        result.mvcc.watchStreams = watches.streams
+        result.mvcc.watches = watches.watches
+        result.mvcc.unsyncedWatches = watches.unsynced
+        return result
+    }
+
+    package func snapshots(of peer: MemberID) -> PeerRecord.Snapshots { metrics.snapshots[peer] ?? PeerRecord.Snapshots() }
+
+    /// The members whose statistics the leader shows; nil on other members.
+    package var followers: Configuration? { raft.isLeading ? raft.configuration : nil }
+}

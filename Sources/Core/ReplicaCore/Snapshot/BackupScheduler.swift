@@ -1,0 +1,168 @@
+import Raft
+
+/// Schedules copies of the state database: snapshots for members and backups for clients.
+///
+/// Only one copy is made at a time, because each reads and writes the whole database. Snapshots have priority, because the log is
+/// retained for the members that wait for them. Only one backup is on disk at a time, until its client has received all of it:
+///
+///     requested → queued → (state database is flushed) → copied → sent to the client → done
+struct BackupScheduler {
+    enum Purpose {
+        case backup(number: UInt64)
+        case snapshot(MemberID)
+    }
+
+    /// A copy to be made.
+    struct Job {
+        let purpose: Purpose
+        /// Unique within this process.
+        let number: Int
+        /// Cancelled when the copy is no longer needed.
+        let cancellation = Cancellation()
+    }
+
+    /// Cancels a copy before or after it has started.
+    final class Cancellation {
+        private(set) var isCancelled = false
+        var running: (any RunningCopy)?
+
+        func cancel() {
+            isCancelled = true
+            running?.cancel()
+        }
+    }
+
+    private struct Backup {
+        let number: UInt64
+        let completion: (Result<BackupCopy, Unavailable>) -> Void
+    }
+
+    private enum Phase {
+        case idle
+        /// A backup waits until all acknowledged writes have been flushed to the state database.
+        case flushing(Job, Backup)
+        case copying(Job, Backup?)
+    }
+
+    private var phase = Phase.idle
+    private var members: [MemberID] = []
+    private var backups: [Backup] = []
+    /// A backup file is on disk and is being sent to its client.
+    private var isSending = false
+    private var lastBackup: UInt64 = 0
+    private var jobCount = 0
+
+    static let maxQueuedBackups = 4
+
+    // MARK: Requests
+
+    mutating func requestSnapshot(for member: MemberID) {
+        if !members.contains(member) { members.append(member) }
+        // A backup is throttled only while no member is waiting for a snapshot.
+        if case .copying(let job, _) = phase { job.cancellation.running?.stopThrottling() }
+    }
+
+    var isMemberWaiting: Bool { !members.isEmpty }
+
+    /// Returns the number of the backup, or nil if the queue is full.
+    mutating func requestBackup(_ completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> UInt64? {
+        guard backups.count < Self.maxQueuedBackups else { return nil }
+        lastBackup += 1
+        backups.append(Backup(number: lastBackup, completion: completion))
+        return lastBackup
+    }
+
+    /// Withdraws a backup whose client has disconnected, and cancels its copy if that is in progress.
+    mutating func withdraw(_ number: UInt64) {
+        backups.removeAll { $0.number == number }
+        switch phase {
+        case .flushing(let job, let backup) where backup.number == number: job.cancellation.cancel()
+        case .copying(let job, let backup?) where backup.number == number: job.cancellation.cancel()
+        case .idle, .flushing, .copying: break
+        }
+    }
+
+    // MARK: Copying
+
+    enum Next {
+        case idle
+        /// Flush the state database, then call `flushCompleted`.
+        case flush
+        case copy(Job)
+    }
+
+    /// Returns the step to start now.
+    mutating func next() -> Next {
+        guard case .idle = phase else { return .idle }
+        if !members.isEmpty {
+            let job = newJob(.snapshot(members.removeFirst()))
+            phase = .copying(job, nil)
+            return .copy(job)
+        }
+        guard !isSending, !backups.isEmpty else { return .idle }
+        let backup = backups.removeFirst()
+        phase = .flushing(newJob(.backup(number: backup.number)), backup)
+        return .flush
+    }
+
+    private mutating func newJob(_ purpose: Purpose) -> Job {
+        jobCount += 1
+        return Job(purpose: purpose, number: jobCount)
+    }
+
+    /// Records that the state database holds all acknowledged writes. Returns the job to run, or nil if it was cancelled.
+    mutating func flushCompleted() -> Job? {
+        guard case .flushing(let job, let backup) = phase else { return nil }
+        guard !job.cancellation.isCancelled else {
+            phase = .idle
+            return nil
+        }
+        phase = .copying(job, backup)
+        return job
+    }
+
+    /// - Returns: The callback for the client, or nil if no client is waiting. In that case the caller must remove a finished
+    ///   backup file.
+    mutating func copyCompleted(_ job: Job, _ result: Result<BackupCopy, Unavailable>) -> DeferredCallback? {
+        guard case .copying(let current, let backup) = phase, current.number == job.number else { return nil }
+        phase = .idle
+        guard let backup, !job.cancellation.isCancelled else { return nil }
+        if case .success = result { isSending = true }
+        return .other { backup.completion(result) }
+    }
+
+    /// Whether another backup is waiting for the one that is being sent.
+    var hasWaiter: Bool { isSending && !backups.isEmpty }
+
+    /// Records that the client has received its backup or has disconnected.
+    mutating func backupSent() { isSending = false }
+
+    // MARK: Cancellation
+
+    /// Fails all queued backups and cancels the one in progress.
+    mutating func failBackups(_ reason: Unavailable) -> [DeferredCallback] {
+        var failed = backups
+        backups = []
+        switch phase {
+        case .flushing(let job, let backup) where !job.cancellation.isCancelled:
+            failed.insert(backup, at: 0)
+            job.cancellation.cancel()
+        case .copying(let job, let backup?) where !job.cancellation.isCancelled:
+            failed.insert(backup, at: 0)
+            job.cancellation.cancel()
+        case .idle, .flushing, .copying: break
+        }
+        return failed.map { backup in .other { backup.completion(.failure(reason)) } }
+    }
+
+    /// Cancels the snapshot that is being made, to free its space. It counts as failed and is requested again.
+    func cancelSnapshot() {
+        if case .copying(let job, nil) = phase { job.cancellation.cancel() }
+    }
+
+    /// Cancels the copy in progress and all queued snapshots, at shutdown.
+    mutating func cancelAll() {
+        members = []
+        if case .copying(let job, _) = phase { job.cancellation.cancel() }
+    }
+}

@@ -1,0 +1,127 @@
+import Codec
+import Raft
+
+/// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` makes the files.
+package final class Snapshots: ReplicaComponent {
+    let context: ReplicaContext
+    private let pipeline: CommitPipeline
+    private var transfers = SnapshotTransfers()
+
+    init(_ context: ReplicaContext, _ copies: StateCopies, _ pipeline: CommitPipeline) {
+        self.context = context
+        self.pipeline = pipeline
+        copies.snapshots = self
+    }
+
+    // MARK: Sending
+
+    func handleCopy(_ result: Result<SnapshotCopy, CopyFailure>, for member: MemberID) {
+        switch result {
+        case .success(let snapshot): send(snapshot, to: member)
+        case .failure(let failure):
+            guard !disk.isStopping else { return }
+            logEvent(.snapshotFailed("for \(member): \(failure.reason)"))
+            let now = timers.monotonic
+            transfers.recordCopyFailure(member, at: now, isDiskFull: failure.isDiskFull)
+        }
+    }
+
+    private func send(_ snapshot: SnapshotCopy, to member: MemberID) {
+        guard !disk.isStopping else { return files.remove(snapshot.path) }
+        guard !disk.isQuarantined else { return finishSending(snapshot, to: member, .rejected("CORRUPT alarm")) }
+        let start = timers.monotonic
+        metrics.snapshots[member, default: .init()].sending += 1
+        network.sendSnapshot(snapshot, to: member, term: raft.term) { [self] outcome in
+            work.performOrDefer { [self] in
+                metrics.recordSnapshotSent(
+                    to: member, nanoseconds: UInt64(max(0, timers.monotonic - start)), succeeded: outcome.succeeded)
+                finishSending(snapshot, to: member, outcome)
+            }
+        }
+    }
+
+    private func finishSending(_ snapshot: SnapshotCopy, to member: MemberID, _ outcome: SnapshotOutcome) {
+        files.remove(snapshot.path)
+        let now = timers.monotonic
+        guard !disk.isStopping, transfers.recordSendOutcome(member, snapshot.position, outcome, at: now) else { return }
+        raft.step(.snapshotSent(member, snapshot.position, succeeded: outcome.succeeded))
+    }
+
+    /// Reports the failures whose backoff has ended to the machine, which then tries again.
+    func reportDueFailures(at now: Int64) {
+        for (member, position) in transfers.takeDueReports(at: now) { raft.step(.snapshotSent(member, position, succeeded: false)) }
+    }
+
+    /// Called when the reason for which the member rejected a snapshot may have passed.
+    func endBackoff(for member: MemberID) {
+        if transfers.endBackoff(for: member) { raft.step(.snapshotSent(member, .origin, succeeded: false)) }
+    }
+
+    // MARK: Receiving
+
+    /// Admits an incoming snapshot, or returns the reason to reject it.
+    package func admit(_ position: LogPosition, bytes: UInt64, from member: MemberID) -> String? {
+        if disk.isStopping { return "stopped" }
+        if disk.isFull { return "no space left on the device, or its files cannot be written" }
+        if position.index <= raft.committed { return "entry \(position.index) is already committed on the receiver" }
+        if let limit = files.maxSnapshotBytes, bytes > limit { return "no space left on the device for \(bytes >> 20) MiB" }
+        metrics.recordSnapshotReceiveStart(from: member, at: timers.monotonic)
+        return nil
+    }
+
+    /// Records that the transfer of an admitted snapshot has failed.
+    package func handleFailedTransfer(from member: MemberID) {
+        metrics.recordSnapshotReceived(from: member, at: timers.monotonic, succeeded: false)
+    }
+
+    /// Verifies a received file and offers it to the machine.
+    ///
+    /// - Parameters:
+    ///   - announced: The file, as its sender has described it.
+    ///   - reply: Gets nil, or the reason for rejecting the snapshot.
+    package func receive(_ announced: SnapshotCopy, from member: MemberID, term: Term, reply: @escaping (String?) -> Void) {
+        files.verifySnapshot(announced.path) { [self] verified in
+            work.perform {
+                let rejection = offer(verified, announced, from: member, term: term)
+                metrics.recordSnapshotReceived(from: member, at: timers.monotonic, succeeded: rejection == nil)
+                if rejection != nil, !disk.isStopping { files.remove(announced.path) }
+                work.add(.other { reply(rejection) })
+            }
+        }
+    }
+
+    /// Returns the reason for rejecting the snapshot, if any.
+    private func offer(
+        _ verified: Result<SnapshotCopy, CopyFailure>, _ announced: SnapshotCopy, from member: MemberID, term: Term
+    ) -> String? {
+        if disk.isStopping { return "stopped" }
+        switch verified {
+        case .success(let snapshot) where snapshot.position == announced.position && snapshot.stateHash == announced.stateHash:
+            transfers.offer(snapshot)
+            raft.step(.snapshotReceived(from: member, term: term, snapshot.position, snapshot.configuration))
+            return nil
+        case .success: return "the snapshot does not match its header"
+        case .failure(let failure):
+            logEvent(.snapshotFailed("from \(member): \(failure.reason)"))
+            return failure.reason
+        }
+    }
+
+    func drop(_ position: LogPosition) { if let snapshot = transfers.dropOffer(position) { files.remove(snapshot.path) } }
+
+    func install(_ position: LogPosition) {
+        guard let snapshot = transfers.takeOffer(position) else {
+            context.host.fail("cannot install the snapshot at index \(position.index): it was not received")
+        }
+        metrics.counters.isInstalling = true
+        logEvent(.snapshotInstalling(position.index))
+        pipeline.install(snapshot)
+    }
+
+    /// Reports the installation to the machine, which may release reads. The read caches must already be cleared.
+    func handleInstalled(_ state: AppliedState) {
+        metrics.counters.isInstalling = false
+        logEvent(.snapshotInstalled(state.position.index))
+        raft.step(.snapshotInstalled(state.position, members: state.members))
+    }
+}

@@ -1,0 +1,102 @@
+import Codec
+import Raft
+
+/// Makes copies of the state database in the order that `BackupScheduler` sets: backups for clients and snapshots for members.
+package final class StateCopies: ReplicaComponent {
+    let context: ReplicaContext
+    /// Receives the finished snapshots.
+    weak var snapshots: Snapshots?
+    private var scheduler = BackupScheduler()
+
+    init(_ context: ReplicaContext) { self.context = context }
+
+    package func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
+        // The flush that a backup needs would never complete.
+        if let reason: Unavailable = disk.readRejection ?? (disk.isStateDatabaseFull ? disk.stallReason : nil) {
+            completion(.failure(reason))
+            return .completed
+        }
+        guard let number = scheduler.requestBackup(completion) else {
+            completion(.failure(.overloaded))
+            return .completed
+        }
+        work.perform { startNext() }
+        return .backup(number)
+    }
+
+    func requestSnapshot(for member: MemberID) {
+        scheduler.requestSnapshot(for: member)
+        startNext()
+    }
+
+    /// Withdraws a backup whose client has disconnected. Needs no update.
+    func withdraw(_ number: UInt64) { scheduler.withdraw(number) }
+    func failBackups(_ reason: Unavailable) { work.add(contentsOf: scheduler.failBackups(reason)) }
+    func cancelSnapshot() { scheduler.cancelSnapshot() }
+
+    func stop() {
+        failBackups(.stopped)
+        scheduler.cancelAll()
+    }
+
+    func handleStateFlushed() { if let job = scheduler.flushCompleted() { start(job) } else { startNext() } }
+
+    private func startNext() {
+        guard !disk.isStopping else { return }
+        switch scheduler.next() {
+        case .idle: break
+        case .flush: stateQueue.flush()
+        case .copy(let job): start(job)
+        }
+    }
+
+    private func start(_ job: BackupScheduler.Job) {
+        let start = timers.monotonic
+        switch job.purpose {
+        case .backup:
+            job.cancellation.running = files.makeBackup(number: job.number, isThrottled: !scheduler.isMemberWaiting) {
+                [self] result in
+                finish(since: start) { finishBackup(job, result) }
+            }
+        case .snapshot(let member):
+            job.cancellation.running = files.makeSnapshot(number: job.number) { [self] result in
+                finish(since: start) {
+                    _ = scheduler.copyCompleted(job, .failure(.stopped))
+                    snapshots?.handleCopy(result, for: member)
+                }
+            }
+        }
+    }
+
+    private func finish(since start: Int64, _ body: () -> Void) {
+        let nanoseconds = UInt64(max(0, timers.monotonic - start))
+        metrics.counters.copies.record(nanoseconds: nanoseconds)
+        work.perform {
+            body()
+            startNext()
+        }
+    }
+
+    private func finishBackup(_ job: BackupScheduler.Job, _ copy: Result<FinishedBackup, CopyFailure>) {
+        let result: Result<BackupCopy, Unavailable>
+        switch copy {
+        case .success(let file):
+            result = .success(
+                BackupCopy(path: file.path, size: file.size, stateHash: file.stateHash, hasWaiter: { [self] in scheduler.hasWaiter }) {
+                    [self] in
+                    files.remove(file.path)
+                    scheduler.backupSent()
+                    work.perform { startNext() }
+                })
+        case .failure(let failure):
+            if !job.cancellation.isCancelled { logEvent(.backupFailed(failure.reason)) }
+            let advice = failure.isDiskFull ? "; run etcliteutl backup to copy the data directory to another disk" : ""
+            result = .failure(.failed("backup failed: \(failure.reason)" + advice))
+        }
+        if let callback = scheduler.copyCompleted(job, result) {
+            work.add(callback)
+        } else if case .success(let file) = copy {
+            files.remove(file.path)
+        }
+    }
+}

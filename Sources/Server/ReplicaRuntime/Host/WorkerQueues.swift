@@ -1,0 +1,100 @@
+import Codec
+import MVCC
+import NIOCore
+import Raft
+import ReplicaCore
+import Storage
+import V2Store
+
+/// Passes the replica's requests to its worker threads. Confined to the event loop.
+final class WorkerQueues: LogQueue, StateQueue {
+    /// Nil until the replica starts.
+    var threads: ReplicaThreads?
+    private let loop: any EventLoop
+    private let files: DirectoryFiles
+    /// Nanoseconds.
+    private let requestTimeout: Int64
+
+    init(loop: any EventLoop, files: DirectoryFiles, requestTimeout: Int64) {
+        self.loop = loop
+        self.files = files
+        self.requestTimeout = requestTimeout
+    }
+
+    var pinnedWALBytes: (log: Int, tree: Int) {
+        (threads?.log.readerGuard.pinnedBytes ?? 0, threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
+    }
+
+    /// Lets the threads finish their work, joins them and unlocks the directory. `done` is called on the loop.
+    func stop(_ done: @escaping @Sendable () -> Void) {
+        files.isStopping = true
+        guard let threads else { return done() }
+        let (loop, directory) = (loop, NIOLoopBound(files.directory, eventLoop: loop))
+        WorkerThread(name: "stop") {
+            threads.stop()
+            loop.execute {
+                directory.value.unlock(isClean: true)
+                done()
+            }
+        }.detach()
+    }
+
+    // MARK: The log
+
+    func persist(_ request: PersistRequest) { threads?.log.submit(.persist(request)) }
+    func read(after: Index, upTo: Index) { threads?.log.submit(.read(after: after, upTo: upTo)) }
+    func recordCommitIndex(_ index: Index) { threads?.log.recordCommitIndex(committed: index) }
+    func compact(upTo index: Index) { threads?.log.requestCompaction(upTo: index) }
+    func fetch(_ message: Message) { threads?.fetcher.fetch(message) }
+    func install(_ snapshot: SnapshotCopy) { threads?.log.submit(.install(files.takeVerified(snapshot.path))) }
+
+    // MARK: The state
+
+    var isBacklogged: Bool { threads?.applyWorker.isBacklogged ?? true }
+
+    var storeBytes: (total: UInt64, inUse: UInt64) {
+        guard let threads else { return (0, 0) }
+        let (stored, unwritten) = (threads.flushWorker.bytes, threads.applyWorker.bytesUnwritten)
+        return (UInt64(max(0, stored.total + unwritten)), UInt64(max(0, stored.total - stored.free + unwritten)))
+    }
+
+    func apply(_ entries: [LogEntry]) { submit(.entries(entries)) }
+
+    func read(_ request: V2Read) -> any Cancellable {
+        let listing = V2ScanWorker.Listing(
+            number: request.number, path: request.path, isRecursive: request.isRecursive, encoder: request.encoder,
+            cancellation: CancellationToken(), deadline: WallClock.monotonic + requestTimeout)
+        submit(.read(listing))
+        return listing.cancellation
+    }
+
+    func watch(_ lookup: V2WatchLookup) -> any Cancellable {
+        let scan = V2ScanWorker.WatchScan(
+            token: lookup.token, path: lookup.path, isRecursive: lookup.isRecursive, since: lookup.since,
+            cancellation: CancellationToken())
+        submit(.watch(scan))
+        return scan.cancellation
+    }
+
+    func read(_ operation: Operation, number: UInt64) { submit(.readMVCC(number, operation)) }
+    func cancelV3Read(_ number: UInt64) { threads?.applyWorker.v3ScanWorker.cancel(number) }
+    func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
+    func readHistory(_ query: HistoryQuery) { submit(.changes(query)) }
+    func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
+    func readKeys(ofLease lease: Int64) { submit(.leaseKeys(lease)) }
+    func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }
+    func computeDigests() { submit(.digests) }
+    func flush() { submit(.flush) }
+    func makeDurable(upTo index: Index) { threads?.flushWorker.submit(.makeDurable(upTo: index)) }
+
+    func vacuum(completion: @escaping () -> Void) {
+        let (bound, loop) = (NIOLoopBound(completion, eventLoop: loop), loop)
+        submit(.vacuum { loop.execute { bound.value() } })
+    }
+
+    private func submit(_ item: ApplyWorker.Item) { threads?.applyWorker.submit(item) }
+}
+
+extension CancellationToken: RunningCopy {
+    package func stopThrottling() { throttle(by: nil) }
+}

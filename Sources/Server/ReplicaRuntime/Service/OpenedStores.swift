@@ -1,0 +1,138 @@
+import Codec
+import Raft
+import ReplicaCore
+import Storage
+import V2Store
+
+/// The stores of a data directory, opened and checked before any worker thread starts.
+///
+/// `@unchecked Sendable`: the thread that opens the stores hands them to `ReplicaThreads` and does not touch them again.
+struct OpenedStores: @unchecked Sendable {
+    let log: LogStore
+    let stateWriter: StateWriter
+    let stateReader: StateReader
+    let stateMachine: StateMachine
+    let stored: StoredReplica
+
+    /// Opens and checks the data directory, bootstrapping it if it is empty.
+    static func open(
+        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, logEvent: (ReplicaLogEvent) -> Void
+    ) throws(StorageError) -> OpenedStores {
+        try FileReplacement.resumeLog(in: directory)
+        let isNew = try !LogStore.hasIdentity(directory.log)
+        if isNew {
+            guard !FileOperations.exists(directory.stateDatabase) else {
+                throw .rejected(
+                    "\(directory.stateDatabase) exists but \(directory.log) is missing, and the member cannot start without its log; restore a backup with etcliteutl, "
+                        + "or move \(directory.member) away to start an empty cluster")
+            }
+            let origin = configuration.isJoining ? "joined" : "new cluster"
+            let identity = Identity(member: configuration.member, cluster: configuration.cluster, origin: origin)
+            if configuration.isJoining {
+                try LogStore.join(directory.log, identity: identity)
+            } else {
+                let singleMember = [Member(id: configuration.member, peerURLs: configuration.peerURLs)]
+                try LogStore.bootstrap(
+                    directory.log, identity: identity,
+                    members: configuration.initialMembers.isEmpty ? singleMember : configuration.initialMembers)
+            }
+            try FileOperations.synchronize(directory.member)
+            logEvent(
+                configuration.isJoining
+                    ? .joining(configuration.member, cluster: configuration.cluster)
+                    : .founded(configuration.member, cluster: configuration.cluster))
+        }
+        let log = try LogStore(directory.log)
+        if log.framesDropped > 0 { logEvent(.tornTail(file: directory.log + "-wal", frames: log.framesDropped)) }
+        try FileReplacement.resumeState(in: directory, log: log)
+        _ = try SnapshotInstall.resume(in: directory, log: log)
+        let hadStateDatabase = FileOperations.exists(directory.stateDatabase)
+        guard hadStateDatabase || log.compactionPoint == .origin else {
+            throw .corrupted(
+                file: directory.stateDatabase, location: "the file",
+                reason:
+                    "it is missing and cannot be rebuilt, because the log no longer reaches back to its first entry; restore a backup"
+            )
+        }
+        // An invalid frame followed by valid ones may be a flipped bit, or the normal result of a power loss, because this WAL is
+        // not synced at each commit. Only verifying the contents can tell them apart.
+        let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
+        let hasCommits = if case .intact(frames: 1...) = wal { true } else { false }
+        if hadStateDatabase, directory.endedUncleanly, !hasCommits { try StateWriter.requireSealable(directory.stateDatabase) }
+        if wal.isCorrupted {
+            logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
+            try StateWriter.verify(directory.stateDatabase)
+        }
+        let stateWriter = try StateWriter(directory.stateDatabase, historyEvents: configuration.historyEvents, wal: wal)
+        try Verification.quickCheck(log: log, stateWriter: stateWriter)
+        if !hadStateDatabase, !isNew, log.tail.position.index > 0 { logEvent(.treeRebuilt(from: 1)) }
+        let stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
+        let stateMachine = try StateMachine(
+            reader: stateReader, historyEvents: configuration.historyEvents,
+            historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
+            maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
+        if let reason = configuration.rejectionReason(ofClusterVersion: stateMachine.clusterVersion) { throw .rejected(reason) }
+        if configuration.checksStateAtStart { try Verification.requireStateHash(of: stateReader, at: directory.stateDatabase) }
+        if configuration.forcesNewCluster, !isNew {
+            let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)
+            let isForced = try log.removeOtherMembers(
+                members: stateMachine.members, applied: stateMachine.applied.index, peerURLs: configuration.peerURLs)
+            logEvent(
+                .forcedNewCluster(
+                    log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit, hadOtherMembers: isForced))
+            if isForced, let uncommitted { logEvent(.assumedCommitted(uncommitted.description)) }
+            // The operator has chosen this member's state as the cluster's.
+            try DivergenceMarker.remove(in: directory)
+        }
+        let isDiverged = DivergenceMarker.exists(in: directory)
+        if isDiverged { logEvent(.divergedEarlier(marker: DivergenceMarker.path(in: directory))) }
+        try applyCommittedRemovals(of: log, stateMachine, stateWriter, logEvent)
+        // The log of a restored or compacted directory may have no entries; the state database has the time of the last one.
+        let newest =
+            log.tail == log.compactionPoint
+            ? 0 : try log.entries(after: log.tail.position.index.previous, limit: 1).last?.payload.time ?? 0
+        let applied = stateMachine.applied.index
+        let contents = StoredReplica.Log(
+            hardState: log.hardState, terms: try log.termRuns(), changes: try log.configurationChanges(applied: applied),
+            unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
+        let stored = StoredReplica(
+            member: log.identity.member, cluster: log.identity.cluster, log: contents,
+            state: AppliedState(stateMachine, newestTime: max(newest, stateWriter.state.time)), durable: stateWriter.durable.index,
+            isDiverged: isDiverged)
+        if !isNew, stateMachine.applied.index > 0 || log.tail.position.index > 0 {
+            logEvent(
+                .restarting(
+                    log.identity.member, cluster: log.identity.cluster, commit: log.tail.position.index,
+                    version: stateMachine.clusterVersion))
+        }
+        BallastFile.create(in: directory)
+        return OpenedStores(log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, stored: stored)
+    }
+
+    /// Applies the committed log first if it contains a removal.
+    ///
+    /// This member must not talk to a removed member even while the log is being applied, because that member may have a term
+    /// that this one must not adopt.
+    private static func applyCommittedRemovals(
+        of log: LogStore, _ stateMachine: StateMachine, _ stateWriter: StateWriter, _ logEvent: (ReplicaLogEvent) -> Void
+    ) throws(StorageError) {
+        let unapplied = UnappliedMembership(entries: try log.membershipEntries(after: stateMachine.applied.index))
+        guard let last = unapplied.lastRemoval, last <= log.hardState.commit else { return }
+        let before = stateMachine.members
+        try log.applyCommitted(to: stateMachine, in: stateWriter)
+        for member in stateMachine.members
+        where member.isRemoved && !before.contains(where: { $0.id == member.id && $0.isRemoved }) {
+            logEvent(.memberRemoved(member.id, cluster: log.identity.cluster))
+        }
+    }
+}
+
+extension AppliedState {
+    init(_ machine: StateMachine, newestTime: Int64) {
+        self.init(
+            position: machine.applied, newestTime: newestTime, keysIndex: machine.tree.index,
+            earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
+            authStore: machine.access, revisions: machine.revisions, leases: machine.leases,
+            leaseCheckpoint: machine.leaseCheckpoint)
+    }
+}

@@ -1,0 +1,128 @@
+import Auth
+import Codec
+import MVCC
+import Raft
+import V2Store
+
+@testable import ReplicaCore
+
+extension TreePath: ExpressibleByStringLiteral {
+    public init(stringLiteral text: String) { self.init(text) }
+}
+
+/// A host that records the replica's requests. The test supplies their results, and no timer ever fires.
+final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNetwork {
+    final class Handle: RunningCopy {
+        private(set) var isCancelled = false
+
+        func cancel() { isCancelled = true }
+        func stopThrottling() {}
+    }
+
+    var monotonic: Int64 = 1_000_000_000
+    var isBacklogged = false
+    var endOfTick: [() -> Void] = []
+    var persisted: [PersistRequest] = []
+    private(set) var logReads: [ClosedRange<UInt64>] = []
+    private(set) var applied: [LogEntry] = []
+    private(set) var commitIndex: Index = 0
+    private(set) var v2Reads: [(request: V2Read, handle: Handle)] = []
+
+    static func configuration() -> ReplicaConfiguration {
+        ReplicaConfiguration(
+            name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"], member: MemberID(1),
+            cluster: MemberID(9))
+    }
+
+    /// Creates member 1 of a cluster of `voters`, whose log has `entries` entries of term 1 and whose v2 index is 4.
+    func makeReplica(voters: UInt64, entries: UInt64 = 0, change: (inout ReplicaConfiguration) -> Void = { _ in }) -> Replica {
+        var configuration = Self.configuration()
+        change(&configuration)
+        var terms = TermRuns()
+        if entries > 0 { terms.append(count: entries, term: 1) }
+        let log = StoredReplica.Log(
+            hardState: HardState(term: 1, vote: .none, commit: 0), terms: terms, changes: [], unapplied: [], bytes: 0)
+        let state = AppliedState(
+            position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil,
+            members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://m\($0):2380"]) }, clusterVersion: "",
+            authStore: V2AuthStore(), revisions: (1, 0), leases: [], leaseCheckpoint: LeaseCheckpoint())
+        let stored = StoredReplica(member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
+        let host = ReplicaHost(
+            timers: self, log: self, state: self, files: self, network: self, logEvent: { _ in }, fail: { fatalError($0) },
+            onRemoved: {})
+        return Replica(configuration, stored, host: host)
+    }
+
+    var bootTime: Int64 { monotonic }
+    var systemTime: Int64 { 1_700_000_000_000_000_000 + monotonic }
+    func execute(_ body: @escaping () -> Void) { endOfTick.append(body) }
+    func schedule(after nanoseconds: Int64, _ body: @escaping () -> Void) -> any Cancellable { Handle() }
+
+    func persist(_ request: PersistRequest) { persisted.append(request) }
+    func read(after: Index, upTo: Index) { logReads.append(after.next.value...upTo.value) }
+    func recordCommitIndex(_ index: Index) { commitIndex = index }
+    func compact(upTo index: Index) {}
+    func fetch(_ message: Message) {}
+    func install(_ snapshot: SnapshotCopy) {}
+
+    var storeBytes: (total: UInt64, inUse: UInt64) { (0, 0) }
+    func apply(_ entries: [LogEntry]) { applied += entries }
+    func read(_ request: V2Read) -> any Cancellable {
+        let handle = Handle()
+        v2Reads.append((request, handle))
+        return handle
+    }
+    func read(_ operation: Operation, number: UInt64) {}
+    func cancelV3Read(_ number: UInt64) {}
+    func watch(_ lookup: V2WatchLookup) -> any Cancellable { Handle() }
+    func unwatch(_ path: TreePath) {}
+    func readHistory(_ query: HistoryQuery) {}
+    func stopLoadingPrevious() {}
+    func readKeys(ofLease lease: Int64) {}
+    func findExpirySlice(upTo time: Int64) {}
+    func computeDigests() {}
+    func flush() {}
+    func makeDurable(upTo index: Index) {}
+    func vacuum(completion: @escaping () -> Void) {}
+
+    var memberDirectory: String { "member" }
+    var divergenceMarker: String { "diverged" }
+    var maxSnapshotBytes: UInt64? { nil }
+    func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+        -> any RunningCopy
+    { Handle() }
+    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy { Handle() }
+    func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {}
+    func remove(_ path: String) {}
+    func recordDivergence() {}
+    func ensureBallastFile() {}
+
+    var connections: [MemberID: Int64] { [:] }
+    func isConnected(_ member: MemberID) -> Bool { false }
+    func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID>) {}
+    func send(_ message: PeerMessage) {}
+    func broadcastTime() {}
+    func broadcastDiskSpaceAvailable() {}
+    func logRejectedEntry(from member: MemberID, at index: Index) {}
+    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void) {}
+    func close() {}
+}
+
+/// A value shared between a test and its callbacks.
+final class Shared<Value> {
+    private(set) var value: Value
+
+    init(_ value: Value) { self.value = value }
+
+    func change(_ body: (inout Value) -> Void) { body(&value) }
+}
+
+/// A v2 watch sink that ignores all calls.
+final class Sink: WatchSink {
+    func started(index: UInt64) {}
+    func cleared(oldest: UInt64, index: UInt64) {}
+    func push(_ event: SharedEvent, twice: Bool) {}
+    func flushEvents() {}
+    func ended() {}
+    func unavailable(_ reason: Unavailable) {}
+}

@@ -1,0 +1,94 @@
+import MVCC
+import Raft
+import Testing
+
+@testable import ReplicaCore
+
+@Suite("Lease timers with unapplied entries and checkpoints")
+struct LeaseSafetyTests {
+    private let second: Int64 = 1_000_000_000
+
+    /// The lessor of a member that has been the leader since time 0, with lease 1 and a TTL of 10 seconds.
+    private func leader(_ checkpoint: LeaseCheckpoint = LeaseCheckpoint(), grace: Int64 = 0) -> Lessor {
+        var lessor = Lessor([(1, 10)], checkpoint: checkpoint)
+        lessor.startLeading(at: 0, grace: grace)
+        return lessor
+    }
+
+    @Test func pendingRevokeBlocksRenewalUntilItIsRefused() {
+        var lessor = leader()
+        #expect(lessor.beginRenewal(1, at: 0) == true)
+        lessor.recordAppended(.revoke(leases: [1], isExpiry: false), at: 8)
+        lessor.recordApplied(upTo: 7)
+        #expect(lessor.finishRenewal(1, at: 0, committed: 8) == nil && lessor.time(1, at: 0) == nil)
+        lessor.recordApplied(upTo: 8)
+        #expect(lessor.renew(1, at: 0) != nil)
+    }
+
+    @Test func expiryIsNotProposedAfterPendingRevoke() {
+        var lessor = leader()
+        #expect(lessor.takeExpired(at: 10 * second, maxCount: 9) == [1])
+        lessor.recordAppended(.revoke(leases: [1], isExpiry: true), at: 8)
+        #expect(lessor.takeExpired(at: 20 * second, maxCount: 9).isEmpty, "the id may be granted again by entry 9")
+        #expect(lessor.takeCheckpoint(at: 20 * second)?.deadlines == [:])
+    }
+
+    @Test func unconfirmedRenewalDefersExpiryButPromisesNothing() {
+        var lessor = leader()
+        #expect(lessor.beginRenewal(1, at: 9 * second) == true)
+        #expect(lessor.takeExpired(at: 11 * second, maxCount: 9).isEmpty)
+        #expect(lessor.finishRenewal(1, at: 11 * second, committed: nil) == nil)
+        #expect(lessor.time(1, at: 11 * second)?.remainingSeconds == 0)
+    }
+
+    @Test func renewalWaitsForCommittedCheckpointReset() throws {
+        var lessor = leader(LeaseCheckpoint(clock: 500, deadlines: [1: 4500]))
+        #expect(lessor.time(1, at: 0)?.remainingSeconds == 4)
+        #expect(lessor.renew(1, at: 0, committed: 99) == nil, "the reset is not in the log")
+        let reset = try #require(lessor.checkpointReset(of: 1, at: second))
+        #expect(reset == LeaseCheckpoint(clock: 1500, deadlines: [1: LeaseCheckpoint.reset]))
+        lessor.recordAppended(.checkpoint(reset), at: 8)
+        #expect(lessor.checkpointReset(of: 1, at: second) == nil && lessor.resetIndex(of: 1) == 8)
+        #expect(lessor.renew(1, at: second, committed: 7) == nil)
+        #expect(lessor.beginRenewal(1, at: second) == true)
+        #expect(lessor.takeCheckpoint(at: second)?.deadlines == [:], "a renewal is in progress")
+        #expect(lessor.finishRenewal(1, at: second, committed: 8)?.remainingSeconds == 10)
+        #expect(lessor.takeCheckpoint(at: 2 * second) == LeaseCheckpoint(clock: 2500, deadlines: [1: 11_501]))
+    }
+
+    @Test func leaseExpiresDespiteFrequentLeaderChangesAndNeverEarly() throws {
+        var lessor = Lessor([(1, 10)])
+        var expiry: Int64?
+        for term: Int64 in 0..<20 where expiry == nil {
+            lessor.startLeading(at: term * second, grace: 2 * second)
+            let now = term * second + second * 9 / 10
+            let due = lessor.takeCheckpoint(at: now)
+            let change = try #require(due)
+            lessor.recordAppended(.checkpoint(change), at: 1)
+            lessor.checkpointed(change)
+            if !lessor.takeExpired(at: now, maxCount: 9).isEmpty { expiry = now }
+            lessor.stopLeading()
+        }
+        #expect(try #require(expiry) >= 12 * second)
+    }
+
+    @Test func snapshotBringsCheckpointsAndExtremeValuesDoNotTrap() {
+        var lessor = Lessor([])
+        lessor.replace([(1, 10), (2, 10)], checkpoint: LeaseCheckpoint(clock: .max - 3000, deadlines: [1: .max]))
+        lessor.startLeading(at: 0, grace: 0)
+        #expect(lessor.time(1, at: 0)?.remainingSeconds == 3)
+        #expect(lessor.takeCheckpoint(at: 5 * second) == LeaseCheckpoint(clock: .max, deadlines: [2: .max]))
+        #expect(leader(LeaseCheckpoint(deadlines: [1: .max]), grace: second).hasExpired(at: .max - 1) == false)
+    }
+
+    @Test func leaseThatEndsBeforeItsKeysAreReadIsReportedGone() throws {
+        var forwarder = LeaseForwarder(lastNumber: 0)
+        var responses: [LeaseTime?] = []
+        let number = forwarder.add(1, renews: false, withKeys: true, deadline: 1) {
+            if case .success(let time) = $0 { responses.append(time) }
+        }
+        _ = forwarder.handleResponse(try #require(number), LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
+        for case .other(let body) in forwarder.keys(1, nil).deliveries { body() }
+        #expect(responses == [nil])
+    }
+}
