@@ -10,12 +10,11 @@ import Glibc
 ///     flush    one write buffer at a time
 ///     fetch    one append per member
 ///
-/// `@unchecked Sendable`: `items`, `isWoken` and `isWaiting` are accessed only while the mutex of `changed` is held.
+/// `@unchecked Sendable`: `items` and `isWoken` are accessed only while the mutex of `changed` is held.
 final class Inbox<Item>: @unchecked Sendable {
     private let changed = Condition()
     private var items: [Item] = []
     private var isWoken = false
-    private var isWaiting = false
 
     func submit(_ item: sending Item) { changed.notifyAll { items.append(item) } }
 
@@ -29,11 +28,10 @@ final class Inbox<Item>: @unchecked Sendable {
     func takeAll(timeoutMilliseconds: Int? = nil) -> [Item] {
         var taken: [Item] = []
         changed.wait(deadline: timeoutMilliseconds.map { WallClock.monotonic + Int64($0) * 1_000_000 }) {
-            isWaiting = items.isEmpty && !isWoken
-            return !isWaiting
+            !items.isEmpty || isWoken
         }
         changed.withLock {
-            (isWoken, isWaiting) = (false, false)
+            isWoken = false
             swap(&taken, &items)
         }
         return taken
