@@ -100,7 +100,8 @@ let targets: [Target] = [
     module(
         "Server/ClientAPI",
         [
-            "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth", protobuf,
+            "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+            protobuf,
             logging, jwt,
         ] + nio
             + [
@@ -173,7 +174,8 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+            "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store",
+            "MVCC", "Auth",
             protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,
@@ -201,7 +203,8 @@ let targets: [Target] = [
     .target(
         name: "FuzzTargets",
         dependencies: [
-            "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport", "EtcdProto", "Recovery",
+            "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport", "EtcdProto",
+            "Recovery",
             "EtcdFormats", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec", protobuf,
         ] + nio,
         path: "Tests/FuzzTargets", swiftSettings: settings),

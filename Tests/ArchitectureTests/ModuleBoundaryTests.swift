@@ -20,7 +20,9 @@ private enum Boundaries {
             "GRPCTransport": ["HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
-            "ClientAPI": ["ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth"],
+            "ClientAPI": [
+                "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+            ],
             "Server": [
                 "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
                 "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual",

@@ -135,11 +135,13 @@ struct SingleVoterWriteTests {
         #expect(harness.step(.readRequested(context: 2)).readsReleased.map(\.index) == [3])
     }
 
-    @Test("A learner's read index covers entries that the log writer may already have dispatched for apply")
-    func learnerReadIndexCoversEarlyAppliedEntries() {
+    @Test("A learner's read index covers entries once they are durable, which is before any member can apply them")
+    func learnerReadIndexCoversDurableEntries() {
         var harness = RaftHarness(voters: [1], learners: [2])
         harness.becomeLeader(with: [])
         harness.propose(3)
+        #expect(harness.receive(2, 1, .readIndex(context: 8)).sent(to: 2).contains(.readIndexReply(context: 8, index: 1)))
+        #expect(harness.persist().committed == 4)
         #expect(harness.receive(2, 1, .readIndex(context: 9)).sent(to: 2).contains(.readIndexReply(context: 9, index: 4)))
     }
 }

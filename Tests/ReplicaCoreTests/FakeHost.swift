@@ -46,7 +46,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
             position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil,
             members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://m\($0):2380"]) }, clusterVersion: "",
             authStore: V2AuthStore(), revisions: (1, 0), leases: [], leaseCheckpoint: LeaseCheckpoint())
-        let stored = StoredReplica(member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
+        let stored = StoredReplica(
+            member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
         let host = ReplicaHost(
             timers: self, log: self, state: self, files: self, network: self, logEvent: { _ in }, fail: { fatalError($0) },
             onRemoved: {})
@@ -91,7 +92,9 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any RunningCopy
     { Handle() }
-    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy { Handle() }
+    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
+        Handle()
+    }
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {}
     func remove(_ path: String) {}
     func recordDivergence() {}
@@ -104,7 +107,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func broadcastTime() {}
     func broadcastDiskSpaceAvailable() {}
     func logRejectedEntry(from member: MemberID, at index: Index) {}
-    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void) {}
+    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
+    {}
     func close() {}
 }
 
@@ -117,12 +121,14 @@ final class Shared<Value> {
     func change(_ body: (inout Value) -> Void) { body(&value) }
 }
 
-/// A v2 watch sink that ignores all calls.
+/// Records the names of the calls to a v2 watch sink.
 final class Sink: WatchSink {
-    func started(index: UInt64) {}
-    func cleared(oldest: UInt64, index: UInt64) {}
-    func push(_ event: SharedEvent, twice: Bool) {}
-    func flushEvents() {}
-    func ended() {}
-    func unavailable(_ reason: Unavailable) {}
+    private(set) var calls: [String] = []
+
+    func started(index: UInt64) { calls.append("started") }
+    func cleared(oldest: UInt64, index: UInt64) { calls.append("cleared") }
+    func push(_ event: SharedEvent, twice: Bool) { calls.append("push") }
+    func flushEvents() { calls.append("flush") }
+    func ended() { calls.append("ended") }
+    func unavailable(_ reason: Unavailable) { calls.append("unavailable") }
 }

@@ -92,7 +92,8 @@ struct LoadTests {
                 let expected = model.get(target, recursive: recursive)
                 switch (cached, expected) {
                 case (.file(let node), .success(.file(let other))) where node == other: compared += 1
-                case (.listing(let body), .success(let getResult)) where String(buffer: body.buffer) == "\(getResult)": listings += 1
+                case (.listing(let body), .success(let getResult)) where String(buffer: body.buffer) == "\(getResult)":
+                    listings += 1
                 default:
                     differences.append("index \(model.index), \(target.text), recursive \(recursive): \(cached), not \(expected)")
                 }

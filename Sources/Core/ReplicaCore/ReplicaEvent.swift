@@ -71,7 +71,7 @@ package struct PersistRequest: Sendable {
     package var sendAfter: [PeerMessage]
 
     package init(
-        hardState: HardState?, truncateFrom: Index? = nil, entries: [LogEntry],  ticket: PersistTicket,
+        hardState: HardState?, truncateFrom: Index? = nil, entries: [LogEntry], ticket: PersistTicket,
         sendAfter: [PeerMessage] = []
     ) {
         self.hardState = hardState

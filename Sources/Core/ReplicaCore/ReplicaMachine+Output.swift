@@ -75,7 +75,7 @@ extension ReplicaMachine {
         effects.persist.append(
             PersistRequest(
                 hardState: batch.hardState, truncateFrom: batch.truncateFrom, entries: entries,
-                 ticket: batch.ticket,
+                ticket: batch.ticket,
                 sendAfter: batch.sendAfter.map { .raft($0, payloads: []) }))
     }
 

@@ -27,7 +27,7 @@ struct LeaderTrackerTests {
 
     @Test("A stall begins with the first full file and ends when the last one recovers")
     func stallLastsFromFirstFullFileToLastRecovered() {
-        var diskState = DiskState()
+        let diskState = DiskState(isQuarantined: false)
         let changes = [
             diskState.update(.log, .diskFull, at: 0), diskState.update(.state, .diskFull, at: 0),
             diskState.update(.log, nil, at: 0),
@@ -41,7 +41,7 @@ struct LeaderTrackerTests {
 
     @Test("A stalled follower ends its watches once the stall has lasted, and then every second")
     func stalledFollowerEndsWatchesAfterDelayThenEverySecond() {
-        var diskState = DiskState()
+        let diskState = DiskState(isQuarantined: false)
         let quarter: Int64 = 250_000_000
         let endedAt = (0..<20).filter { diskState.shouldEndWatches(isStalledFollower: $0 != 3, at: Int64($0) * quarter) }
         #expect(endedAt == [12, 16])
@@ -49,7 +49,7 @@ struct LeaderTrackerTests {
 
     @Test("A disk that alternates between full and writable is logged once, and other stall causes are distinguished")
     func flappingDiskIsLoggedOnceAndCausesAreDistinguished() {
-        var diskState = DiskState()
+        let diskState = DiskState(isQuarantined: false)
         let second: Int64 = 1_000_000_000
         var logged: [DiskStateChange] = []
         for step in 0..<100 {

@@ -19,7 +19,10 @@ struct ApplyPipelineTests {
     private mutating func next(_ committed: UInt64, firstInMemory: UInt64 = 0, bytes: Int = 1, isBacklogged: Bool = false)
         -> String
     {
-        guard let end = pipeline.dispatchTarget(committed: Index(committed), isBacklogged: isBacklogged, isSingleVoter: isSingleVoter) else { return "nothing" }
+        guard
+            let end = pipeline.dispatchTarget(
+                committed: Index(committed), isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
+        else { return "nothing" }
         let first = pipeline.dispatched.value + 1
         guard first >= firstInMemory else {
             guard let last = pipeline.beginRead(upTo: end, isSingleVoter: isSingleVoter) else { return "nothing" }

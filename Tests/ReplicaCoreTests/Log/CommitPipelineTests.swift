@@ -11,7 +11,9 @@ struct CommitPipelineTests {
 
     /// Reports persist requests as durable until there are no more.
     private func completePersists(_ replica: Replica) {
-        while !host.persisted.isEmpty { replica.receive([.persisted(host.persisted.removeFirst().ticket, requests: 1, bytes: 0)]) }
+        while !host.persisted.isEmpty {
+            replica.receive([.persisted(host.persisted.removeFirst().ticket, requests: 1, bytes: 0)])
+        }
     }
 
     @Test("A single voter dispatches an entry only after the log thread has reported it as durable")

@@ -52,13 +52,15 @@ struct V2WatchHubTests {
     @Test("A rejected history lookup fails its watch, and cancelling a watch stops its scan")
     mutating func rejectedLookupFailsWatchAndCancelStopsScan() {
         let (rejected, gone) = (add("/w", since: 5), add("/w", since: 6))
+        let lookup = FakeHost.Handle()
+        gone.runningLookup = lookup
         var callbacks: [DeferredCallback] = []
         #expect(hub.handleRejectedLookup(rejected.token, into: &callbacks))
         #expect(describe(callbacks) == ["1 overloaded"])
         #expect(hub.cancel(rejected.token) == "/w" && hub.count == 0)
-        #expect(gone.historyScan.since == 6 && gone.historyScan.path == "/w" && !gone.historyScan.cancellation.isCancelled)
+        #expect(gone.lookup.since == 6 && gone.lookup.path == "/w" && !lookup.isCancelled)
         #expect(hub.cancel(gone.token) == nil)
-        #expect(gone.historyScan.cancellation.isCancelled)
+        #expect(lookup.isCancelled)
         #expect(!hub.handleRejectedLookup(gone.token, into: &callbacks))
     }
 

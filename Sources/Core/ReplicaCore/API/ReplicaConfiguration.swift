@@ -67,4 +67,3 @@ package struct ReplicaConfiguration: Sendable {
     /// The timeout of a request. As in etcd, it is 5 s plus two election timeouts.
     package var requestTimeoutNanoseconds: Int64 { 5_000_000_000 + 2 * Int64(clamping: electionMilliseconds) * 1_000_000 }
 }
-

@@ -69,4 +69,3 @@ package final class SharedEvent {
 
     package init(_ event: Event) { self.event = event }
 }
-

@@ -39,7 +39,9 @@ package final class Alarms: ReplicaComponent {
     /// Raises or clears this member's NOSPACE alarm if necessary.
     func updateQuotaAlarm() {
         guard !disk.isStopping, raft.leader != .none else { return }
-        let (inUse, wasRaised) = (stateQueue.storeBytes.inUse, active.contains(MemberAlarm(member: context.id.value, kind: .noSpace)))
+        let (inUse, wasRaised) = (
+            stateQueue.storeBytes.inUse, active.contains(MemberAlarm(member: context.id.value, kind: .noSpace))
+        )
         guard let isRaised = quota.requiredAlarmState(inUse: inUse, isRaised: wasRaised) else { return }
         changes.propose(.alarm(context.id, .noSpace, isRaised: isRaised)) { [weak self] _ in self?.quota.alarmChangeCompleted() }
     }

@@ -51,7 +51,11 @@ package struct AppliedState: Sendable {
     package var leases: [(id: Int64, seconds: Int64)]
     package var leaseCheckpoint: LeaseCheckpoint
 
-    package init(position: LogPosition, newestTime: Int64, keysIndex: UInt64, earliestExpiration: Int64?, members: [Member], clusterVersion: String, authStore: V2AuthStore, revisions: (current: Int64, compacted: Int64), leases: [(id: Int64, seconds: Int64)], leaseCheckpoint: LeaseCheckpoint) {
+    package init(
+        position: LogPosition, newestTime: Int64, keysIndex: UInt64, earliestExpiration: Int64?, members: [Member],
+        clusterVersion: String, authStore: V2AuthStore, revisions: (current: Int64, compacted: Int64),
+        leases: [(id: Int64, seconds: Int64)], leaseCheckpoint: LeaseCheckpoint
+    ) {
         self.position = position
         self.newestTime = newestTime
         self.keysIndex = keysIndex
@@ -99,7 +103,10 @@ package struct AppliedBatch: Sendable {
     /// The users and roles, if an entry changed them.
     package var authStore: V2AuthStore?
 
-    package init(upTo: LogPosition, newestTime: Int64, keysIndex: UInt64, nanoseconds: UInt64, results: [AppliedRequest], earliestExpiration: Int64?, revisions: (current: Int64, compacted: Int64), members: [Member]?, authStore: V2AuthStore?) {
+    package init(
+        upTo: LogPosition, newestTime: Int64, keysIndex: UInt64, nanoseconds: UInt64, results: [AppliedRequest],
+        earliestExpiration: Int64?, revisions: (current: Int64, compacted: Int64), members: [Member]?, authStore: V2AuthStore?
+    ) {
         self.upTo = upTo
         self.newestTime = newestTime
         self.keysIndex = keysIndex

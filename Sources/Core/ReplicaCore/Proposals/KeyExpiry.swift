@@ -31,7 +31,8 @@ final class KeyExpiry: ReplicaComponent {
 
     func proposeSlice(upTo time: Int64) {
         guard raft.isEstablishedLeader, !disk.isFull, !disk.isStopping else { return endSlice() }
-        proposals.addToBatch(CommandCodec.encode(Command(.expire, .root), time: time, client: [], request: proposals.newRequest()))
+        proposals.addToBatch(
+            CommandCodec.encode(Command(.expire, .root), time: time, client: [], request: proposals.newRequest()))
     }
 
     func endSlice() { isExpiring = false }

@@ -95,7 +95,7 @@ struct ProposalTracker {
     mutating func addToBatch(_ payload: EntryPayload) -> Schedule {
         batch.append(payload)
         batchBytes += payload.size
-        if  batch.count >= Self.maxBatchCount { return .now }
+        if batch.count >= Self.maxBatchCount { return .now }
         if isScheduled { return .alreadyScheduled }
         isScheduled = true
         return .endOfTick

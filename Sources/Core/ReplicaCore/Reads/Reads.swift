@@ -158,7 +158,8 @@ package final class Reads: ReplicaComponent {
         return .read(number)
     }
 
-    private func dispatch(_ operation: Operation, _ number: UInt64, _ completion: @escaping (MVCCResult<OperationResult>) -> Void) {
+    private func dispatch(_ operation: Operation, _ number: UInt64, _ completion: @escaping (MVCCResult<OperationResult>) -> Void)
+    {
         runningV3[number] = completion
         stateQueue.read(operation, number: number)
     }
@@ -205,7 +206,8 @@ package final class Reads: ReplicaComponent {
     private func enqueue(_ number: UInt64, _ continuation: Continuation) -> Bool {
         guard !waiters.isFull else { return false }
         let now = timers.monotonic
-        waiters.add(number, deadline: now + context.requestTimeout, Waiter(number: number, start: now, continuation: continuation))
+        waiters.add(
+            number, deadline: now + context.requestTimeout, Waiter(number: number, start: now, continuation: continuation))
         return true
     }
 

@@ -48,7 +48,8 @@ package final class Statistics: ReplicaComponent {
 
     package var origin: ResponseOrigin {
         ResponseOrigin(
-            clusterID: context.cluster.value, memberID: context.id.value, term: raft.term.value, commitIndex: raft.committed.value)
+            clusterID: context.cluster.value, memberID: context.id.value, term: raft.term.value, commitIndex: raft.committed.value
+        )
     }
 
     package var store: StoreStatistics {

@@ -49,7 +49,9 @@ package final class Snapshots: ReplicaComponent {
 
     /// Reports the failures whose backoff has ended to the machine, which then tries again.
     func reportDueFailures(at now: Int64) {
-        for (member, position) in transfers.takeDueReports(at: now) { raft.step(.snapshotSent(member, position, succeeded: false)) }
+        for (member, position) in transfers.takeDueReports(at: now) {
+            raft.step(.snapshotSent(member, position, succeeded: false))
+        }
     }
 
     /// Called when the reason for which the member rejected a snapshot may have passed.

@@ -82,7 +82,9 @@ package final class StateCopies: ReplicaComponent {
         switch copy {
         case .success(let file):
             result = .success(
-                BackupCopy(path: file.path, size: file.size, stateHash: file.stateHash, hasWaiter: { [self] in scheduler.hasWaiter }) {
+                BackupCopy(
+                    path: file.path, size: file.size, stateHash: file.stateHash, hasWaiter: { [self] in scheduler.hasWaiter }
+                ) {
                     [self] in
                     files.remove(file.path)
                     scheduler.backupSent()

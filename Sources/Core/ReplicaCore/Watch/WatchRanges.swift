@@ -4,7 +4,7 @@ import MVCC
 /// An index from a key to the watchers of that key and of the ranges that contain it.
 ///
 /// Watchers of the same range share one entry, so hundreds of them cost one comparison.
-struct WatchRanges<ID: Comparable & Sendable> {
+struct WatchRanges<ID: Comparable> {
     private var single: [[UInt8]: WatcherList<ID>] = [:]
     /// Ordered by start key, without duplicates.
     private var ranges: [(range: KeyRange, ids: WatcherList<ID>)] = []
@@ -53,4 +53,3 @@ struct WatchRanges<ID: Comparable & Sendable> {
         return nil
     }
 }
-

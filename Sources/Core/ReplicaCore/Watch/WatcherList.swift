@@ -4,8 +4,8 @@ import Algorithms
 ///
 /// Removal leaves a tombstone, and the array is compacted when more than half of it is tombstones. Thousands of watchers of one
 /// key may end or become unsynced together, and a linear search or shift for each would take quadratic time.
-struct WatcherList<ID: Comparable & Sendable>: Sendable {
-    private struct Slot {
+struct WatcherList<ID: Comparable> {
+    fileprivate struct Slot {
         let id: ID
         var isLive = true
     }
@@ -42,3 +42,6 @@ struct WatcherList<ID: Comparable & Sendable>: Sendable {
     /// The index at which `id` is or would be inserted.
     private func lowerBound(of id: ID) -> Int { slots.partitioningIndex { $0.id >= id } }
 }
+
+extension WatcherList: Sendable where ID: Sendable {}
+extension WatcherList.Slot: Sendable where ID: Sendable {}

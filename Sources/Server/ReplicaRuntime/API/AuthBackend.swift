@@ -22,4 +22,3 @@ package protocol AuthBackend: AnyObject {
     /// An upper bound for the index of every response that this member has sent so far.
     var appliedIndex: UInt64 { get }
 }
-

@@ -58,7 +58,8 @@ final class PeerConnections: PeerNetwork {
     func logRejectedEntry(from member: MemberID, at index: Index) { links?.logEvent(.rejectedEntry(member, index)) }
     func close() { links?.close() }
 
-    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void) {
+    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
+    {
         guard let links else { return completion(.failed("not started")) }
         let header = SnapshotHeader(
             position: snapshot.position, term: term, configuration: snapshot.configuration, stateHash: snapshot.stateHash)

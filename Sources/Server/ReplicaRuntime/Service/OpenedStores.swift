@@ -97,7 +97,8 @@ struct OpenedStores: @unchecked Sendable {
             unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
         let stored = StoredReplica(
             member: log.identity.member, cluster: log.identity.cluster, log: contents,
-            state: AppliedState(stateMachine, newestTime: max(newest, stateWriter.state.time)), durable: stateWriter.durable.index,
+            state: AppliedState(stateMachine, newestTime: max(newest, stateWriter.state.time)),
+            durable: stateWriter.durable.index,
             isDiverged: isDiverged)
         if !isNew, stateMachine.applied.index > 0 || log.tail.position.index > 0 {
             logEvent(
@@ -106,7 +107,8 @@ struct OpenedStores: @unchecked Sendable {
                     version: stateMachine.clusterVersion))
         }
         BallastFile.create(in: directory)
-        return OpenedStores(log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, stored: stored)
+        return OpenedStores(
+            log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, stored: stored)
     }
 
     /// Applies the committed log first if it contains a removal.

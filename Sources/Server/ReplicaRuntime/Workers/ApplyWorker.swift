@@ -145,7 +145,6 @@ final class ApplyWorker: @unchecked Sendable {
     /// notice a full disk, because only a successful flush wakes it.
     private var waitMilliseconds: Int? { bufferingSince == nil && flushWaiters.isEmpty ? nil : FlushPolicy.ageMilliseconds }
 
-
     /// Processes `items`. Returns true if one of them was `stop`.
     private func process(_ items: [Item]) throws(StorageError) -> Bool {
         var isStopping = false

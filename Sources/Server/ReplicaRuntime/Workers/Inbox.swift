@@ -18,9 +18,6 @@ final class Inbox<Item>: @unchecked Sendable {
 
     func submit(_ item: sending Item) { changed.notifyAll { items.append(item) } }
 
-    /// The number of queued items.
-    var count: Int { changed.withLock { items.count } }
-
     /// Wakes the consumer without an item.
     func wake() { changed.notifyAll { isWoken = true } }
 

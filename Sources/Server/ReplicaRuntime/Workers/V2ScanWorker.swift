@@ -154,7 +154,9 @@ final class V2ScanWorker: @unchecked Sendable {
         case .success(let node?) where !node.isDirectory: return ReadResult(.found(.file(node)), index: state.keysIndex)
         case .success(let node): directory = node
         }
-        guard var encoder = listing.encoder as? any ListingEncoding<ByteBuffer> else { return ReadResult(.refused(.notAFile(listing.path)), index: state.keysIndex) }
+        guard var encoder = listing.encoder as? any ListingEncoding<ByteBuffer> else {
+            return ReadResult(.refused(.notAFile(listing.path)), index: state.keysIndex)
+        }
         guard let output = BodyFile(in: transfer) else {
             return unavailable([ENOSPC, EDQUOT].contains(errno) ? .diskFull : .overloaded)
         }

@@ -258,7 +258,8 @@ final class ServerLifecycle: @unchecked Sendable {
         settings.watchProgressNanoseconds = configuration.watchProgressNanoseconds
         settings.checkpointsLeases = configuration.checkpointsLeases
         settings.forcesNewCluster = configuration.forceNewCluster
-        settings.retainedEntries = UInt64(clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(settings.retainedEntries)))
+        settings.retainedEntries = UInt64(
+            clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(settings.retainedEntries)))
         let log = ReplicaLog()
         let service = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             try ReplicaService.open(
