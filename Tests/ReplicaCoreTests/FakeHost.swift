@@ -82,7 +82,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func readKeys(ofLease lease: Int64) {}
     func findExpirySlice(upTo time: Int64) {}
     func computeDigests() {}
-    func flush() {}
+    func flushState() {}
     func makeDurable(upTo index: Index) {}
     func vacuum(completion: @escaping () -> Void) {}
 
@@ -104,6 +104,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func isConnected(_ member: MemberID) -> Bool { false }
     func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID>) {}
     func send(_ message: PeerMessage) {}
+    func flush() {}
     func broadcastTime() {}
     func broadcastDiskSpaceAvailable() {}
     func logRejectedEntry(from member: MemberID, at index: Index) {}

@@ -102,7 +102,7 @@ package protocol StateQueue: AnyObject {
     /// Result: `digests`.
     func computeDigests()
     /// Flushes all applied changes to the state database. Result: `flushed`.
-    func flush()
+    func flushState()
     /// Checkpoints the state database. Result: `stateDurable`.
     func makeDurable(upTo index: Index)
     /// Returns free space to the file system.

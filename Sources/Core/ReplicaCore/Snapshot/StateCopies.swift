@@ -45,7 +45,7 @@ package final class StateCopies: ReplicaComponent {
         guard !disk.isStopping else { return }
         switch scheduler.next() {
         case .idle: break
-        case .flush: stateQueue.flush()
+        case .flush: stateQueue.flushState()
         case .copy(let job): start(job)
         }
     }

@@ -84,7 +84,7 @@ final class WorkerQueues: LogQueue, StateQueue {
     func readKeys(ofLease lease: Int64) { submit(.leaseKeys(lease)) }
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }
     func computeDigests() { submit(.digests) }
-    func flush() { submit(.flush) }
+    func flushState() { submit(.flush) }
     func makeDurable(upTo index: Index) { threads?.flushWorker.submit(.makeDurable(upTo: index)) }
 
     func vacuum(completion: @escaping () -> Void) {
