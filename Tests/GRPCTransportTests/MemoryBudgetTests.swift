@@ -38,6 +38,19 @@ struct MemoryBudgetTests {
         #expect(client.server.budget.usedBytes == 0)
     }
 
+    @Test(arguments: ["/t/Large", "/t/LargeInTurn"])
+    func cancelledCallsAreReleasedWhileWindowIsClosed(path: String) throws {
+        var limits = GRPCLimits()
+        limits.maxCalls = 30
+        let client = try TestClient(limits, initialSettings: [0, 4, 0, 0x10, 0, 0])
+        for stream in stride(from: UInt32(1), through: 59, by: 2) { try client.call(path, "100000", stream: stream) }
+        // The first 16 calls keep the limiter full.
+        for stream in stride(from: UInt32(33), through: 59, by: 2) { try client.send(3, 0, stream, [0, 0, 0, 8]) }
+        client.channel.embeddedEventLoop.advanceTime(by: .seconds(1))
+        try client.call("/t/Hold", "x", stream: 61)
+        #expect(client.responder.held.count == 1)
+    }
+
     @Test func responderIsNotifiedWhenTransportAbortsCall() throws {
         let client = try TestClient()
         try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))

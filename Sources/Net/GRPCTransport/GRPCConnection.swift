@@ -327,7 +327,16 @@ final class GRPCConnection: ChannelDuplexHandler {
         } else {
             stalledSince = server.second
         }
+        releaseCancelledCalls()
         keepAlive()
+    }
+
+    /// A cancelled call is no longer charged, but a queue that the client keeps blocked would retain it and its headers.
+    private func releaseCancelledCalls() {
+        if sendableCalls.contains(where: \.isClosed) { sendableCalls.removeAll(where: \.isClosed) }
+        for index in limiters.indices where limiters[index].waiting.contains(where: \.call.isClosed) {
+            limiters[index].waiting.removeAll(where: \.call.isClosed)
+        }
     }
 
     /// Detects a hung client with PINGs. Its kernel keeps TCP alive, so it would otherwise keep its connection, watches and
