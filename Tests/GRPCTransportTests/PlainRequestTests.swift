@@ -112,6 +112,23 @@ struct PlainRequestTests {
         #expect(http.closedCount == 1 && client.server.budget.usedBytes == 0)
     }
 
+    @Test(arguments: [10_000, 60_000])
+    func streamsOfOneConnectionCannotOverdrawBudget(responseBytes: Int) throws {
+        let loop = EmbeddedEventLoop()
+        let budget = MemoryBudget(maxBytes: 1 << 20, loop: loop)
+        // Lets the budget's timer expire.
+        defer { loop.advanceTime(by: .seconds(2)) }
+        let client = try TestClient(initialSettings: [0, 4, 0, 0, 0, 0], budget: budget, http: http)
+        for stream in stride(from: UInt32(1), to: 400, by: 2) { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
+        for exchange in http.held { exchange.respond(.ok, .text, body: ByteBuffer(repeating: 0x61, count: responseBytes)) }
+        let heads = try client.frames().filter { $0.type == 1 }
+        #expect(heads.count == 200 && heads.first?.fields.hasPrefix(":status: 200") == true)
+        #expect(heads.last?.fields.hasPrefix(":status: 503") == true && budget.usedBytes < 2 << 20)
+        client.server.close()
+        client.channel.embeddedEventLoop.run()
+        #expect(budget.usedBytes == 0)
+    }
+
     @Test func streamEndsWhileItsWindowIsNegative() throws {
         let client = try TestClient(http: http)
         try client.send(1, 5, 1, Self.head("GET", "/hold"))

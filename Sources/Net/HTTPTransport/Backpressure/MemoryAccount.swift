@@ -3,6 +3,11 @@
 /// Closing the account releases everything and ignores later changes, so no charge outlives its connection.
 /// Confined to the event loop.
 package final class MemoryAccount {
+    /// The accounts of the streams of one HTTP/2 connection. They share one allowance for overdrawing the budget.
+    final class Group {
+        fileprivate var backlogBytes = 0
+    }
+
     package let budget: MemoryBudget
     /// See `MemoryBudget.bufferedBytes`.
     package private(set) var bufferedBytes = 0
@@ -10,7 +15,10 @@ package final class MemoryAccount {
     package private(set) var stateBytes = 0
 
     /// Unsent buffers that the budget counts once for all connections.
-    var sharedBytes = 0
+    var sharedBytes = 0 {
+        didSet { group?.backlogBytes += sharedBytes - oldValue }
+    }
+    private let group: Group?
     var evict: (() -> Void)?
     private var isClosed = false
     private var transferredBytes = 0
@@ -27,12 +35,18 @@ package final class MemoryAccount {
     private static let maxDrainSeconds = 30
     private static let stalledAfterSeconds = 3
 
-    package init(budget: MemoryBudget) { self.budget = budget }
+    package convenience init(budget: MemoryBudget) { self.init(budget: budget, group: nil) }
+
+    init(budget: MemoryBudget, group: Group?) {
+        self.budget = budget
+        self.group = group
+    }
 
     /// - Parameter bytes: negative to release.
     package func addBuffered(_ bytes: Int) {
         if bytes == 0 || isClosed { return }
         bufferedBytes += bytes
+        group?.backlogBytes += bytes
         budget.addBuffered(bytes)
     }
 
@@ -54,14 +68,17 @@ package final class MemoryAccount {
     // MARK: Admission
 
     var backlogBytes: Int { bufferedBytes + sharedBytes }
+    private var connectionBacklogBytes: Int { group?.backlogBytes ?? backlogBytes }
 
     /// Whether this many additional request bytes may be buffered.
-    package func mayBuffer(_ bytes: Int) -> Bool { !budget.isExhausted || backlogBytes + bytes <= Self.smallBacklogBytes }
+    package func mayBuffer(_ bytes: Int) -> Bool {
+        !budget.isExhausted || connectionBacklogBytes + bytes <= Self.smallBacklogBytes
+    }
 
     /// Whether a response may be queued. A client without a backlog may overdraw the budget by a quarter for a single value.
     package func maySend(_ bytes: Int) -> Bool {
         if bytes <= Self.tinyResponseBytes || !budget.isExhausted { return true }
-        guard backlogBytes <= Self.smallBacklogBytes else { return false }
+        guard connectionBacklogBytes <= Self.smallBacklogBytes else { return false }
         if bytes <= Self.smallResponseBytes { return true }
         return bytes <= Self.ordinaryResponseBytes && budget.usedBytes <= budget.maxBytes / 4 * 5
     }

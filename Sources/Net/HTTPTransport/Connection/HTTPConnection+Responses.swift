@@ -12,7 +12,8 @@ extension HTTPConnection {
         _ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer, fields: (inout ByteBuffer) -> Void
     ) {
         guard let context else { return }
-        if !isHead, body.readableBytes > HTTPServerLimits.maxSmallMessageBytes, !account.maySend(body.readableBytes) {
+        // One HTTP/2 connection can leave thousands of small responses unread.
+        if !isHead, isHTTP2 || body.readableBytes > HTTPServerLimits.maxSmallMessageBytes, !account.maySend(body.readableBytes) {
             closeAfterResponse()
             return respond(.serviceUnavailable, .text, body: HTTPConnection.overloadedBody, fields: { _ in })
         }
@@ -23,7 +24,8 @@ extension HTTPConnection {
         if isHead || isInline, maySendDirectly(context) {
             sendDirectly(response, context)
         } else {
-            enqueueWrite(response, to: context)
+            // A stream's response always waits in a queue, where it would keep the whole scratch buffer allocated.
+            enqueueWrite(isHTTP2 ? ByteBuffer(bytes: response.readableBytesView) : response, to: context)
             if !isHead, !isInline { enqueueWrite(body, to: context) }
             needsFlush = true
         }
@@ -136,6 +138,6 @@ extension HTTPConnection {
             if closesOutputOnly { context?.close(mode: .output, promise: nil) } else { context?.close(promise: nil) }
         }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer()), promise: promise)
-        updateMemoryCharge()
+        updateMemoryCharge(exactly: isHTTP2)
     }
 }

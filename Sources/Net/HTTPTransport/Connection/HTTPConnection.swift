@@ -104,7 +104,7 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
         self.listener = listener
         self.carrier = carrier
         isHTTP2 = carrier != nil
-        account = MemoryAccount(budget: listener.budget)
+        account = MemoryAccount(budget: listener.budget, group: carrier?.streamAccounts)
         pendingWrites = PendingWrites(account: account)
         parser = HeadParser(maxBytes: listener.limits.maxHeadBytes, maxFields: listener.limits.maxHeadFields)
     }

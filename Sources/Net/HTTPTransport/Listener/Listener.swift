@@ -53,7 +53,7 @@ package final class Listener {
 
     private var start = NIODeadline.now()
     private var connections = ConnectionList<HTTPConnection>()
-    /// Requests that arrived on HTTP/2 streams. Each has the memory allowance of a connection, so `maxConnections` bounds them too.
+    /// Requests that arrived on HTTP/2 streams. Each has the fixed cost of a connection, so `maxConnections` bounds them too.
     private var streams = ConnectionList<HTTPConnection>()
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
