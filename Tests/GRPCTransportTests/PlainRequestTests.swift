@@ -142,6 +142,19 @@ struct PlainRequestTests {
         #expect(Self.body(frames, 1) == "event" && (frames.last?.flags ?? 0) & 1 == 1)
     }
 
+    @Test func connectionThatTakesAllStreamsDoesNotLockOutAnother() throws {
+        let client = try TestClient(http: http, maxConnections: 2)
+        for stream: UInt32 in [1, 3, 5] { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
+        #expect(try client.frames() == [TestFrame(type: 3, flags: 0, stream: 5, payload: [0, 0, 0, 7])])
+        let other = EmbeddedChannel(loop: client.channel.embeddedEventLoop)
+        try other.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 2)).wait()
+        let socket = AcceptedSocket(isEncrypted: false, commonName: [], listener: client.listener) { other.close(promise: nil) }
+        try client.server.adopt(other, socket)
+        let request = TestClient.frame(4, 0, 0, []) + TestClient.frame(1, 5, 1, Self.head("GET", "/hold"))
+        try other.writeInbound(ByteBuffer(bytes: request))
+        #expect(http.held.count == 3)
+    }
+
     @Test func drainWaitsForResponse() throws {
         let client = try TestClient(http: http)
         try client.send(1, 5, 1, Self.head("GET", "/hold"))

@@ -82,12 +82,14 @@ final class TestClient {
     /// - Parameter start: The time of the embedded loop. A test of deadlines, which use the real clock, passes the real time.
     init(
         _ limits: GRPCLimits = GRPCLimits(), initialSettings settings: [UInt8]? = [], budget: MemoryBudget? = nil,
-        startingAt start: NIODeadline = .uptimeNanoseconds(0), http: (any HTTPResponder)? = nil, isServing: Bool = true
+        startingAt start: NIODeadline = .uptimeNanoseconds(0), http: (any HTTPResponder)? = nil, isServing: Bool = true,
+        maxConnections: Int = HTTPServerLimits().maxConnections
     ) throws {
         channel.embeddedEventLoop.advanceTime(to: start)
         let loop = channel.embeddedEventLoop
         var httpLimits = HTTPServerLimits()
         httpLimits.maxBodyBytes = 1 << 20
+        httpLimits.maxConnections = maxConnections
         listener = http.map { Listener(responder: $0, limits: httpLimits, loop: loop, budget: budget) }
         server = GRPCServer(
             responder: responder, limits: limits, loop: loop, isServing: isServing, budget: listener?.budget ?? budget)

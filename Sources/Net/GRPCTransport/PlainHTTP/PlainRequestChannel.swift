@@ -39,7 +39,8 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
     func start(on listener: Listener, mustYield: Bool) {
         guard let call else { return }
         do {
-            try listener.adoptStream(self, of: call.connection.socket, mustYield: mustYield)
+            try listener.adoptStream(
+                self, of: call.connection.socket, mustYield: mustYield, isOnlyStream: call.connection.liveCallCount == 1)
         } catch {
             return abort(.refusedStream)
         }

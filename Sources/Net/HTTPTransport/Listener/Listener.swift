@@ -161,10 +161,15 @@ package final class Listener {
     ///
     /// The response body is never chunked. Closing the channel's output completes the response; closing the channel aborts it.
     ///
-    /// - Parameter mustYield: The request waits for the `FairScheduler`, because it arrived in a burst.
+    /// - Parameters:
+    ///   - channel: The stream.
+    ///   - socket: The stream's connection.
+    ///   - mustYield: The request waits for the `FairScheduler`, because it arrived in a burst.
+    ///   - isOnlyStream: The connection has no other stream. Such a request is exempt from the limit, which a single other
+    ///     connection can reach.
     /// - Throws: If the listener is draining or has too many such requests.
-    package func adoptStream(_ channel: any Channel, of socket: AcceptedSocket, mustYield: Bool) throws {
-        guard !isDraining, streams.count < limits.maxConnections else { throw ChannelError.operationUnsupported }
+    package func adoptStream(_ channel: any Channel, of socket: AcceptedSocket, mustYield: Bool, isOnlyStream: Bool) throws {
+        guard !isDraining, isOnlyStream || streams.count < limits.maxConnections else { throw ChannelError.operationUnsupported }
         let connection = HTTPConnection(listener: self, carrier: socket)
         try add(connection, to: channel, after: nil)
         streams.add(connection)
