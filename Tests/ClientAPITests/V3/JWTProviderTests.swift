@@ -140,6 +140,15 @@ struct JWTProviderTests {
         for token in tokens + ["", "..", "=.=.=", "a.b.c.d"] { #expect(await provider.claims(of: token, at: 0) == nil) }
     }
 
+    @Test func signatureWithExcessPaddingIsRejected() async throws {
+        let provider = try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array("s".utf8), ttlSeconds: 1)
+        let token = ForeignToken.make(user: "u", revision: 1, secret: "s")
+        #expect(await provider.claims(of: token + "=", at: 0) != nil)
+        for count in [3, 5, 1001] {
+            #expect(await provider.claims(of: token + String(repeating: "=", count: count), at: 0) == nil)
+        }
+    }
+
     @Test("Missing, mismatched and unreadable keys are rejected")
     func unsuitableKeysAreRejected() {
         func failure(_ method: String, _ publicPEM: String?, _ privatePEM: String?) -> JWTProvider.Failure? {

@@ -128,8 +128,12 @@ package struct JWTProvider: Sendable {
     func sign(_ claims: Claims) async -> String? { try? await makeKeyCollection().sign(claims) }
 
     /// Whether `token` has three parts and an acceptable size. This is cheap enough for the event loop.
+    ///
+    /// The base64 decoder accepts any amount of padding. One signed token, even an expired one, could then fill the cache with
+    /// thousands of long variants.
     static func isPlausible(_ token: [UInt8]) -> Bool {
         token.count <= maxTokenBytes && token.count(where: { $0 == UInt8(ascii: ".") }) == 2
+            && !token.dropLast(2).reversed().prefix(while: { $0 != UInt8(ascii: ".") }).contains(UInt8(ascii: "="))
     }
 
     /// Returns nil if the token was not signed with this key. The caller must check `Claims.isValid(at:)`.
