@@ -40,6 +40,10 @@ package struct ReplicaConfiguration: Sendable {
     package var maxPendingReads = 65_536
     package var heartbeatMilliseconds: UInt64 = 100
     package var electionMilliseconds: UInt64 = 1000
+    /// Replaces the Raft settings that follow from the two values above. Only the simulator sets it.
+    package var coreSettings: CoreSettings?
+    /// Only the simulator changes these.
+    package var machineSettings = ReplicaSettings()
     /// The interval of progress notifications for idle watches that ask for them.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
     /// Whether this member, as the leader, writes the remaining TTLs of leases to the log.

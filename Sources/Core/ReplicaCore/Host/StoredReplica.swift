@@ -50,16 +50,17 @@ package struct StoredReplica {
     func makeMachine(_ configuration: ReplicaConfiguration, now: UInt64, incarnation: UInt64, seed: UInt64) -> ReplicaMachine {
         let core = RaftCore(
             id: member,
-            settings: CoreSettings(
-                heartbeatMilliseconds: configuration.heartbeatMilliseconds,
-                electionMilliseconds: configuration.electionMilliseconds),
+            settings: configuration.coreSettings
+                ?? CoreSettings(
+                    heartbeatMilliseconds: configuration.heartbeatMilliseconds,
+                    electionMilliseconds: configuration.electionMilliseconds),
             hardState: log.hardState, log: log.terms, configuration: MembershipRules.configuration(of: state.members),
             changes: log.changes, applied: state.position.index, now: now, seed: seed)
         let policy = LogCompactionPolicy(
             entriesPerCompaction: configuration.snapshotCount, retainedEntries: configuration.retainedEntries,
             compactedIndex: log.terms.compacted.index, durable: durable,
             last: log.terms.last.index, bytes: log.bytes)
-        var settings = ReplicaSettings()
+        var settings = configuration.machineSettings
         settings.supportsClusterVersion = { configuration.rejectionReason(ofClusterVersion: $0) == nil }
         return ReplicaMachine(
             core: core, policy: policy, members: state.members, applied: state.position, incarnation: incarnation,

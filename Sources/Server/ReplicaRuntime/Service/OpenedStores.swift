@@ -128,13 +128,3 @@ struct OpenedStores: @unchecked Sendable {
         }
     }
 }
-
-extension AppliedState {
-    init(_ machine: StateMachine, newestTime: Int64) {
-        self.init(
-            position: machine.applied, newestTime: newestTime, keysIndex: machine.tree.index,
-            earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
-            authStore: machine.access, revisions: machine.revisions, leases: machine.leases,
-            leaseCheckpoint: machine.leaseCheckpoint)
-    }
-}

@@ -74,15 +74,10 @@ extension ApplyWorker {
     }
 
     func readHistory(_ query: HistoryQuery, _ messages: inout [LoopMessage]) throws(StorageError) {
-        if query.wantsPrevious { stateMachine.wantsPrevious = true }
         try reader.beginRead()
-        let revisions = stateMachine.revisions
-        // Compacted meanwhile. The loop already knows, and cancels those watchers when it builds the next query.
-        guard query.from >= revisions.compacted else { return messages.append(.changes(query, [], next: query.from)) }
-        let found = try stateMachine.changes(
-            from: query.from, upTo: revisions.current, maxChanges: ApplyWorker.maxHistoryEvents,
-            maxBytes: ApplyWorker.maxHistoryBytes,
-            wantsPrevious: query.wantsPrevious, in: query.ranges)
+        let found = try stateMachine.catchUp(
+            from: query.from, in: query.ranges, wantsPrevious: query.wantsPrevious, maxChanges: ApplyWorker.maxHistoryEvents,
+            maxBytes: ApplyWorker.maxHistoryBytes)
         messages.append(.changes(query, found.events, next: found.next))
         // Backpressure: thousands of streams may catch up at once, each with its own copy of the same large events.
         var bytes = 0

@@ -347,39 +347,19 @@ final class ApplyWorker: @unchecked Sendable {
     private func apply(_ entries: ArraySlice<LogEntry>, _ messages: inout [LoopMessage]) throws(StorageError) {
         guard !entries.isEmpty else { return }
         try reader.beginRead()
-        var results: [AppliedRequest] = []
-        results.reserveCapacity(min(entries.count, ApplyWorker.maxBatchResults))
-        var members: [Member]?
-        var authStore: V2AuthStore?
-        var newestTime: Int64 = 0
+        var batch = AppliedBatchBuilder(capacity: min(entries.count, ApplyWorker.maxBatchResults))
         var responseBytes = 0
         var start = WallClock.monotonic
         func emitBatch() {
             let now = WallClock.monotonic
             let nanoseconds = UInt64(max(0, now - start))
             start = now
-            messages.append(
-                .applied(
-                    AppliedBatch(
-                        upTo: stateMachine.applied, newestTime: newestTime, keysIndex: stateMachine.tree.index,
-                        nanoseconds: nanoseconds, results: results,
-                        earliestExpiration: stateMachine.earliestExpiration, revisions: stateMachine.revisions, members: members,
-                        authStore: authStore)))
-            results.removeAll(keepingCapacity: true)
-            (members, authStore) = (nil, nil)
+            messages.append(.applied(batch.takeBatch(of: stateMachine, nanoseconds: nanoseconds)))
         }
         for entry in entries where entry.index > stateMachine.applied.index {
-            if results.count == ApplyWorker.maxBatchResults { emitBatch() }
-            newestTime = max(newestTime, entry.payload.time)
+            if batch.count == ApplyWorker.maxBatchResults { emitBatch() }
             let outcome = try stateMachine.apply(entry)
-            if case .membership = outcome { members = stateMachine.members }
-            switch outcome {
-            case .access, .rangeAccess(.success(.done)): authStore = stateMachine.access
-            default: break
-            }
-            let isKeys = entry.payload.kind == EntryKind.keys.rawValue
-            let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
-            results.append(AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome))
+            batch.add(entry, outcome, of: stateMachine)
             responseBytes += outcome.responseBytes
             // Backpressure: small entries can have large responses, which must not pile up ahead of the event loop.
             if responseBytes > ApplyWorker.maxBatchResponseBytes {

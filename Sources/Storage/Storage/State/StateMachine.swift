@@ -354,6 +354,19 @@ package final class StateMachine {
                 maxBytes: maxBytes))
     }
 
+    /// Serves a history query of unsynced watchers: the `changes` from `revision` towards the current one. If the watchers want
+    /// previous values, applied events carry them from now on.
+    package func catchUp(from revision: Int64, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int)
+        throws(StorageError) -> (events: [MVCCEvent], next: Int64)
+    {
+        if wantsPrevious { self.wantsPrevious = true }
+        // Compacted meanwhile. The loop already knows, and cancels those watchers when it builds the next query.
+        guard revision >= mvccStore.compacted else { return ([], revision) }
+        return try changes(
+            from: revision, upTo: mvccStore.current, maxChanges: maxChanges, maxBytes: maxBytes, wantsPrevious: wantsPrevious,
+            in: ranges)
+    }
+
     // MARK: v2 event history
 
     /// Finds the first retained event at or after `since` that matches a watch on `path`, as in etcd.

@@ -1,0 +1,48 @@
+import Auth
+import Codec
+import Raft
+import V2Store
+
+/// Collects the outcomes of consecutive entries into batches for the event loop.
+package struct AppliedBatchBuilder {
+    private var results: [AppliedRequest] = []
+    private var members: [Member]?
+    private var authStore: V2AuthStore?
+    private var newestTime: Int64 = 0
+
+    package init(capacity: Int) { results.reserveCapacity(capacity) }
+
+    package var count: Int { results.count }
+
+    /// Adds the entry that `machine` has just applied.
+    package mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine) {
+        newestTime = max(newestTime, entry.payload.time)
+        switch outcome {
+        case .membership: members = machine.members
+        case .access, .rangeAccess(.success(.done)): authStore = machine.access
+        default: break
+        }
+        let isKeys = entry.payload.kind == EntryKind.keys.rawValue
+        let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
+        results.append(AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome))
+    }
+
+    /// Returns the entries added since the last call.
+    package mutating func takeBatch(of machine: StateMachine, nanoseconds: UInt64) -> AppliedBatch {
+        defer { (results, members, authStore) = ([], nil, nil) }
+        return AppliedBatch(
+            upTo: machine.applied, newestTime: newestTime, keysIndex: machine.tree.index, nanoseconds: nanoseconds,
+            results: results, earliestExpiration: machine.earliestExpiration, revisions: machine.revisions, members: members,
+            authStore: authStore)
+    }
+}
+
+extension AppliedState {
+    package init(_ machine: StateMachine, newestTime: Int64) {
+        self.init(
+            position: machine.applied, newestTime: newestTime, keysIndex: machine.tree.index,
+            earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
+            authStore: machine.access, revisions: machine.revisions, leases: machine.leases,
+            leaseCheckpoint: machine.leaseCheckpoint)
+    }
+}
