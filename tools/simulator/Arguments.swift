@@ -6,9 +6,10 @@ struct Arguments {
     var first: UInt64 = 1
     /// Runs further seeds until this many hours have been simulated.
     var hours: Double?
-    /// The fixed settings for `--faults`; nil draws all settings from the seed.
+    /// The fixed settings for `--faults` or `--plant`; nil draws all settings from the seed.
     var settings: SimulationSettings?
-    var faults: String?
+    /// The option that chose `settings`, for the replay command.
+    var settingsOption = ""
     /// Whether seeds that produce short runs are skipped.
     var isLongOnly = false
     /// Whether to print a trace of events.
@@ -18,7 +19,8 @@ struct Arguments {
     var isVerbose = false
 
     static let help = """
-        usage: tools/simulate [--seeds N] [--seed S] [--hours H] [--long] [--faults LIST] [--verbose] [--trace] [--messages]
+        usage: tools/simulate [--seeds N] [--seed S] [--hours H] [--long] [--faults LIST | --plant BUG]
+                              [--verbose] [--trace] [--messages]
 
         Runs a whole cluster on one thread in virtual time, once per seed, and checks its safety and liveness.
           --seeds N   number of seeds to run (default 20, or 1 with --seed)
@@ -28,6 +30,8 @@ struct Arguments {
           --faults LIST   use three members with default timings and inject only these comma-separated faults,
                       at least 30 s apart; silentDeath also reports the time to the next write:
                       \(FaultKind.allCases.map { "\($0)" }.joined(separator: ", "))
+          --plant BUG plant a bug in the simulated host, which a checker must find:
+                      \(PlantedBug.allCases.map { "\($0)" }.joined(separator: ", "))
           --verbose   print a line for each seed
           --trace     print each notable event with its simulated time in seconds
           --messages  like --trace, and also print each delivered message
@@ -45,6 +49,11 @@ struct Arguments {
             case "--messages": (isTraced, tracesMessages) = (true, true)
             case "--long": isLongOnly = true
             case "--verbose": isVerbose = true
+            case "--plant":
+                guard let name = words.popFirst(), let bug = PlantedBug.allCases.first(where: { "\($0)" == name }) else {
+                    return nil
+                }
+                (settings, settingsOption) = (SimulationSettings(planting: bug), " --plant \(name)")
             case "--seeds", "--seed", "--hours", "--faults":
                 guard let value = words.popFirst() else { return nil }
                 if word == "--faults" {
@@ -54,7 +63,7 @@ struct Arguments {
                         kinds.append(kind)
                     }
                     settings = SimulationSettings(faults: kinds)
-                    faults = value
+                    settingsOption = " --faults \(value)"
                 } else if word == "--hours" {
                     guard let number = Double(value), number > 0 else { return nil }
                     hours = number

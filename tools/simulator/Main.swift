@@ -32,7 +32,7 @@ struct Simulator {
             if let violation = outcome.violation {
                 printLine("seed \(seed) failed after \(Double(outcome.microseconds) / 1_000_000) simulated seconds: \(violation)")
                 printLine("settings: \(outcome.settings)")
-                printLine("replay with: tools/simulate --seed \(seed)\(arguments.faults.map { " --faults \($0)" } ?? "") --trace")
+                printLine("replay with: tools/simulate --seed \(seed)\(arguments.settingsOption) --trace")
                 failed.append(seed)
             }
             seed += 1

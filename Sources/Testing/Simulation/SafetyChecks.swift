@@ -12,6 +12,8 @@ package final class SafetyChecks {
     private var completeness = LeaderCompleteness()
     private var acknowledgements = Acknowledgements()
     private(set) var revisions = MVCCAgreement()
+    var v2Events = V2WatchHistory()
+    var leases = LeaseSafety()
     package private(set) var violation: Violation? { didSet { isPassing = violation == nil } }
     package private(set) var isPassing = true
     package private(set) var digest = Digest()
@@ -22,7 +24,7 @@ package final class SafetyChecks {
         if isPassing { violation = Violation(property, text) }
     }
 
-    private func check(_ body: () throws(Violation) -> Void) {
+    func check(_ body: () throws(Violation) -> Void) {
         guard isPassing else { return }
         do { try body() } catch { violation = error }
     }
@@ -92,7 +94,8 @@ package final class SafetyChecks {
         addToDigest(3, member.value, position.index.value, hash.low)
     }
 
-    package func acknowledged(_ request: UInt64, at index: Index) {
+    package func acknowledged(_ request: UInt64) {
+        let index = acknowledgements.appliedIndex(of: request) ?? 0
         check { () throws(Violation) in try acknowledgements.acknowledged(request, at: index) }
         addToDigest(4, request, index.value)
     }

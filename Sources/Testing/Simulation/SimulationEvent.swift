@@ -1,6 +1,7 @@
 import Codec
 import Raft
 import ReplicaCore
+import Storage
 
 /// One incarnation of a member's process. Events for an earlier incarnation are dropped.
 package struct MemberProcess: Hashable, Sendable {
@@ -8,32 +9,32 @@ package struct MemberProcess: Hashable, Sendable {
     package var incarnation: Int
 }
 
+/// Work that runs in a member's process. A storage error ends the process.
+typealias MemberStep = (SimulatedMember) throws(StorageError) -> Void
+
 /// A snapshot in transit between two hosts.
-package struct SnapshotTransfer: Sendable {
-    package var from: MemberProcess
-    package var to: MemberID
-    package var term: Term
-    package var position: LogPosition
-    package var bytes: [UInt8]
+struct SnapshotTransfer {
+    var from: MemberProcess
+    var to: MemberID
+    var term: Term
+    var snapshot: SnapshotCopy
+    var bytes: [UInt8]
+    var completion: (SnapshotOutcome) -> Void
 }
 
 /// An event in the simulation's queue.
-package enum SimulationEvent: Sendable {
+enum SimulationEvent {
     case deliver(PeerMessage, from: MemberID)
-    /// A wake-up that a member's `ReplicaMachine` requested.
-    case wake(MemberProcess, due: UInt64)
-    /// The log thread completes its current batch.
-    case logStep(MemberProcess)
-    case applyStep(MemberProcess)
-    case flushStep(MemberProcess)
-    case compareState(MemberProcess)
-    case makeSnapshot(MemberProcess, to: MemberID)
+    /// A timer, a step of a thread, or other input for a process.
+    case step(MemberProcess, MemberStep)
     case snapshotArrives(SnapshotTransfer)
-    case notify(MemberProcess, ReplicaEvent)
+    case background(any BackgroundClient)
     case client(Int)
     case clientTimeout(Int, operation: Int)
     case watch(Int)
     case start(MemberID)
+    /// The end of `FaultKind.shutdown`.
+    case exit(MemberProcess)
     case fault
     /// Ends a temporary fault.
     case heal(FaultKind, MemberID)

@@ -25,6 +25,11 @@ package struct SimulationSettings: Sendable {
     package var clients = 4
     package var thinkTime: ClosedRange<UInt64> = 1_000...2_000_000
     package var requestTimeout: UInt64 = 3_000_000
+    /// The numbers of clients that watch and that hold leases, in addition to `clients`.
+    package var v3Watchers = 2
+    package var v2Watchers = 2
+    package var leaseHolders = 2
+    package var checkpointsLeases = false
     package var keys = 4
     package var maxValueBytes = 64
     /// The size of the log's WAL in frames.
@@ -38,6 +43,8 @@ package struct SimulationSettings: Sendable {
     package var faults: [FaultKind] = []
     /// The index of an initial member whose state is made to diverge. Never drawn from the seed.
     package var divergingHost: Int?
+    /// Never drawn from the seed.
+    package var plantedBug: PlantedBug?
     /// The length of quiet periods, which have no faults and few requests; nil disables them. `busy` is the time between them.
     package var quiet: ClosedRange<UInt64>?
     package var busy: ClosedRange<UInt64> = 30_000_000...240_000_000
@@ -112,6 +119,8 @@ package struct SimulationSettings: Sendable {
         }
         if random.happens(15) { snapshotTime = 5_000_000...20_000_000 }
         if random.happens(25) { maxForwardsPerIncarnation = random.pick([2, 10, 100]) }
+        (v3Watchers, v2Watchers, leaseHolders) = (random.pick([1, 2, 4]), random.pick([0, 1, 2]), random.pick([0, 1, 2, 4]))
+        checkpointsLeases = random.happens(40)
     }
 }
 
@@ -152,4 +161,6 @@ package enum FaultKind: Int, CaseIterable, Sendable {
     case longReader
     /// The process is killed and one of its WAL files is deleted.
     case deletedWAL
+    /// The process hands over the leadership, if it has it, and exits.
+    case shutdown
 }

@@ -1,5 +1,6 @@
 import Codec
 import Raft
+import ReplicaCore
 import V2Store
 
 /// The clients' operations and results: one history per key, which must be linearizable.
@@ -10,11 +11,12 @@ struct Workload {
         var action: KeyOperation.Action
         var key: String
         var called: UInt64
-        var member: MemberID
-        /// The request ID of a write, or the number of a read.
-        var request: UInt64
-        /// The read index, which must be applied before a read completes.
-        var readAt: Index?
+        var process: MemberProcess
+        /// Nil until the member has accepted the request.
+        var token: RequestToken?
+
+        /// The request ID of a write; otherwise 0.
+        var request: UInt64 { if case .proposal(let request) = token { request } else { 0 } }
     }
 
     struct Client {
@@ -83,11 +85,11 @@ struct Workload {
     }
 
     mutating func begin(
-        _ client: Int, _ key: String, _ action: KeyOperation.Action, on member: MemberID, request: UInt64, at now: UInt64
+        _ client: Int, _ key: String, _ action: KeyOperation.Action, on process: MemberProcess, at now: UInt64
     ) {
         lastOperation += 1
         clients[client].pending = Pending(
-            number: lastOperation, action: action, key: key, called: now, member: member, request: request)
+            number: lastOperation, action: action, key: key, called: now, process: process)
     }
 
     /// Ends the client's operation, with or without a response.
@@ -100,12 +102,10 @@ struct Workload {
     }
 
     mutating func tookEffect(_ request: UInt64, _ outcome: KeyOperation.Outcome, at now: UInt64) {
-        if effects[request] == nil { effects[request] = (now, outcome) }
+        if request != 0, effects[request] == nil { effects[request] = (now, outcome) }
     }
 
-    func client(waitingFor request: UInt64, on member: MemberID) -> Int? {
-        clients.firstIndex { $0.pending?.request == request && $0.pending?.member == member }
-    }
+    func currentKey(_ random: inout SimulatedRandom) -> String { random.pick(keys).name }
 
     /// The histories in key order.
     ///

@@ -20,6 +20,14 @@ package struct MVCCAgreement {
     package init() {}
 
     package var current: Int64 { model.current }
+    package var compacted: Int64 { model.compacted }
+
+    /// The events of the revisions `first..<end`, with their previous values.
+    package func events(from first: Int64, before end: Int64) -> ArraySlice<MVCCEvent> {
+        var start = history.count
+        while start > 0, history[start - 1].state.modified >= first { start -= 1 }
+        return history[start...].prefix { $0.state.modified < end }
+    }
 
     /// - Parameter withPrevious: Whether the member was asked to include previous values in its events.
     package mutating func applied(
@@ -46,9 +54,7 @@ package struct MVCCAgreement {
         _ events: [MVCCEvent], from first: Int64, next: Int64, in range: KeyRange, withPrevious: Bool, compacted: Int64,
         by member: MemberID
     ) throws(Violation) {
-        var start = history.count
-        while start > 0, history[start - 1].state.modified >= first { start -= 1 }
-        let expected = history[start...].prefix { $0.state.modified < next }.filter { range.contains($0.state.key) }
+        let expected = self.events(from: first, before: next).filter { range.contains($0.state.key) }
         let expectedEvents = expected.map { withPrevious && $0.state.modified > compacted ? $0 : $0.withoutPrevious }
         guard next > first, events == expectedEvents else {
             throw Violation(
@@ -59,5 +65,5 @@ package struct MVCCAgreement {
 }
 
 extension MVCCEvent {
-    fileprivate var withoutPrevious: MVCCEvent { MVCCEvent(state, isDeletion: isDeletion) }
+    var withoutPrevious: MVCCEvent { MVCCEvent(state, isDeletion: isDeletion) }
 }

@@ -34,4 +34,15 @@ struct OpenedMember {
         stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents)
         termRuns = try log.termRuns()
     }
+
+    func stored(isDiverged: Bool) throws(StorageError) -> StoredReplica {
+        let applied = stateMachine.applied.index
+        let contents = StoredReplica.Log(
+            hardState: log.hardState, terms: termRuns, changes: try log.configurationChanges(applied: applied),
+            unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
+        return StoredReplica(
+            member: log.identity.member, cluster: log.identity.cluster, log: contents,
+            state: AppliedState(stateMachine, newestTime: stateWriter.state.time), durable: stateWriter.durable.index,
+            isDiverged: isDiverged)
+    }
 }

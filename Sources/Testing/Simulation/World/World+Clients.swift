@@ -1,4 +1,5 @@
 import Codec
+import MVCC
 import Raft
 import ReplicaCore
 import Storage
@@ -6,42 +7,87 @@ import V2Store
 
 /// Client requests and their responses.
 extension World {
-    /// Returns a request ID that is unique within the run.
-    private func newRequest() -> UInt64 {
-        lastRequest += 1
-        return lastRequest
+    /// Returns a member that accepts clients. It is usually the leader, because followers only forward, but sometimes another
+    /// member, which may wrongly believe that it leads.
+    func pickServer(_ random: inout SimulatedRandom, leaderPercent: Double = 30) -> SimulatedMember? {
+        if random.happens(leaderPercent), let leader, leader.isPublished { return leader }
+        let members = runningMembers.filter { $0.isPublished && !$0.loop.host.isFull && !$0.replica.membership.isLearner }
+        let awake = members.filter { $0.pausedUntil <= now }
+        let choice = random.happens(80) ? awake : members
+        return choice.isEmpty ? nil : random.pick(choice)
+    }
+
+    /// Passes a request to a member, which handles it at once or when its pause ends.
+    func submit(to member: SimulatedMember, _ body: @escaping MemberStep) {
+        guard member.pausedUntil > now else { return step(member.process, body) }
+        schedule(at: member.pausedUntil, .step(member.process, body))
     }
 
     func client(_ number: Int) {
         guard workload.clients[number].pending == nil, !workload.clients[number].isStopped else { return }
-        let members = runningMembers.filter { $0.pausedUntil <= now && !hosts[hostIndex(of: $0.id)].isFull }
-        // Usually pick the leader, because followers only forward. Sometimes pick another member, which may wrongly believe that
-        // it leads.
-        var target: SimulatedMember? = workload.clients[number].random.happens(60) ? leader : nil
-        if target == nil, !members.isEmpty { target = workload.clients[number].random.pick(members) }
-        guard let target else { return schedule(after: 200_000, .client(number)) }
+        guard let target = pickServer(&random, leaderPercent: 60) else { return schedule(after: 200_000, .client(number)) }
         let (key, action) = workload.draw(number)
-        let request = newRequest()
-        workload.begin(number, key, action, on: target.id, request: request, at: now)
+        workload.begin(number, key, action, on: target.process, at: now)
         let operation = workload.lastOperation
         schedule(after: settings.requestTimeout, .clientTimeout(number, operation: operation))
-        checks.addToDigest(5, UInt64(number), request)
-        // The request may be delayed in transit.
-        step(target.process) { (member: SimulatedMember) throws(StorageError) in
-            let time = wallClock(of: member.id)
-            if World.isMVCCKey(key), let command = mvccCommand(action, key) {
-                try member.handle(.proposed([MVCCCodec.encode(command, time: time, client: [], request: request)]))
-                if random.happens(30) { try proposeRandomMVCCCommand(newRequest(), on: member) }
-            } else if let command = command(action, key) {
-                try member.handle(.proposed([CommandCodec.encode(command, time: time, client: [], request: request)]))
-            } else {
-                try member.handle(.readRequested(request))
+        checks.addToDigest(5, UInt64(number), UInt64(operation))
+        submit(to: target) { [self] member in
+            guard isPending(number, operation) else { return }
+            let token = send(action, key, to: member) { [self] in if isPending(number, operation) { handle($0, for: number) } }
+            if isPending(number, operation) { workload.clients[number].pending?.token = token }
+        }
+    }
+
+    private func isPending(_ client: Int, _ operation: Int) -> Bool { workload.clients[client].pending?.number == operation }
+
+    private typealias Response = Result<KeyOperation.Outcome, Unavailable>
+
+    private func send(
+        _ action: KeyOperation.Action, _ key: String, to member: SimulatedMember, _ completion: @escaping (Response) -> Void
+    ) -> RequestToken {
+        guard World.isMVCCKey(key) else { return sendV2(action, key, to: member.replica, completion) }
+        guard let command = mvccCommand(action, key) else {
+            return member.replica.reads.read(.range(RangeRequest(KeyRange(Array(key.utf8)))), isSerializable: false) { result in
+                guard case .done(.range(let found), _) = result else { return completion(.success(.unknown)) }
+                completion(.success(.value(found.keyValues.first.map { Workload.name(of: $0.value) })))
+            }
+        }
+        if random.happens(30) { proposeRandomMVCCCommands(on: member) }
+        return member.replica.writes.propose(command, client: []) { result in
+            switch result {
+            case .done(let outcome, _): completion(.success(World.outcome(of: .success(outcome)) ?? .unknown))
+            case .refused, .denied: completion(.success(.unknown))
+            case .unavailable(let reason): completion(.failure(reason))
             }
         }
     }
 
+    private func sendV2(
+        _ action: KeyOperation.Action, _ key: String, to replica: Replica, _ completion: @escaping (Response) -> Void
+    ) -> RequestToken {
+        guard let command = command(action, key) else {
+            return replica.reads.read(World.path(of: key), recursive: false, quorum: true, encoder: nil) { result in
+                switch result.outcome {
+                case .found(.file(let node)): completion(.success(.value(Workload.name(of: node.value))))
+                case .refused: completion(.success(.value(nil)))
+                case .found, .listed, .unavailable: completion(.success(.unknown))
+                }
+            }
+        }
+        return replica.writes.propose(command, client: []) { result in
+            switch result {
+            case .applied: completion(.success(.done))
+            case .refused: completion(.success(.refused))
+            case .denied: completion(.success(.unknown))
+            case .unavailable(let reason): completion(.failure(reason))
+            }
+        }
+    }
+
+    static func path(of key: String) -> TreePath { TreePath(clean: Array("/\(key)".utf8)) }
+
     private func command(_ action: KeyOperation.Action, _ key: String) -> Command? {
-        let path = TreePath(clean: Array("/\(key)".utf8))
+        let path = World.path(of: key)
         switch action {
         case .read: return nil
         case .set(let value):
@@ -58,18 +104,15 @@ extension World {
     }
 
     func handleClientTimeout(_ number: Int, _ operation: Int) {
-        guard workload.clients[number].pending?.number == operation else { return }
-        guard let pending = workload.clients[number].pending else { return }
+        guard isPending(number, operation), let pending = workload.clients[number].pending else { return }
         finish(number, .unknown)
-        guard let member = hosts[hostIndex(of: pending.member)].member, member.pausedUntil <= now else { return }
-        step(member.process) { (member: SimulatedMember) throws(StorageError) in
-            try member.handle(pending.action == .read ? .readsAbandoned([pending.request]) : .abandoned([pending.request]))
-        }
+        guard let member = running(pending.process), let token = pending.token else { return }
+        submit(to: member) { $0.replica.withdraw(token) }
     }
 
     /// Closes the connections of the member's clients. Their requests may still have taken effect.
     func abandonClients(of member: MemberID) {
-        for number in workload.clients.indices where workload.clients[number].pending?.member == member {
+        for number in workload.clients.indices where workload.clients[number].pending?.process.member == member {
             finish(number, .unknown)
         }
     }
@@ -88,10 +131,29 @@ extension World {
 
     // MARK: Responses
 
+    private func handle(_ response: Response, for client: Int) {
+        let request = workload.clients[client].pending?.request ?? 0
+        switch response {
+        case .success(let outcome):
+            if request != 0, outcome != .unknown { checks.acknowledged(request) }
+            checks.addToDigest(6, UInt64(client), now)
+            finish(client, outcome)
+        case .failure(let reason):
+            // The replica gives this reason only for a write that it will never propose.
+            if request != 0, reason == .noLeader {
+                count("writes rejected")
+                checks.rejected(request)
+            }
+            finish(client, .unknown)
+        }
+    }
+
+    /// Called by the apply thread, before any client can learn the outcome.
     func applied(_ entry: LogEntry, _ outcome: AppliedOutcome, on member: SimulatedMember) {
         recordFailover(entry.payload.request)
-        if case .membership(let change) = outcome { handleMembershipChange(change, at: entry.index, on: member) }
+        if case .membership = outcome { handleMembershipChange(at: entry.index, on: member) }
         checks.checkMVCCResult(entry, outcome, withPrevious: member.stateMachine.wantsPrevious, by: member.id)
+        observe(entry, outcome)
         let clientOutcome: KeyOperation.Outcome?
         switch outcome {
         case .event: clientOutcome = .done
@@ -100,52 +162,5 @@ extension World {
         default: clientOutcome = nil
         }
         if let clientOutcome { workload.tookEffect(entry.payload.request, clientOutcome, at: now) }
-        guard entry.payload.request != 0, let client = workload.client(waitingFor: entry.payload.request, on: member.id) else {
-            return
-        }
-        if clientOutcome != nil { checks.acknowledged(entry.payload.request, at: entry.index) }
-        finish(client, clientOutcome ?? .unknown)
-    }
-
-    func reject(_ request: UInt64, on member: SimulatedMember) {
-        guard let client = workload.client(waitingFor: request, on: member.id) else { return }
-        count("writes rejected")
-        checks.rejected(request)
-        finish(client, .unknown)
-    }
-
-    func release(read number: UInt64, at index: Index, on member: SimulatedMember) {
-        guard let client = workload.client(waitingFor: number, on: member.id) else { return }
-        workload.clients[client].pending?.readAt = index
-        step(member.process) { (member: SimulatedMember) throws(StorageError) in try completeReads(on: member) }
-    }
-
-    func fail(read number: UInt64, on member: SimulatedMember) {
-        guard let client = workload.client(waitingFor: number, on: member.id) else { return }
-        count("reads failed")
-        finish(client, .unknown)
-    }
-
-    func finishReads(on member: SimulatedMember) {
-        step(member.process) { (member: SimulatedMember) throws(StorageError) in try completeReads(on: member) }
-    }
-
-    private func completeReads(on member: SimulatedMember) throws(StorageError) {
-        for number in workload.clients.indices {
-            guard let pending = workload.clients[number].pending, pending.member == member.id, let index = pending.readAt,
-                index <= member.stateMachine.applied.index
-            else { continue }
-            checks.addToDigest(6, pending.request, index.value)
-            if World.isMVCCKey(pending.key) {
-                finish(number, try readMVCC(pending.key, on: member))
-                continue
-            }
-            let path = TreePath(clean: Array("/\(pending.key)".utf8))
-            switch try member.stateMachine.tree.get(path, recursive: false) {
-            case .success(.file(let node)): finish(number, .value(Workload.name(of: node.value)))
-            case .success: finish(number, .unknown)
-            case .failure: finish(number, .value(nil))
-            }
-        }
     }
 }

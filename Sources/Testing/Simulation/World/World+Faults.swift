@@ -1,3 +1,4 @@
+import Codec
 import Raft
 import ReplicaCore
 import Storage
@@ -35,9 +36,13 @@ extension World {
             hosts[hostIndex(of: id)].wallClockOffset += (Int64(faults.random.below(7_200)) - 3_600) * 1_000_000_000
         case .transfer:
             guard let leader else { return nil }
-            let target = faults.random.happens(50) ? faults.random.pick(members).id : nil
-            step(leader.process) { (member: SimulatedMember) throws(StorageError) in
-                try member.handle(.transferLeadership(target))
+            let target = faults.random.pick(members).id
+            submit(to: leader) { $0.replica.leadership.move(to: target.value) { _ in } }
+        case .shutdown:
+            // The operator stops the process after it has handed over the leadership.
+            submit(to: victim) { [self] member in
+                let process = member.process
+                member.replica.leadership.handOver { [self] in schedule(after: 0, .exit(process)) }
             }
         case .membership: return changeMembership()
         case .removedReturns:
@@ -73,7 +78,7 @@ extension World {
         let pause: UInt64 =
             faults.random.happens(50) ? faults.random.within(1_000...2_000_000) : faults.random.within(1_000_000...30_000_000)
         switch kind {
-        case .pause: victim.pausedUntil = now + faults.random.within(10_000...15_000_000)
+        case .pause: victim.pausedUntil = max(victim.pausedUntil, now + faults.random.within(10_000...15_000_000))
         case .crashAll:
             for member in runningMembers {
                 if faults.random.happens(80) { disk.crash(hosts[hostIndex(of: member.id)].volume, seed: faults.random.next()) }
@@ -177,7 +182,7 @@ extension World {
         case .lossyNetwork: network.extraLossPercent = faults.random.pick([5, 30, 60])
         default:
             let peer = faults.random.pick(others)
-            step(victim.process) { (member: SimulatedMember) throws(StorageError) in try member.handle(.linkLost(peer)) }
+            submit(to: victim) { $0.replica.peers.handle(.linkLost(peer, .outgoing)) }
             return victim.id
         }
         schedule(after: faults.random.within(200_000...20_000_000), .heal(kind, victim.id))

@@ -45,7 +45,7 @@ extension World {
         switch moment {
         case .begin:
             let next = FullLeaderMoment.end(
-                served: workload.succeeded, hadDetected: hosts[hostIndex(of: id)].member?.space != .free)
+                served: workload.succeeded, hadDetected: hosts[hostIndex(of: id)].member?.hasDetectedFullDisk ?? true)
             schedule(after: 9_000_000, .checkFullLeader(id, faults: faultsBefore, moment: next))
         case .end(let served, let hadDetected):
             count("full leaders checked")
@@ -99,19 +99,5 @@ extension SimulationSettings {
         lossPercent == 0 && duplicationPercent == 0 && stragglerPercent == 0 && keepsOrder && networkDelay.upperBound <= 2_000
             && fsync.upperBound <= 5_000 && applyDelay.upperBound <= 2_000 && core.heartbeatMilliseconds >= 100 && core.preVote
             && core.checkQuorum && core.maxEntriesPerMessage >= 16
-    }
-}
-
-// MARK: The member
-
-extension SimulatedMember {
-    /// Records that the log thread or the flush thread has found the disk full, or writable again.
-    func updateDiskState(isLogFull log: Bool? = nil, isStateDatabaseFull state: Bool? = nil) throws(StorageError) {
-        if let log { isLogFull = log }
-        if let state { isStateDatabaseFull = state }
-        let found: DiskSpace = isLogFull ? .full : isStateDatabaseFull ? .logOnly : .free
-        guard found != space else { return }
-        space = found
-        try handle(.disk(found))
     }
 }

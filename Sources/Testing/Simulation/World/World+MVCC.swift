@@ -1,6 +1,7 @@
 import Codec
 import MVCC
 import Raft
+import ReplicaCore
 import Storage
 
 /// The MVCC part of the workload: half of the clients' keys, background writes to many keys at once, and watchers.
@@ -35,18 +36,18 @@ extension World {
         }
     }
 
-    func readMVCC(_ key: String, on member: SimulatedMember) throws(StorageError) -> KeyOperation.Outcome {
-        guard case .success(.range(let found))? = try member.stateMachine.read(.range(RangeRequest(KeyRange(Array(key.utf8)))))
-        else { return .unknown }
-        return .value(found.keyValues.first.map { Workload.name(of: $0.value) })
-    }
-
     // MARK: Multi-key commands
 
-    /// Proposes a command that no client waits for. All members must compute the same result.
-    func proposeRandomMVCCCommand(_ request: UInt64, on member: SimulatedMember) throws(StorageError) {
-        let payload = MVCCCodec.encode(drawCommand(), time: wallClock(of: member.id), client: [], request: request)
-        try member.handle(.proposed([payload]))
+    /// Proposes commands that no client waits for. All members must compute the same results. Occasionally there are enough in a
+    /// short time that group commit delays a batch.
+    func proposeRandomMVCCCommands(on member: SimulatedMember) {
+        let isBurst = settings.bytesPerSecond == nil && random.happens(10)
+        for number in 0..<(isBurst ? 8 : 1) {
+            let command = drawCommand()
+            member.loop.run(after: number < 4 ? 0 : random.below(UInt64(10_000))) {
+                _ = $0.replica.writes.propose(command, client: []) { _ in }
+            }
+        }
     }
 
     private func drawKey() -> [UInt8] { Array("x\(random.below(8))".utf8) }
@@ -62,8 +63,8 @@ extension World {
     private func drawCommand() -> MVCCCommand {
         let lease = Int64(1 + random.below(3))
         switch random.below(10) {
-        case 0: return .grant(lease: lease, seconds: 60)
-        case 1: return .revoke(leases: [lease, 2], isExpiry: true)
+        case 0: return .grant(lease: lease, seconds: Int64(1 + random.below(5)))
+        case 1: return .revoke(leases: [lease, 2], isExpiry: false)
         case 2: return .compact(revision: checks.revisions.current - Int64(random.below(60)))
         case 3: return .operation(.delete(DeleteRequest(KeyRange(drawKey(), .before(drawKey())))))
         case 4: return .operation(drawPut(drawKey()))
@@ -82,9 +83,9 @@ extension World {
         }
     }
 
-    // MARK: Watching
+    // MARK: History
 
-    /// Lets an unsynced watcher request its next events from a random member.
+    /// Reads the next part of the history directly from the state of a random member, even one that serves no clients.
     func watch(_ number: Int) {
         defer { schedule(after: isQuiet ? 60_000_000 : random.skewed(10_000...5_000_000), .watch(number)) }
         let members = runningMembers.filter { $0.pausedUntil <= now }

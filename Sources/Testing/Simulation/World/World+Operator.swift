@@ -9,6 +9,8 @@ extension World {
     /// trusted it could discard one host too many.
     private var members: [Member] { newestMembership.members }
 
+    func isMember(_ id: MemberID) -> Bool { members.contains { $0.id == id && !$0.isRemoved } }
+
     /// Whether a majority of voters stays intact without this member, given the other operations in progress.
     func mayLose(_ id: MemberID) -> Bool {
         let voters = MembershipRules.configuration(of: members).voters
@@ -37,7 +39,6 @@ extension World {
         schedule(after: 1_000_000, .administer)
         checkProgress()
         let known = members
-        func isMember(_ id: MemberID) -> Bool { known.contains { $0.id == id && !$0.isRemoved } }
         // An added member already counts. If another member is lost meanwhile, there may be no majority until the new one runs.
         if let id = faults.toAdd.first(where: { isMember($0) && isNew($0) }) {
             hosts[hostIndex(of: id)].isStarting = true
@@ -45,11 +46,13 @@ extension World {
         }
         if let id = faults.toReplace.first ?? faults.toRemove.first {
             guard isMember(id) else { return handleRemoved(id) }
-            return propose(.remove(id))
+            return request("remove \(id)") { $0.change(.remove(id.value)) { _ in } }
         }
         guard let id = faults.toAdd.first else { return promote(known) }
         guard let member = known.first(where: { $0.id == id }) else {
-            return propose(.add(World.member(id, isLearner: faults.random.happens(50))))
+            let urls = World.member(id).peerURLs
+            if faults.random.happens(50) { return request("add the learner \(id)") { $0.addLearner(peerURLs: urls) { _ in } } }
+            return request("add \(id)") { $0.change(.add(peerURLs: urls, isStarting: false)) { _ in } }
         }
         if !member.isLearner { faults.toAdd.removeFirst() } else { promote(known) }
     }
@@ -82,24 +85,19 @@ extension World {
             let member = hosts[hostIndex(of: learner.id)].member,
             member.stateMachine.applied.index.value + 50 > leader.machine.core.committed.value
         else { return }
-        propose(.add(World.member(learner.id)))
+        request("promote \(learner.id)") { $0.promote(member: learner.id.value) { _ in } }
     }
 
-    private func propose(_ change: MembershipChange) {
+    private func request(_ change: String, _ body: (MemberChanges) -> Void) {
         guard let leader, leader.pausedUntil <= now else { return }
         traceEvent("operator: \(change)")
         count("membership proposals")
-        lastRequest += 1
-        let payload = MembershipCodec.encode(change, time: wallClock(of: leader.id), request: lastRequest)
-        step(leader.process) { (member: SimulatedMember) throws(StorageError) in try member.handle(.proposed([payload])) }
+        step(leader.process) { body($0.replica.memberChanges) }
     }
 
     /// Called when a member has applied a membership change.
-    func handleMembershipChange(_ change: MembershipChange, at index: Index, on member: SimulatedMember) {
+    func handleMembershipChange(at index: Index, on member: SimulatedMember) {
         if index > newestMembership.index { newestMembership = (index, member.stateMachine.members) }
-        guard case .remove(let id) = change, id == member.id else { return }
-        // A member that applies its own removal stops shortly afterwards. Its queued messages may still be sent.
-        schedule(after: faults.random.within(1_000...500_000), .heal(.membership, id))
     }
 
     /// Stops a removed member. Its host is not used again.

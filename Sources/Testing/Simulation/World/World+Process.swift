@@ -21,6 +21,11 @@ extension World {
         Member(id: id, name: "\(id)", peerURLs: ["http://\(id):2380"], isLearner: isLearner)
     }
 
+    /// The inverse of `member`.
+    static func id(ofPeerURLs urls: [String]) -> MemberID {
+        MemberID(urls.first.flatMap { UInt64($0.dropFirst("http://".count).prefix { $0 != ":" }, radix: 16) } ?? 0)
+    }
+
     /// Bootstraps the cluster. All initial members write the same first entries.
     func bootstrap() {
         for _ in 0..<settings.members { addHost() }
@@ -69,18 +74,13 @@ extension World {
         do {
             let stores = try OpenedMember(hosts[slot].directory)
             if hosts[slot].isSuspect { try compareWithHash(stores) }
-            let machine = try makeMachine(stores, incarnation: process.incarnation, now: clock(of: id), seed: random.next())
-            let member = try SimulatedMember(process, stores, machine: machine, world: self, random: random.fork())
+            let member = try SimulatedMember(stores, on: SimulatedLoop(process, world: self, random: random.fork()))
             hosts[slot].member = member
             count("starts")
-            traceEvent(
-                "\(id) starts: term \(machine.core.term), last \(machine.core.last.index), applied \(stores.stateMachine.applied.index)"
-            )
-            checks.addToDigest(10, id.value, machine.core.last.index.value, machine.core.term.value)
-            // Apply the entries that an earlier incarnation committed but did not flush.
-            member.apply(upTo: machine.core.committed)
-            try member.handle(.started)
-            try member.compareState()
+            let last = stores.termRuns.last.index
+            traceEvent("\(id) starts: term \(member.term), last \(last), applied \(stores.stateMachine.applied.index)")
+            checks.addToDigest(10, id.value, last.value, member.term.value)
+            step(process) { $0.start() }
         } catch {
             fail(process, error)
         }
@@ -97,36 +97,11 @@ extension World {
             "corruption", "\(stores.log.identity.member) started with the state hash \(found.hex), but \(stored.hex) is stored")
     }
 
-    private func makeMachine(_ stores: OpenedMember, incarnation: Int, now: UInt64, seed: UInt64) throws(StorageError)
-        -> ReplicaMachine
-    {
-        let log = stores.log
-        let core = RaftCore(
-            id: log.identity.member, settings: settings.core, hardState: log.hardState,
-            log: stores.termRuns, configuration: MembershipRules.configuration(of: stores.stateMachine.members),
-            changes: try log.configurationChanges(applied: stores.stateMachine.applied.index),
-            applied: stores.stateMachine.applied.index, now: now, seed: seed)
-        var replicaSettings = ReplicaSettings()
-        var firstIncarnation = UInt64(incarnation)
-        if let limit = settings.maxForwardsPerIncarnation {
-            replicaSettings.maxForwardsPerIncarnation = limit
-            // A process now uses many incarnations, and the next one must start above them, as it does with a real clock.
-            firstIncarnation <<= 20
-        }
-        return ReplicaMachine(
-            core: core,
-            policy: LogCompactionPolicy(
-                entriesPerCompaction: settings.entriesBetweenCompactions, retainedEntries: settings.entriesKept,
-                compactedIndex: log.compactionPoint.position.index, durable: stores.stateWriter.durable.index),
-            members: stores.stateMachine.members, applied: stores.stateMachine.applied, incarnation: firstIncarnation,
-            unapplied: try log.membershipEntries(after: stores.stateMachine.applied.index),
-            isDiverged: hosts[hostIndex(of: log.identity.member)].isDiverged, settings: replicaSettings)
-    }
-
     /// Runs one step of a process. If its storage fails, the process ends, as the real server does.
-    func step(_ process: MemberProcess, _ body: (SimulatedMember) throws(StorageError) -> Void) {
+    func step(_ process: MemberProcess, _ body: MemberStep) {
         guard let member = running(process) else { return }
-        do { try body(member) } catch { fail(process, error) }
+        do { try body(member) } catch { return fail(process, error) }
+        member.endStep()
     }
 
     /// Handles a storage failure, which is a violation unless it was injected.
@@ -167,11 +142,13 @@ extension World {
         hosts[slot].member = nil
         network.dropUnsent(id)
         abandonClients(of: id)
+        member.stop()
+        for peer in runningMembers { peer.links.disconnect(id) }
         guard peersNotice else { return }
         for peer in runningMembers where !network.isBlocked(from: id, to: peer.id) && random.happens(80) {
             let delay = random.within(100...50_000)
-            schedule(after: delay, .notify(peer.process, .linkLost(id)))
-            if random.happens(80) { schedule(after: delay + 100, .notify(peer.process, .memberDown(id))) }
+            peer.loop.run(after: delay) { $0.replica.peers.handle(.linkLost(id, .outgoing)) }
+            if random.happens(80) { peer.loop.run(after: delay + 100) { $0.replica.peers.handle(.memberDown(id)) } }
         }
     }
 

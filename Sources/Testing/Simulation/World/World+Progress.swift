@@ -34,7 +34,7 @@ extension World {
         }
         // Half of the bound is enough for any election. After that, send probe writes, because the clients may be idle.
         let bound: UInt64 = settings.bytesPerSecond == nil ? 30_000_000 : 60_000_000
-        if now - progress.since > bound / 2, !progress.isProbed {
+        if now - progress.since > bound / 2 {
             progress.isProbed = true
             for id in majority { _ = probe(id) }
         }
@@ -69,11 +69,11 @@ extension World {
     /// Proposes a write that no client waits for.
     private func probe(_ id: MemberID) -> UInt64? {
         guard let member = hosts[hostIndex(of: id)].member else { return nil }
-        lastRequest += 1
-        let request = lastRequest
-        let payload = CommandCodec.encode(
-            Command(.set, TreePath(clean: Array("/probe".utf8))), time: wallClock(of: id), client: [], request: request)
-        step(member.process) { (member: SimulatedMember) throws(StorageError) in try member.handle(.proposed([payload])) }
+        var request: UInt64?
+        step(member.process) { member in
+            let token = member.replica.writes.propose(Command(.set, World.path(of: "probe")), client: []) { _ in }
+            if case .proposal(let number) = token { request = number }
+        }
         return request
     }
 

@@ -24,6 +24,7 @@ extension World {
         case .end:
             guard !isCalm else { return }
             if servedInQuiet == 0 { checks.report("liveness", "no client was served in a quiet period: \(state)") }
+            checkAbandonedLeases(since: now - min(now, 120_000_000))
             network.isCalm = false
             schedule(after: faults.random.within(settings.busy), .quiet(.begin))
         }

@@ -39,6 +39,7 @@ extension World {
         bootstrap()
         for client in workload.clients.indices { schedule(after: random.below(2_000_000), .client(client)) }
         for watcher in watchersNext.indices { schedule(after: random.below(5_000_000), .watch(watcher)) }
+        startBackgroundClients()
         schedule(after: settings.faultPause.upperBound, .fault)
         schedule(after: 1_000_000, .administer)
         if settings.quiet != nil { schedule(after: faults.random.within(settings.busy), .quiet(.begin)) }
@@ -51,9 +52,10 @@ extension World {
             advance()
             guard now >= nextCheck else { continue }
             nextCheck = now + 500_000
-            hasRecovered = isFullyRecovered()
+            hasRecovered = isFullyRecovered() && areBackgroundClientsDone
         }
         if checks.isPassing, !hasRecovered {
+            if isFullyRecovered() { reportUnfinishedBackgroundWork() }
             checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
         }
         if checks.isPassing { checks.checkFinalState() }
@@ -69,7 +71,8 @@ extension World {
             faults: faults.counts, counts: counts,
             completed: workload.succeeded, unknown: workload.unknown, applied: checks.applied.value,
             failoverTimes: failoverTimes, settings: settings.text)
-        for slot in hosts.indices { hosts[slot].member = nil }
+        for host in hosts { host.member.take()?.stop() }
+        time = SimulatedTime()
         return outcome
     }
 
@@ -85,21 +88,17 @@ extension World {
         case .deliver(let message, let from):
             messagesInFlight -= 1
             deliver(message, from: from, event)
-        case .wake(let process, let due): inProcess(process, event) { (member) throws(StorageError) in try member.wake(due: due) }
-        case .logStep(let process): inProcess(process, event) { (member) throws(StorageError) in try member.logStep() }
-        case .applyStep(let process): inProcess(process, event) { (member) throws(StorageError) in try member.applyStep() }
-        case .flushStep(let process): inProcess(process, event) { (member) throws(StorageError) in try member.flushStep() }
-        case .compareState(let process):
-            inProcess(process, event) { (member) throws(StorageError) in try member.compareState() }
-        case .makeSnapshot(let process, let peer):
-            inProcess(process, event) { (member) throws(StorageError) in try member.makeSnapshot(to: peer) }
-        case .notify(let process, let replicaEvent):
-            inProcess(process, event) { (member) throws(StorageError) in try member.handle(replicaEvent) }
+        case .step(let process, let body): inProcess(process, event, body)
         case .snapshotArrives(let transfer): deliverSnapshot(transfer, event)
+        case .background(let client): act(client)
         case .client(let number): client(number)
         case .clientTimeout(let number, let operation): handleClientTimeout(number, operation)
         case .watch(let number): watch(number)
         case .start(let id): start(id)
+        case .exit(let process):
+            guard running(process) != nil else { return }
+            terminate(process.member)
+            restart(process.member, after: random.within(1_000...2_000_000))
         case .fault: injectNextFault()
         case .heal(let kind, let id): heal(kind, id)
         case .checkFullLeader(let id, let faults, let moment): checkFullLeader(id, faultsBefore: faults, moment)
@@ -110,7 +109,7 @@ extension World {
 
     /// Runs a step of a process, or defers the event until the process is no longer paused.
     private func inProcess(
-        _ process: MemberProcess, _ event: SimulationEvent, _ body: (SimulatedMember) throws(StorageError) -> Void
+        _ process: MemberProcess, _ event: SimulationEvent, _ body: MemberStep
     ) {
         guard let member = running(process) else { return }
         guard member.pausedUntil <= now else { return schedule(at: member.pausedUntil, event) }
@@ -122,7 +121,9 @@ extension World {
         checks.addToDigest(8, now, message.to.value)
         if tracesMessages { traceEvent("\(from) > \(message.to): \(World.summary(message))") }
         if member.pausedUntil > now { messagesInFlight += 1 }
-        inProcess(member.process, event) { (member) throws(StorageError) in try member.handle(.received(message)) }
+        inProcess(member.process, event) { member in
+            if member.links.accept(from, by: member.replica) { member.replica.peers.receive([message]) }
+        }
     }
 
     private static func summary(_ message: PeerMessage) -> String {
@@ -142,7 +143,7 @@ extension World {
     }
 
     private func deliverSnapshot(_ transfer: SnapshotTransfer, _ event: SimulationEvent) {
-        var wasReceived = false
+        var outcome = SnapshotOutcome.failed("no response")
         if let member = hosts[hostIndex(of: transfer.to)].member {
             guard member.pausedUntil <= now else { return schedule(at: member.pausedUntil, event) }
             let isInterrupted =
@@ -150,18 +151,18 @@ extension World {
                 || (faults.interruptsSnapshots && faults.random.happens(70))
             if isInterrupted { count("snapshots interrupted") }
             step(member.process) { (member: SimulatedMember) throws(StorageError) in
-                wasReceived = try member.receive(transfer, isInterrupted: isInterrupted)
+                guard member.links.accept(transfer.from.member, by: member.replica) else { return }
+                try member.files.receive(transfer, isInterrupted: isInterrupted, by: member.replica) { outcome = $0 }
             }
         }
-        let succeeded = wasReceived && !network.isBlocked(from: transfer.to, to: transfer.from.member)
-        schedule(
-            after: random.within(100...50_000),
-            .notify(transfer.from, .snapshotSent(transfer.to, transfer.position, succeeded: succeeded)))
+        if network.isBlocked(from: transfer.to, to: transfer.from.member) { outcome = .failed("no response") }
+        let report: MemberStep = { [outcome, completion = transfer.completion] _ in completion(outcome) }
+        schedule(after: random.within(100...50_000), .step(transfer.from, report))
     }
 
     // MARK: Calm phase
 
-    /// Ends all faults and restarts every member that can run.
+    /// Ends all faults and restarts every member that can run. Pauses run out by themselves.
     private func beginCalmPhase() {
         isCalm = true
         traceEvent("calm")
@@ -177,7 +178,6 @@ extension World {
             disk.fail(host.volume, .sync, afterCalls: 0)
             hosts[slot].isSlow = false
             hosts[slot].isFull = false
-            host.member?.pausedUntil = now
             if host.member == nil, host.incarnation > 0 { restart(host.id, after: 1_000) }
         }
     }

@@ -38,7 +38,11 @@ package final class World {
     var messagesInFlight = 0
     /// More than seven members can reasonably have in flight, even if some are paused.
     static let maxMessagesInFlight = 50_000
-    var lastRequest: UInt64 = 0
+    var background: [any BackgroundClient] = []
+    /// The IDs below this one are used by the random commands and the planted divergence.
+    var lastLeaseID: Int64 = 100
+    /// The highest index whose effects have been passed to the checkers of watches and leases.
+    var lastObserved: Index = 0
     /// The number of client operations that have completed in the calm phase.
     var servedInCalm = 0
     /// The highest term of any process that has terminated.
@@ -64,6 +68,7 @@ package final class World {
         workload = Workload(settings, random.fork())
         faults = Faults(settings, random.fork())
         self.random = random
+        checks.leases = LeaseSafety(fastestClock: UInt64(1000 + max(0, settings.clockSkews.max() ?? 0)))
     }
 
     /// Whether the seed produces a run of hours, with quiet periods between its faults.
@@ -79,24 +84,6 @@ package final class World {
 
     func schedule(after microseconds: UInt64, _ event: SimulationEvent) { time.schedule(after: microseconds, event) }
     func schedule(at moment: UInt64, _ event: SimulationEvent) { time.schedule(at: moment, event) }
-
-    /// The host's monotonic clock in milliseconds, which has its own origin and speed.
-    func clock(of member: MemberID) -> UInt64 {
-        hosts[hostIndex(of: member)].milliseconds(at: now)
-    }
-
-    /// The earliest simulated time at which the member's clock reaches `milliseconds`.
-    func time(of member: MemberID, atMilliseconds milliseconds: UInt64) -> UInt64 {
-        let host = hosts[hostIndex(of: member)]
-        guard milliseconds > host.clockStart else { return now }
-        let speed = host.clockSpeed
-        return ((milliseconds - host.clockStart) * 1_000_000 + speed - 1) / speed
-    }
-
-    /// The member's wall clock in nanoseconds since 1970 UTC. It jumps occasionally.
-    func wallClock(of member: MemberID) -> Int64 {
-        World.wallClockStart + Int64(now) * 1000 + hosts[hostIndex(of: member)].wallClockOffset
-    }
 
     func fsyncTime(of member: MemberID, _ random: inout SimulatedRandom) -> UInt64 {
         if isQuiet { return random.skewed(100...2_000) }
@@ -185,6 +172,7 @@ final class SimulatedHost {
     let id: MemberID
     var incarnation = 0
     var member: SimulatedMember?
+    /// The origin of its monotonic clock in milliseconds.
     let clockStart: UInt64
     /// The milliseconds that its clock advances per simulated second.
     let clockSpeed: UInt64
@@ -202,8 +190,6 @@ final class SimulatedHost {
 
     let volume: String
     var directory: DataDirectory { DataDirectory(path: volume) }
-
-    func milliseconds(at now: UInt64) -> UInt64 { clockStart + now * clockSpeed / 1_000_000 }
 
     init(id: MemberID, clockStart: UInt64, clockSpeed: UInt64) {
         self.id = id

@@ -1,0 +1,180 @@
+import Codec
+import MVCC
+import Raft
+import ReplicaCore
+import Storage
+import V2Store
+
+/// The apply thread. Each step runs the work that was queued when it began. Its limits are small and random, so that short runs
+/// see backlogs, split batches and history in many chunks.
+final class SimulatedApplyThread: StateQueue {
+    private let loop: SimulatedLoop
+    private let logThread: SimulatedLogThread
+    private let flushThread: SimulatedFlushThread
+    private var queue: [MemberStep] = []
+    private var queuedEntries = 0
+    private var digestRequests = 0
+
+    private var world: World { loop.world }
+
+    init(_ loop: SimulatedLoop, _ logThread: SimulatedLogThread, _ flushThread: SimulatedFlushThread) {
+        self.loop = loop
+        self.logThread = logThread
+        self.flushThread = flushThread
+    }
+
+    private func submit(_ work: @escaping MemberStep) {
+        if world.settings.plantedBug == .stalledApply, world.now > 3_000_000 { return }
+        queue.append(work)
+        guard queue.count == 1 else { return }
+        loop.run(after: world.applyTime(&loop.random)) { [self] (member) throws(StorageError) in
+            let taken = queue
+            queue = []
+            for work in taken { try work(member) }
+            try member.stateReader.endRead()
+        }
+    }
+
+    /// Queues work that reads the state and has one result.
+    private func submitRead(_ work: @escaping (StateMachine) throws(StorageError) -> LoopMessage) {
+        submit { [loop] (member) throws(StorageError) in
+            try member.stateReader.beginRead()
+            loop.post(try work(member.stateMachine))
+        }
+    }
+
+    /// Drops the work of a process that has ended, which refers to this object.
+    func stop() { queue = [] }
+
+    // MARK: Entries
+
+    var isBacklogged: Bool { queuedEntries > 64 }
+    var storeBytes: (total: UInt64, inUse: UInt64) { (0, 0) }
+
+    func apply(_ entries: [LogEntry]) {
+        logThread.checkDispatch(entries)
+        queuedEntries += entries.count
+        submit { [self] (member) throws(StorageError) in try apply(entries, on: member) }
+    }
+
+    private func apply(_ entries: [LogEntry], on member: SimulatedMember) throws(StorageError) {
+        let machine = member.stateMachine
+        try member.stateReader.beginRead()
+        var batch = AppliedBatchBuilder(capacity: entries.count)
+        for entry in entries {
+            if batch.count > 0, loop.random.happens(10) { loop.post(.applied(batch.takeBatch(of: machine, nanoseconds: 0))) }
+            let outcome = try applyOrDiverge(entry, to: machine)
+            world.checks.applied(entry, hash: machine.state.hash, by: loop.id)
+            world.applied(entry, outcome, on: member)
+            batch.add(entry, world.settings.plantedBug?.distort(outcome) ?? outcome, of: machine)
+        }
+        queuedEntries -= entries.count
+        loop.post(.applied(batch.takeBatch(of: machine, nanoseconds: 0)))
+        flushThread.schedule(after: 200_000)
+    }
+
+    /// Applies an entry. The diverging host grants a lease instead of applying the first leader's empty entry, which only the
+    /// state comparison can detect.
+    private func applyOrDiverge(_ entry: LogEntry, to machine: StateMachine) throws(StorageError) -> AppliedOutcome {
+        guard entry.payload.kind == EntryKind.empty.rawValue, entry.index.value == UInt64(world.settings.members + 1),
+            world.settings.divergingHost == world.hostIndex(of: loop.id)
+        else { return try machine.apply(entry) }
+        var planted = entry
+        planted.payload = MVCCCodec.encode(.grant(lease: 99, seconds: 60), time: 0, client: [], request: 0)
+        _ = try machine.apply(planted)
+        return .nothing
+    }
+
+    /// Continues from the staged snapshot. The log has already been reset to it.
+    func install(_ position: LogPosition) {
+        submit { [self] (member) throws(StorageError) in
+            try member.stateReader.endRead()
+            flushThread.discardBuffer()
+            try member.swapState()
+            try member.log.finishInstall()
+            let machine = member.stateMachine
+            world.count("snapshots installed")
+            world.checks.installed(position, hash: machine.state.hash, by: loop.id)
+            loop.post(.installed(AppliedState(machine, newestTime: machine.state.time)))
+        }
+    }
+
+    // MARK: Reads
+
+    func read(_ request: V2Read) -> any Cancellable {
+        submitRead { (machine) throws(StorageError) in
+            let outcome: ReadResult.Outcome
+            switch try machine.tree.get(request.path, recursive: request.isRecursive) {
+            case .success(let found): outcome = .found(found)
+            case .failure(let error): outcome = .refused(error)
+            }
+            return .read(number: request.number, ReadResult(outcome, index: machine.tree.index))
+        }
+        return SimulatedLoop.Handle()
+    }
+
+    func read(_ operation: Operation, number: UInt64) {
+        submitRead { (machine) throws(StorageError) in
+            let revision = machine.revisions.current
+            switch try machine.read(operation) {
+            case .success(let found)?: return .v3Read(number: number, .done(found, revision: revision))
+            case .failure(let error)?: return .v3Read(number: number, .refused(error, revision: revision))
+            case nil: return .v3Read(number: number, .unavailable(.overloaded))
+            }
+        }
+    }
+
+    func cancelV3Read(_ number: UInt64) {}
+
+    func readKeys(ofLease lease: Int64) {
+        submitRead { (machine) throws(StorageError) in .leaseKeys(lease: lease, try machine.keys(ofLease: lease)) }
+    }
+
+    func findExpirySlice(upTo time: Int64) {
+        submitRead { (machine) throws(StorageError) in .expirySlice(try machine.tree.table.endOfExpiryBatch(5, upTo: time)) }
+    }
+
+    // MARK: Watches
+
+    func watch(_ lookup: V2WatchLookup) -> any Cancellable {
+        submitRead { (machine) throws(StorageError) in
+            machine.watched.add(lookup.path)
+            var found = HistoryLookup.nothing
+            if lookup.since > 0 {
+                found = try machine.searchHistory(of: lookup.path, recursive: lookup.isRecursive, since: lookup.since)
+            }
+            return .watch(lookup.token, lookup.path, found, index: machine.tree.index)
+        }
+        return SimulatedLoop.Handle()
+    }
+
+    func unwatch(_ path: TreePath) { submit { $0.stateMachine.watched.remove(path) } }
+
+    func readHistory(_ query: HistoryQuery) {
+        let (maxChanges, maxBytes) = (1 + loop.random.below(50), 1 + loop.random.below(5000))
+        let bug = world.settings.plantedBug
+        submitRead { (machine) throws(StorageError) in
+            let found = try machine.catchUp(
+                from: query.from, in: query.ranges, wantsPrevious: query.wantsPrevious, maxChanges: maxChanges, maxBytes: maxBytes
+            )
+            let (events, next) = bug?.distort(history: found.events, next: found.next) ?? found
+            return .changes(query, events, next: next)
+        }
+    }
+
+    func stopLoadingPrevious() { submit { $0.stateMachine.wantsPrevious = false } }
+
+    // MARK: Maintenance
+
+    /// Skips requests to keep long runs fast: members compare their states twice a second, and every 4 s in a quiet period.
+    func computeDigests() {
+        digestRequests += 1
+        guard digestRequests % (world.isQuiet && !world.isCalm ? 16 : 2) == 0 else { return }
+        submit { [loop] in loop.post(.digests($0.stateMachine.digests())) }
+    }
+
+    func flushState() { submit { [flushThread] in flushThread.requestFlush(upTo: $0.stateMachine.applied.index) } }
+    func makeDurable(upTo index: Index) { flushThread.requestCheckpoint() }
+    /// The flush thread vacuums at random.
+    func vacuum(completion: @escaping () -> Void) { loop.execute(completion) }
+}

@@ -1,0 +1,100 @@
+import Codec
+import Raft
+import ReplicaCore
+import Storage
+
+/// Makes, receives and removes the snapshots of one process. Backups are not simulated.
+final class SimulatedFiles: ReplicaFiles {
+    private let loop: SimulatedLoop
+    private var lastReceived = 0
+    /// The manifests of received snapshots by path, until they are installed or removed.
+    private var verified: [String: SnapshotManifest] = [:]
+
+    init(_ loop: SimulatedLoop) { self.loop = loop }
+
+    var memberDirectory: String { loop.host.directory.member }
+    var divergenceMarker: String { "diverged" }
+    var maxSnapshotBytes: UInt64? { nil }
+
+    func recordDivergence() { loop.host.isDiverged = true }
+    func ensureBallastFile() {}
+
+    func remove(_ path: String) {
+        verified[path] = nil
+        // The files may already belong to the next process. That one removes leftovers when it starts.
+        if loop.world.running(loop.process) != nil { try? FileOperations.remove(path) }
+    }
+
+    func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+        -> any RunningCopy
+    {
+        loop.execute { completion(.failure(CopyFailure("not simulated", isDiskFull: false))) }
+        return SimulatedLoop.Handle()
+    }
+
+    // MARK: Sending
+
+    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
+        loop.run(after: loop.random.within(1_000...50_000)) { [self] (_) throws(StorageError) in
+            completion(try makeSnapshot(at: "\(loop.host.directory.transfer)/outgoing-\(number)"))
+        }
+        return SimulatedLoop.Handle()
+    }
+
+    private func makeSnapshot(at path: String) throws(StorageError) -> Result<SnapshotCopy, CopyFailure> {
+        let directory = loop.host.directory
+        do {
+            let manifest = try SnapshotFile.make(
+                stateDatabase: directory.stateDatabase, log: directory.log, cluster: World.cluster, to: path)
+            return .success(SnapshotCopy(path, manifest))
+        } catch .rejected(let reason) {
+            loop.world.count("snapshots abandoned")
+            return .failure(CopyFailure(reason, isDiskFull: false))
+        } catch .diskFull {
+            return .failure(CopyFailure("the disk is full", isDiskFull: true))
+        } catch { throw error }
+    }
+
+    // MARK: Receiving
+
+    /// Stores a transfer and offers it to the replica. `reply` is called within this step, unless the storage fails.
+    func receive(
+        _ transfer: SnapshotTransfer, isInterrupted: Bool, by replica: Replica, reply: @escaping (SnapshotOutcome) -> Void
+    )
+        throws(StorageError)
+    {
+        let (sender, sent) = (transfer.from.member, transfer.snapshot)
+        if let reason = replica.snapshots.admit(sent.position, bytes: UInt64(transfer.bytes.count), from: sender) {
+            return reply(.rejected(reason))
+        }
+        lastReceived += 1
+        let path = "\(loop.host.directory.transfer)/incoming-\(lastReceived)"
+        let bytes = isInterrupted ? Array(transfer.bytes.prefix(loop.random.below(transfer.bytes.count + 1))) : transfer.bytes
+        let isWritten = SimulatedDisk.files.append(path, bytes)
+        guard isWritten, !isInterrupted else {
+            if !isWritten { try FileOperations.remove(path) }
+            replica.snapshots.handleFailedTransfer(from: sender)
+            return reply(.failed("interrupted"))
+        }
+        try FileOperations.synchronize(path)
+        verified[path] = try SnapshotFile.verify(path, cluster: World.cluster)
+        loop.world.count("snapshots received")
+        let announced = SnapshotCopy(
+            path: path, position: sent.position, configuration: sent.configuration, stateHash: sent.stateHash)
+        replica.snapshots.receive(announced, from: sender, term: transfer.term) { reply($0.map { .rejected($0) } ?? .delivered) }
+    }
+
+    /// Reports the result of the verification in `receive`, where a storage error can end the process.
+    func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
+        let snapshot = verified[path].map { SnapshotCopy(path, $0) }
+        loop.execute { completion(snapshot.map { .success($0) } ?? .failure(CopyFailure("not received", isDiskFull: false))) }
+    }
+
+    func takeVerified(_ path: String) -> SnapshotManifest? { verified.removeValue(forKey: path) }
+}
+
+extension SnapshotCopy {
+    fileprivate init(_ path: String, _ manifest: SnapshotManifest) {
+        self.init(path: path, position: manifest.position, configuration: manifest.configuration, stateHash: manifest.stateHash)
+    }
+}

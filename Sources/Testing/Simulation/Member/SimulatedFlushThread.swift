@@ -1,0 +1,88 @@
+import Codec
+import Raft
+import ReplicaCore
+import Storage
+
+/// The flush thread. Each step flushes one write buffer, and checkpoints if that is due or requested.
+final class SimulatedFlushThread {
+    private let loop: SimulatedLoop
+    private var buffer: WriteBuffer?
+    private var isScheduled = false
+    private var wantsCheckpoint = false
+    /// The indexes up to which the replica waits for a flush, in order.
+    private var awaited: [Index] = []
+    private(set) var isDiskFull = false
+
+    init(_ loop: SimulatedLoop) { self.loop = loop }
+
+    func requestFlush(upTo index: Index) {
+        awaited.append(index)
+        schedule(after: 1_000)
+    }
+
+    func requestCheckpoint() {
+        wantsCheckpoint = true
+        schedule(after: 1_000)
+    }
+
+    /// Called when a snapshot replaces the state.
+    func discardBuffer() {
+        buffer = nil
+        report(isDiskFull: false)
+    }
+
+    func schedule(after microseconds: UInt64) {
+        guard !isScheduled else { return }
+        isScheduled = true
+        loop.run(after: microseconds) { [self] (member) throws(StorageError) in
+            try step(member.stateMachine, member.stateWriter)
+        }
+    }
+
+    private func step(_ machine: StateMachine, _ writer: StateWriter) throws(StorageError) {
+        isScheduled = false
+        do {
+            try flush(machine, writer)
+            try maintain(writer)
+        } catch .diskFull {
+            if try writer.reclaimSpace() { loop.post(.stateDurable(writer.durable.index)) }
+            if buffer != nil { report(isDiskFull: true) }
+            schedule(after: 250_000)
+        } catch { throw error }
+        if machine.hasChanges { schedule(after: 200_000) }
+    }
+
+    private func flush(_ machine: StateMachine, _ writer: StateWriter) throws(StorageError) {
+        if buffer == nil { buffer = machine.freeze() }
+        if let buffer {
+            try writer.write(buffer)
+            discardBuffer()
+            _ = machine.completeFlush()
+        }
+        while let index = awaited.first, index <= machine.flushed.index {
+            awaited.removeFirst()
+            loop.post(.flushed)
+        }
+    }
+
+    private func maintain(_ writer: StateWriter) throws(StorageError) {
+        if loop.random.happens(50), try writer.compactStep(maxChanges: 1 + loop.random.below(100)) {
+            loop.world.count("MVCC compaction slices")
+        }
+        if loop.random.happens(20), try writer.vacuumStep(isIdle: true) { loop.world.count("vacuum steps") }
+        if loop.random.happens(5), try writer.truncateWAL() {
+            loop.post(.stateDurable(writer.durable.index, isIdle: loop.random.happens(50)))
+        }
+        if try writer.checkpointIfDue(force: wantsCheckpoint || loop.random.happens(10)) {
+            wantsCheckpoint = false
+            loop.post(.stateDurable(writer.durable.index))
+        } else if wantsCheckpoint {
+            schedule(after: 100_000)
+        }
+    }
+
+    private func report(isDiskFull isFull: Bool) {
+        if isFull != isDiskFull { loop.post(.writeStalled(.state, isFull ? .diskFull : nil)) }
+        isDiskFull = isFull
+    }
+}

@@ -1,0 +1,123 @@
+import Codec
+import Raft
+import ReplicaCore
+import Storage
+
+/// The peer connections of one process, on `SimulatedNetwork`.
+///
+/// Unlike the real ones, they stay open when the peer is removed from the cluster, so Raft must cope with its messages.
+final class SimulatedLinks: PeerNetwork {
+    private let loop: SimulatedLoop
+    /// The simulated time of each accepted handshake.
+    private var connectedAt: [MemberID: UInt64] = [:]
+
+    private var world: World { loop.world }
+    private var peers: [SimulatedMember] { world.runningMembers.filter { $0.id != loop.id } }
+
+    init(_ loop: SimulatedLoop) { self.loop = loop }
+
+    // MARK: Connections
+
+    var connections: [MemberID: Int64] { connectedAt.mapValues { Int64(world.now - $0) * 1000 } }
+
+    func isConnected(_ member: MemberID) -> Bool { connectedAt[member] != nil }
+    func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID>) {}
+    func close() {}
+
+    /// Exchanges handshakes with the running peers. If one is lost, the next message repeats it.
+    func connect() {
+        let id = loop.id
+        for peer in peers {
+            let other = peer.id
+            signal(peer) { _ = $0.links.accept(id, by: $0.replica) }
+            if let member = world.running(loop.process) {
+                peer.links.signal(member) { _ = $0.links.accept(other, by: $0.replica) }
+            }
+        }
+    }
+
+    /// Checks the peer's handshake unless it is connected. Returns false if the replica rejects it.
+    func accept(_ peer: MemberID, by replica: Replica) -> Bool {
+        guard connectedAt[peer] == nil else { return true }
+        let introduction = PeerIntroduction(from: peer, serverVersion: "3.4.23", minimumVersion: "3.0.0", features: .supported)
+        guard replica.peers.checkHandshake(introduction) == nil else {
+            // All members have the same version, so the peer has been removed.
+            world.count("handshakes of removed members")
+            if let removed = world.hosts[world.hostIndex(of: peer)].member {
+                signal(removed) { [id = loop.id] in $0.replica.peers.handle(.removedFromCluster(by: id)) }
+            }
+            return false
+        }
+        connectedAt[peer] = world.now
+        replica.peers.handle(.linkUp(peer))
+        return true
+    }
+
+    /// Records that the peer's process has ended. The next one needs a new handshake.
+    func disconnect(_ peer: MemberID) { connectedAt[peer] = nil }
+
+    // MARK: Sending
+
+    func send(_ message: PeerMessage) {
+        guard let member = world.running(loop.process) else { return }
+        checkDurability(of: message, member.log)
+        world.send(message, from: member)
+    }
+
+    func flush() {}
+
+    func broadcastTime() {
+        guard let time = world.running(loop.process)?.replica.peers.leaderTime else { return }
+        for peer in peers { signal(peer) { [id = loop.id] in $0.replica.peers.handleLeaderTime(time, from: id) } }
+    }
+
+    func broadcastDiskSpaceAvailable() {
+        for peer in peers { signal(peer) { [id = loop.id] in $0.replica.peers.handle(.diskSpaceAvailable(id)) } }
+    }
+
+    /// Sends one of the transport's own messages.
+    private func signal(_ peer: SimulatedMember, _ onArrival: @escaping MemberStep) {
+        guard let delay = world.network.delays(from: loop.id, to: peer.id, at: world.now).first else { return }
+        peer.loop.run(after: delay, onArrival)
+    }
+
+    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
+    {
+        guard let size = FileOperations.size(snapshot.path), let bytes = SimulatedDisk.files.read(snapshot.path, 0, size) else {
+            return completion(.failed("unreadable"))
+        }
+        world.count("snapshots sent")
+        let transfer = SnapshotTransfer(
+            from: loop.process, to: member, term: term, snapshot: snapshot, bytes: bytes, completion: completion)
+        world.schedule(after: loop.random.within(world.settings.snapshotTime), .snapshotArrives(transfer))
+    }
+
+    // MARK: Checks
+
+    func logRejectedEntry(from member: MemberID, at index: Index) {
+        world.checks.report("appends", "\(loop.id) rejects entry \(index)")
+    }
+
+    /// Checks that a vote or an acknowledgement is backed by the state on disk.
+    private func checkDurability(of message: PeerMessage, _ log: LogStore) {
+        guard case .raft(let message, _) = message else { return }
+        let id = loop.id
+        func checkVote(for candidate: MemberID) {
+            let stored = log.hardState
+            if !(stored.term > message.term || (stored.term == message.term && stored.vote == candidate)) {
+                world.checks.report("durability", "the vote of \(id) for \(candidate) in term \(message.term) is not on its disk")
+            }
+            world.checks.voted(id, for: candidate, in: message.term)
+        }
+        switch message.body {
+        case .voteReply(granted: true): checkVote(for: message.to)
+        case .vote: checkVote(for: id)
+        case .appendAccepted(let matched):
+            if matched > log.tail.position.index, log.hardState.term == message.term {
+                world.checks.report(
+                    "durability", "\(id) acknowledges entry \(matched), its disk ends at \(log.tail.position.index)")
+            }
+        default: break
+        }
+    }
+}

@@ -1,0 +1,61 @@
+import Codec
+import MVCC
+import V2Store
+
+/// A bug in the simulated host that a checker must find. The case names are the values of `--plant`.
+package enum PlantedBug: CaseIterable, Sendable {
+    /// The apply thread does not report the events of every tenth revision.
+    case lostEvents
+    /// A history query continues at the last revision that it returned.
+    case repeatedHistory
+    case reversedHistory
+    /// The apply thread reports no v3 events at all, so that watchers get only progress notifications.
+    case noEvents
+    /// The apply thread reports every tenth v2 change as denied.
+    case lostV2Events
+    /// The monotonic clocks run at twice their stated speed.
+    case fastClock
+    /// The apply thread does not report that a lease has ended.
+    case lostRevokes
+    /// The apply thread reports a TTL in milliseconds instead of seconds.
+    case longLeases
+    /// The apply thread stops working after three seconds.
+    case stalledApply
+
+    /// Returns the outcome that the apply thread reports instead of the true one.
+    func distort(_ outcome: AppliedOutcome) -> AppliedOutcome {
+        switch (self, outcome) {
+        case (.lostEvents, .revisions(let result, _, let revision)) where revision % 10 == 0:
+            .revisions(result, events: [], revision: revision)
+        case (.noEvents, .revisions(let result, _, let revision)): .revisions(result, events: [], revision: revision)
+        case (.lostV2Events, .event(let event)) where event.index % 10 == 0: .denied
+        case (.lostRevokes, .revisions(.success(.revoked), let events, let revision)):
+            .revisions(.success(.revoked(leases: [])), events: events, revision: revision)
+        case (.longLeases, .revisions(.success(.granted(let lease, let seconds)), let events, let revision)):
+            .revisions(.success(.granted(lease: lease, seconds: seconds * 1000)), events: events, revision: revision)
+        default: outcome
+        }
+    }
+
+    /// Returns the response to a history query that the apply thread reports instead of the true one.
+    func distort(history events: [MVCCEvent], next: Int64) -> (events: [MVCCEvent], next: Int64) {
+        switch self {
+        case .repeatedHistory: (events, events.count > 1 ? events[events.count - 1].state.modified : next)
+        case .reversedHistory: (events.reversed(), next)
+        case .noEvents: ([], next)
+        default: (events, next)
+        }
+    }
+}
+
+extension SimulationSettings {
+    /// The settings of a short run without faults in which the bug shows.
+    package init(planting bug: PlantedBug) {
+        self.init()
+        plantedBug = bug
+        thinkTime = 1_000...200_000
+        // A stall is reported only after 30 s.
+        safetyPhase = bug == .stalledApply ? 40_000_000 : 10_000_000
+        livenessPhase = 10_000_000
+    }
+}
