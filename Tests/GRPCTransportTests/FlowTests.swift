@@ -242,7 +242,8 @@ struct FlowTests {
                 }
                 try client.send(raw: bytes)
             }
-            _ = try client.frames()
+            // The responses are not decoded: random SETTINGS allow a header table that the test's decoder does not have.
+            client.channel.embeddedEventLoop.run()
             if client.channel.isActive { client.channel.close(promise: nil) }
             client.channel.embeddedEventLoop.run()
             #expect(client.server.bufferedBytes == 0 && client.server.connectionCount == 0)

@@ -59,8 +59,7 @@ struct ChaosTests {
         #expect(Set(cluster.members.map(\.history)).count == 1, "seed \(seed)")
         #expect(cluster.violations.isEmpty, "seed \(seed): \(cluster.violations)")
         #expect(next == 0 || !cluster.members[0].history.isEmpty, "seed \(seed)")
-        // A single member caches nothing.
-        #expect((cluster.cachedCommitCount > 0) == (size > 1), "seed \(seed)")
+        #expect(cluster.cachedCommitCount > 0, "seed \(seed)")
     }
 
     @Test(

@@ -18,6 +18,8 @@ struct BootstrapTests {
             // On a busy host an initial member may join late. The cluster version is then raised separately, which takes one more
             // index.
             let raised = member.log.contains("updated the cluster version") ? 1 : 0
+            // The other members' registrations may not have been applied here yet.
+            _ = try eventually { try member.client().get("/").index >= UInt64(2 * count + 1 + raised) }
             #expect(try member.client().get("/").index == UInt64(2 * count + 1 + raised), "\(member.log)")
         }
     }
