@@ -83,6 +83,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func findExpirySlice(upTo time: Int64) {}
     func computeDigests() {}
     func flushState() {}
+    func free(_ value: any Sendable) {}
     func makeDurable(upTo index: Index) {}
     func vacuum(completion: @escaping () -> Void) {}
 

@@ -107,6 +107,8 @@ package protocol StateQueue: AnyObject {
     func makeDurable(upTo index: Index)
     /// Returns free space to the file system.
     func vacuum(completion: @escaping () -> Void)
+    /// Releases a large value where no client waits for it.
+    func free(_ value: any Sendable)
 }
 
 /// The connections to the other members. Messages and events arrive through `PeerDispatcher`.

@@ -23,14 +23,21 @@ struct PathCache<Value: Sendable> {
 
     /// - Parameter bytes: The approximate size of the value and its path. A value larger than a quarter of the cache is not
     ///   stored.
-    mutating func insert(_ value: Value, at path: TreePath, bytes: Int) {
-        guard bytes < maxBytes / 2 else { return remove(path) }
+    /// - Returns: The evicted generation, if any. Freeing thousands of values takes milliseconds, so release it off the event
+    ///   loop.
+    mutating func insert(_ value: Value, at path: TreePath, bytes: Int) -> EvictedGeneration? {
+        guard bytes < maxBytes / 2 else {
+            remove(path)
+            return nil
+        }
         youngBytes += bytes
         if let replaced = young.updateValue((value, bytes), forKey: path) { youngBytes -= replaced.bytes }
-        guard youngBytes > maxBytes else { return }
+        guard youngBytes > maxBytes else { return nil }
+        let evicted = EvictedGeneration(values: old)
         old = young
         young = Dictionary(minimumCapacity: old.count)
         youngBytes = 0
+        return evicted
     }
 
     mutating func remove(_ path: TreePath) {
@@ -38,10 +45,16 @@ struct PathCache<Value: Sendable> {
         old.removeValue(forKey: path)
     }
 
-    mutating func removeAll() {
+    mutating func removeAll() -> [EvictedGeneration] {
+        let evicted = [EvictedGeneration(values: young), EvictedGeneration(values: old)]
         young = [:]
         old = [:]
         youngBytes = 0
+        return evicted
     }
 
+    /// An evicted generation that is only waiting to be freed.
+    struct EvictedGeneration: Sendable {
+        fileprivate let values: [TreePath: (value: Value, bytes: Int)]
+    }
 }

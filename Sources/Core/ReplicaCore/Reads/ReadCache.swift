@@ -15,6 +15,8 @@ struct ReadCache {
     private var listings: PathCache<Listings>
     /// While no listings are cached, an event need not invalidate its ancestors.
     private var hasListings = false
+    /// Evicted generations, to be freed off the event loop.
+    private var evicted: [PathCache<TreeNode>.EvictedGeneration] = []
 
     init(maxBytes: Int) {
         files = PathCache(maxBytes: maxBytes / 4 * 3)
@@ -28,14 +30,14 @@ struct ReadCache {
     }
 
     mutating func insert(_ file: TreeNode, at path: TreePath) {
-        files.insert(file, at: path, bytes: 160 + path.bytes.count + file.value.count)
+        if let old = files.insert(file, at: path, bytes: 160 + path.bytes.count + file.value.count) { evicted.append(old) }
     }
 
     mutating func insert(_ body: any EncodedBytes, path: TreePath, recursive: Bool) {
         var found = listings.find(path) ?? Listings()
         if recursive { found.deep = body } else { found.flat = body }
         let bytes = (found.flat?.readableBytes ?? 0) + (found.deep?.readableBytes ?? 0)
-        listings.insert(found, at: path, bytes: 200 + path.bytes.count + bytes)
+        _ = listings.insert(found, at: path, bytes: 200 + path.bytes.count + bytes)
         hasListings = true
     }
 
@@ -60,9 +62,15 @@ struct ReadCache {
     }
 
     mutating func removeAll() {
-        files.removeAll()
-        listings.removeAll()
+        evicted += files.removeAll()
+        _ = listings.removeAll()
         hasListings = false
     }
 
+    /// Returns the generations evicted since the last call; usually nil.
+    mutating func takeEvicted() -> (any Sendable)? {
+        if evicted.isEmpty { return nil }
+        defer { evicted = [] }
+        return evicted
+    }
 }

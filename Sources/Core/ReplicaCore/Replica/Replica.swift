@@ -168,6 +168,7 @@ package final class Replica: ReplicaComponent {
         // the cache.
         for message in messages { work.performWithoutFlush { receive(message) } }
         work.perform { v2Watches.flush() }
+        reads.freeEvicted()
     }
 
     private func receive(_ message: LoopMessage) {

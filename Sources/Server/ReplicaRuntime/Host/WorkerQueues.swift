@@ -85,6 +85,7 @@ final class WorkerQueues: LogQueue, StateQueue {
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }
     func computeDigests() { submit(.digests) }
     func flushState() { submit(.flush) }
+    func free(_ value: any Sendable) { threads?.flushWorker.free(value) }
     func makeDurable(upTo index: Index) { threads?.flushWorker.submit(.makeDurable(upTo: index)) }
 
     func vacuum(completion: @escaping () -> Void) {

@@ -100,6 +100,12 @@ final class FlushWorker: @unchecked Sendable {
 
     func submit(_ item: Item) { inbox.submit(item) }
 
+    /// Frees `value` on this thread unless it has a backlog. A thread that waits for disk space would otherwise accumulate
+    /// values.
+    func free(_ value: any Sendable) { if inbox.count < Self.maxQueuedFrees { inbox.submit(.free(value)) } }
+
+    private static let maxQueuedFrees = 8
+
     /// `wake` is called after each commit.
     func onCommit(_ wake: @escaping @Sendable () -> Void) { commitHook.set { _ in wake() } }
 
