@@ -16,6 +16,8 @@ final class Inbox<Item>: @unchecked Sendable {
     private var items: [Item] = []
     private var isWoken = false
 
+    var count: Int { changed.withLock { items.count } }
+
     func submit(_ item: sending Item) { changed.notifyAll { items.append(item) } }
 
     /// Wakes the consumer without an item.

@@ -173,6 +173,7 @@ final class SimulatedApplyThread: StateQueue {
         submit { [loop] in loop.post(.digests($0.stateMachine.digests())) }
     }
 
+    func free(_ value: any Sendable) {}
     func flushState() { submit { [flushThread] in flushThread.requestFlush(upTo: $0.stateMachine.applied.index) } }
     func makeDurable(upTo index: Index) { flushThread.requestCheckpoint() }
     /// The flush thread vacuums at random.
