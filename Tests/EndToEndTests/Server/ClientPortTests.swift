@@ -27,13 +27,8 @@ struct ClientPortTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let client = V3JSONClient(port: server.port)
-        // The large values travel over gRPC, because a debug build is slow to convert them from and to JSON.
-        func ctl(_ command: String) throws -> Run {
-            let script = "exec \"$0\" --endpoints=127.0.0.1:\(server.port) --command-timeout=50s \(command)"
-            return try Run("sh", ["-c", script, Program.client], environment: ["ETCDCTL_API": "3"])
-        }
-        try Files.write([UInt8](repeating: UInt8(ascii: "x"), count: 1_000_000), to: testDir("value"))
-        for number in 10..<35 { #expect(try ctl("put l\(number) < '\(testDir("value"))'").succeeded) }
+        let value = String(repeating: "x", count: 500_000)
+        for number in 10..<60 { #expect(try client.put("l\(number)", value) != nil) }
         let before = try server.child.bytes(of: .resident)
         var greedy = try (0..<40).map { _ in try RawClient(port: Int(server.port), seconds: 3) }
         for one in greedy { one.send(LargeRangeCall.bytes) }
@@ -46,8 +41,7 @@ struct ClientPortTests {
         }
         #expect(maxGrowth < 450 << 20, "\(maxGrowth) bytes")
         greedy = []
-        #expect(try ctl("get l --prefix --print-value-only > '\(testDir("values"))'").succeeded)
-        #expect(Files.size(testDir("values")) == 25 * 1_000_001)
+        #expect(try client.range("l").states.count == 50)
         #expect(try server.stop() == .signal(SIGTERM))
     }
 

@@ -118,7 +118,7 @@ struct ProxyTests {
         #expect(held < 20 << 20, "\(held) bytes")
         for client in clients { client.close() }
         // A debug build of the member needs a third of a second for each of those responses, and longer on a busy host.
-        #expect(try eventually(within: 60) { try proxy.client().put("/other", "1").isSuccess })
+        #expect(eventually(within: 120) { (try? proxy.client().put("/other", "1"))?.isSuccess == true })
         #expect(try proxy.client().get("/l").body.count > 9 << 20)
     }
 

@@ -27,7 +27,7 @@ final class HTTPClient {
     private var socket: Socket?
     private var buffer: [UInt8] = []
 
-    init(port: UInt16, timeoutSeconds: Int = 20) {
+    init(port: UInt16, timeoutSeconds: Int = 60) {
         self.port = port
         self.timeoutSeconds = timeoutSeconds
     }

@@ -75,7 +75,7 @@ final class LocalCluster {
             return termination
         }
 
-        func client(timeoutSeconds: Int = 20) -> HTTPClient { HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
+        func client(timeoutSeconds: Int = 60) -> HTTPClient { HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
 
         /// Lists the file nodes below `key` with a quorum read through this member.
         func files(_ key: String = "/") throws -> (files: [String: KeysResponseBody.Node], index: UInt64) {

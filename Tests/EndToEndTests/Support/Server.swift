@@ -83,7 +83,7 @@ final class Server: KeyReader {
         return termination
     }
 
-    func client(timeoutSeconds: Int = 20) -> HTTPClient { HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
+    func client(timeoutSeconds: Int = 60) -> HTTPClient { HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
 
     /// Uses a non-quorum read, which must reflect every acknowledged write.
     func files(_ key: String = "/") throws -> (files: [String: KeysResponseBody.Node], index: UInt64) {

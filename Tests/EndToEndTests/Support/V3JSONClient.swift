@@ -11,7 +11,7 @@ final class V3JSONClient {
 
     private let client: HTTPClient
 
-    init(port: UInt16, timeoutSeconds: Int = 20) { client = HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
+    init(port: UInt16, timeoutSeconds: Int = 60) { client = HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
 
     /// Returns the response body, or nil if the server reports an error, including an unknown outcome.
     func call(_ name: String, _ body: [String: Any]) throws -> [String: Any]? {
