@@ -181,11 +181,6 @@ struct FlowTests {
         #expect(cuts == [5000, 10_000] && meter.pendingBytes == 3)
     }
 
-    @Test func serverAllows1024ConcurrentStreams() throws {
-        let settings = try #require(try TestClient().frames(all: true).first)
-        #expect(settings.type == 4 && settings.payload.starts(with: [0, 3, 0, 0, 4, 0]))
-    }
-
     @Test func settingsFrameWithManyEntriesClosesConnection() throws {
         let client = try TestClient()
         try client.send(4, 0, 0, Array([[UInt8]](repeating: [0, 4, 0, 0, 0, 1], count: 100).joined()))

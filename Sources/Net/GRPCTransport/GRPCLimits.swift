@@ -3,9 +3,7 @@ package struct GRPCLimits: Sendable {
     /// Size limit of a request message: `--max-request-bytes` plus 512 KiB for gRPC overhead.
     package var maxMessageBytes = 2 << 20
     /// Limit on concurrent calls per connection, including cancelled ones that the responder still holds.
-    ///
-    /// swift-nio-http2 moves all later streams when one ends, so ending n streams can take time quadratic in n.
-    package var maxCalls = 1024
+    package var maxCalls = 16_384
     /// Size limit of the request headers.
     package var maxHeaderListBytes = 64 << 10
     /// Time a client may go without reading any pending byte before it is closed.

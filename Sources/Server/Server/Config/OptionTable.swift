@@ -55,7 +55,7 @@ enum OptionTable {
         Option("max-txn-ops", .unsigned(.uint), "128", in: .member, "Maximum number of operations in a v3 transaction."),
         Option(
             "max-concurrent-streams", .unsigned(.uint32), "4294967295", in: .member,
-            "Maximum number of concurrent gRPC calls on one connection; capped at 1024."),
+            "Maximum number of concurrent gRPC calls on one connection; capped at 16384."),
         Option(
             "grpc-keepalive-min-time", .duration, "5s", .inert, in: .member,
             "Minimum interval between keepalive pings from a gRPC client."),
