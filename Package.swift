@@ -52,10 +52,8 @@ let certificates: [Target.Dependency] = [
     .product(name: "SwiftASN1", package: "swift-asn1"),
 ]
 let protobuf: Target.Dependency = .product(name: "SwiftProtobuf", package: "swift-protobuf")
-let http2: [Target.Dependency] = [
-    .product(name: "NIOHTTP2", package: "swift-nio-http2"),
-    .product(name: "NIOHPACK", package: "swift-nio-http2"),
-]
+/// For the tests only: an independent decoder of our response headers.
+let hpack: Target.Dependency = .product(name: "NIOHPACK", package: "swift-nio-http2")
 let algorithms: Target.Dependency = .product(name: "Algorithms", package: "swift-algorithms")
 let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
@@ -92,7 +90,7 @@ let targets: [Target] = [
         ] + nio),
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
     module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
-    module("Net/GRPCTransport", ["HTTPTransport"] + nio + http2),
+    module("Net/GRPCTransport", ["HTTPTransport", deque] + nio),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "Codec"]),
     module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
@@ -164,7 +162,7 @@ let targets: [Target] = [
         [
             "TestSupport", "TestCertificates", "GRPCTransport", "HTTPTransport", "TLS",
             .product(name: "NIOEmbedded", package: "swift-nio"),
-        ] + nio + nioTLS + http2),
+        ] + nio + nioTLS + [hpack]),
     tests(
         "PeerTransportTests",
         [

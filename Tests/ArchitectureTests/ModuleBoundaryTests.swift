@@ -54,8 +54,7 @@ private enum Boundaries {
         "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "FoundationEssentials"]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["FoundationEssentials"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
-        "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]),
-        "GRPCTransport": network.union(["NIOHTTP2", "NIOHPACK"]),
+        "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
         "ClientAPI": network.union(system).union([
             "Crypto", "CryptoExtras", "JWTKit", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
         ]), "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),

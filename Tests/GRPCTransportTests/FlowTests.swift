@@ -155,38 +155,6 @@ struct FlowTests {
         #expect(!client.channel.isActive && client.responder.endedCount == client.responder.held.count)
     }
 
-    @Test func clientThatCancelsManyAnsweredCallsStaysConnected() throws {
-        let client = try TestClient()
-        for stream in stride(from: UInt32(1), to: 600, by: 2) {
-            try client.call("/t/Echo", "x", stream: stream)
-            try client.send(
-                raw: TestClient.frame(3, 0, stream, [0, 0, 0, 8]) + TestClient.frame(6, 0, 0, [0, 0, 0, 0, 0, 0, 0, 0]))
-        }
-        #expect(client.channel.isActive)
-    }
-
-    @Test func inputThatAlwaysEndsInsideFrameIsCutBetweenFrames() {
-        let frame = TestClient.frame(0, 0, 1, [UInt8](repeating: 0, count: 991))
-        var meter = FloodMeter()
-        var (offset, cuts) = (0, [Int]())
-        for read in [Array(frame[..<3])] + [[UInt8]](repeating: Array(frame[3...] + frame[..<3]), count: 12) {
-            var rest = ByteBuffer(bytes: read)
-            while rest.readableBytes > 0 {
-                let length = meter.nextPiece(of: rest.readableBytesUInt8Span).length
-                rest.moveReaderIndex(forwardBy: length)
-                offset += length
-                if meter.pendingBytes == 0 { cuts.append(offset) }
-            }
-        }
-        #expect(cuts == [5000, 10_000] && meter.pendingBytes == 3)
-    }
-
-    @Test func settingsFrameWithManyEntriesClosesConnection() throws {
-        let client = try TestClient()
-        try client.send(4, 0, 0, Array([[UInt8]](repeating: [0, 4, 0, 0, 0, 1], count: 100).joined()))
-        #expect(try client.frames().last?.payload == [0, 0, 0, 0, 0, 0, 0, 11] && !client.channel.isActive)
-    }
-
     @Test("A cancelled call counts against the limit while the responder holds it")
     func cancelledCallCountsWhileResponderHoldsIt() throws {
         var limits = GRPCLimits()

@@ -159,10 +159,7 @@ package final class GRPCCall {
     package func send(framed message: ByteBuffer) { connection.send(message, isFramed: true, for: self) }
 
     /// Sends the only response message and finishes with status OK.
-    package func respond(_ message: ByteBuffer) {
-        send(message)
-        finish(0, "")
-    }
+    package func respond(_ message: ByteBuffer) { connection.sendUnaryResponse(self, message) }
 
     /// Ends the call with a status, after any queued messages.
     ///

@@ -1,13 +1,19 @@
 import HTTPTransport
 import NIOCore
-import NIOHPACK
-import NIOHTTP2
 
 /// The life cycle of calls: headers, admission, request messages and termination.
 extension GRPCConnection {
     /// Handles a complete header block: the request headers of a new call, or the client's trailers.
-    func handleHeaders(_ stream: UInt32, _ headers: HPACKHeaders, isEndOfStream: Bool) {
-        let requestHeaders = RequestHeaders(headers)
+    func handleHeaderBlock(_ stream: UInt32, _ flags: UInt8, _ block: ByteBuffer) {
+        var requestHeaders = RequestHeaders()
+        defer { headerDecoder.discardFields() }
+        do {
+            // Decode even for closed or rejected streams, because the block updates the HPACK dynamic table.
+            try headerDecoder.decode(block.readableBytesUInt8Span, into: &requestHeaders)
+        } catch {
+            return fail(.compression)
+        }
+        let isEndOfStream = flags & FrameFlag.endStream != 0
         // A few bytes of HPACK can stand for a large header list.
         guard countOverheadFrame(times: requestHeaders.bytes / GRPCLimits.headerBytesPerOverheadFrame) else { return }
         guard stream > lastStream else {
@@ -21,9 +27,8 @@ extension GRPCConnection {
         lastProcessedStream = stream
         guard !requestHeaders.isMalformed else { return writeReset(stream, .protocolError) }
         guard liveCallCount < server.limits.maxCalls else { return writeReset(stream, .refusedStream) }
-        if !requestHeaders.isGRPC, let listener = socket.listener {
-            let fields: [PlainField] = headers.map { ($0.name, $0.value) }
-            return beginPlainRequest(stream, requestHeaders, fields, isEndOfStream: isEndOfStream, for: listener)
+        if !requestHeaders.isGRPC, let listener = socket.listener, requestHeaders.bytes <= server.limits.maxHeaderListBytes {
+            return beginPlainRequest(stream, requestHeaders, headerDecoder.fields, isEndOfStream: isEndOfStream, for: listener)
         }
         if let (http, status, text) = rejection(of: requestHeaders) { return reject(stream, isEndOfStream, http, status, text) }
         guard account.mayBuffer(0) else { return reject(stream, isEndOfStream, 200, 8, Self.exhaustedMessage) }
@@ -49,12 +54,15 @@ extension GRPCConnection {
         if !requestHeaders.isGRPC { return (415, 3, "invalid gRPC request content-type") }
         if !requestHeaders.isPost { return (405, 13, "http2Server.operateHeaders parsed a :method field which should be POST") }
         if let timeout = requestHeaders.timeout, timeout < 0 { return (400, 13, "malformed grpc-timeout") }
+        if requestHeaders.bytes > server.limits.maxHeaderListBytes {
+            return (200, 8, "grpc: received header list larger than max")
+        }
         return nil
     }
 
     private func reject(_ stream: UInt32, _ isEndOfStream: Bool, _ http: Int, _ status: Int, _ text: String) {
         writeTrailersOnly(stream, status, text, http: http)
-        if !isEndOfStream { writeReset(stream, .noError) }
+        if !isEndOfStream { writeReset(stream, .none) }
     }
 
     // MARK: Admission
@@ -89,12 +97,12 @@ extension GRPCConnection {
 
     // MARK: Messages
 
-    /// - Parameter length: The bytes that count for flow control, which include padding.
-    func handleCallData(_ content: ByteBuffer, length: Int, isEndOfStream: Bool, for call: GRPCCall) {
+    func handleCallData(_ content: ByteBuffer, of header: FrameHeader, for call: GRPCCall) {
         guard call.input == .open else { return reset(call, .streamClosed) }
-        call.receivedBytes += length
-        account.recordTransfer(length)
-        if call.receivedBytes > GRPCLimits.streamWindow { return reset(call, .flowControlError) }
+        call.receivedBytes += header.length
+        account.recordTransfer(header.length)
+        if call.receivedBytes > GRPCLimits.streamWindow { return reset(call, .flowControl) }
+        let isEndOfStream = header.has(FrameFlag.endStream)
         // Set before the responder receives the last message, because it may finish the call at once.
         if isEndOfStream { call.input = .ended }
         if let plainRequest = call.plainRequest { plainRequest.receive(content) } else { readMessages(content, for: call) }
@@ -172,7 +180,7 @@ extension GRPCConnection {
 
     // MARK: Termination
 
-    func reset(_ call: GRPCCall, _ error: HTTP2ErrorCode) {
+    func reset(_ call: GRPCCall, _ error: FrameErrorCode) {
         writeReset(call.id, error)
         cancel(call)
     }

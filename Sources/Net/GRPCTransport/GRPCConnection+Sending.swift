@@ -1,12 +1,7 @@
 import HTTPTransport
 import NIOCore
-import NIOHPACK
-import NIOHTTP2
 
-/// Sending of responses, with flow control.
-///
-/// Invariant: the library holds no DATA. It gets only frames that fit both windows, and encodes each at once. Data that it held
-/// would be outside the memory budget, and dropping it on a reset would put `sendWindow` out of step.
+/// Encoding of responses as HTTP/2 frames, with flow control.
 extension GRPCConnection {
     /// Mutates `out` through a local variable. An `inout` access to a class property that spans a call needs a runtime
     /// exclusivity check, and there would be dozens per request.
@@ -28,9 +23,14 @@ extension GRPCConnection {
         if call.unsentBytes == 0, isSocketWritable, count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow),
             out.readableBytes < GRPCLimits.writeBytes
         {
-            writeData(of: call) { data in
-                if !isFramed { data.writeMessagePrefix(message.readableBytes) }
-                data.writeImmutableBuffer(message)
+            sendWindow -= count
+            call.sendWindow -= count
+            account.recordTransfer(count)
+            sentFrames += 1
+            write { out in
+                out.writeFrameHeader(count, FrameType.data, 0, call.id)
+                if !isFramed { out.writeMessagePrefix(message.readableBytes) }
+                out.writeImmutableBuffer(message)
             }
         } else {
             if !isFramed {
@@ -44,6 +44,40 @@ extension GRPCConnection {
             if call.unsentBytes > GRPCLimits.writeHighWatermark { call.isFull = true }
             scheduleSending(for: call)
         }
+        flushSoon()
+    }
+
+    /// Fast path for a small unary response: writes headers, message and trailers at once. With the client's HPACK table primed,
+    /// the two header blocks take three bytes together.
+    func sendUnaryResponse(_ call: GRPCCall, _ message: ByteBuffer) {
+        let count = message.readableBytes + 5
+        guard !call.isClosed, !isClosing, !call.hasSentHeaders, call.pendingStatus == nil, call.input != .open,
+            call.unsentBytes == 0, headerWriter.isFullyIndexed, isSocketWritable,
+            count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow), out.readableBytes < GRPCLimits.writeBytes
+        else {
+            send(message, isFramed: false, for: call)
+            return finish(call, 0, "")
+        }
+        let id = call.id
+        write { buffer in
+            buffer.writeWithOutputRawSpan(minimumWritableBytes: 3 * FrameHeader.byteCount + 3 + count) { out in
+                out.append(frameHeader: 2, FrameType.headers, FrameFlag.endHeaders, id)
+                HPACKWriter.appendIndexedHeaders(to: &out)
+                out.append(frameHeader: count, FrameType.data, 0, id)
+                out.append(0)
+                out.append(bigEndian: UInt32(count - 5))
+                message.withUnsafeReadableBytes { out.append(copying: $0) }
+                out.append(frameHeader: 1, FrameType.headers, FrameFlag.endHeaders | FrameFlag.endStream, id)
+                HPACKWriter.appendIndexedTrailers(to: &out)
+            }
+        }
+        call.hasSentHeaders = true
+        call.responseBytes += count
+        server.sentBytes &+= UInt64(count - 5)
+        sendWindow -= count
+        account.recordTransfer(count)
+        sentFrames += 3
+        remove(call)
         flushSoon()
     }
 
@@ -71,11 +105,7 @@ extension GRPCConnection {
             call.isQueuedForSending = false
             if call.isClosed { continue }
             let count = min(call.unsentBytes, GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow)
-            if count > 0 {
-                call.unsentBytes -= count
-                writeData(of: call) { call.queue.move(count, to: &$0) }
-                updateCharge(of: call)
-            }
+            if count > 0 { writeData(of: call, count) }
             if call.plainRequest != nil { newlyWritable.append(call) }
             if call.isFull, call.unsentBytes <= GRPCLimits.writeLowWatermark {
                 call.isFull = false
@@ -91,17 +121,15 @@ extension GRPCConnection {
         }
     }
 
-    /// - Parameter fill: Writes the payload of one frame, which must fit both windows.
-    private func writeData(of call: GRPCCall, _ fill: (inout ByteBuffer) -> Void) {
-        var data = server.takeBuffer()
-        fill(&data)
+    private func writeData(of call: GRPCCall, _ count: Int) {
+        write { $0.writeFrameHeader(count, FrameType.data, 0, call.id) }
         sentFrames += 1
-        sendWindow -= data.readableBytes
-        call.sendWindow -= data.readableBytes
-        account.recordTransfer(data.readableBytes)
-        writeFrame(call.id, .data(.init(data: .byteBuffer(data))))
-        frames.flush()
-        server.recycleBuffer(data)
+        sendWindow -= count
+        call.sendWindow -= count
+        call.unsentBytes -= count
+        account.recordTransfer(count)
+        write { call.queue.move(count, to: &$0) }
+        updateCharge(of: call)
     }
 
     // MARK: Headers and trailers
@@ -109,48 +137,48 @@ extension GRPCConnection {
     private func writeResponseHeaders(of call: GRPCCall) {
         if call.hasSentHeaders { return }
         call.hasSentHeaders = true
-        writeHeaders(call.id, ResponseHeaders.start, endsStream: false)
+        writeHeaders(call.id, FrameFlag.endHeaders) { writer, out in writer.writeHeaders(into: &out) }
     }
 
     /// Writes the trailers, which end the stream.
     func writeStatus(of call: GRPCCall, _ status: Int, _ message: String) {
         if call.hasSentHeaders {
-            writeHeaders(call.id, ResponseHeaders.trailers(status, message), endsStream: true)
+            writeHeaders(call.id, FrameFlag.endHeaders | FrameFlag.endStream) { writer, out in
+                writer.writeTrailers(status, message, into: &out)
+            }
         } else {
             writeTrailersOnly(call.id, status, message, http: 200)
         }
         // Tell the client to stop sending the rest of its request (RFC 9113 §8.1).
-        if call.input == .open { writeReset(call.id, .noError) }
+        if call.input == .open { writeReset(call.id, .none) }
     }
 
     func writeTrailersOnly(_ stream: UInt32, _ status: Int, _ message: String, http: Int) {
-        writeHeaders(stream, ResponseHeaders.trailersOnly(status, message, http: http), endsStream: true)
+        writeHeaders(stream, FrameFlag.endHeaders | FrameFlag.endStream) { writer, out in
+            writer.writeTrailersOnly(status, message, http: http, into: &out)
+        }
     }
 
     /// Writes the head of a plain HTTP response, which must fit into one frame.
     func writeHead(_ fields: [PlainField], of call: GRPCCall) {
-        writeHeaders(call.id, ResponseHeaders.unindexed(fields), endsStream: false)
+        writeHeaders(call.id, FrameFlag.endHeaders) { writer, out in writer.write(fields, into: &out) }
     }
 
     /// Ends a plain HTTP response.
-    ///
-    /// The library would hold even an empty DATA frame while the connection's window is closed, and traps on one if the stream's
-    /// window is negative. Empty trailers end the stream in those cases.
     func writeEndOfStream(of call: GRPCCall) {
-        guard sendWindow > 0, call.sendWindow >= 0 else { return writeHeaders(call.id, HPACKHeaders(), endsStream: true) }
-        writeFrame(call.id, .data(.init(data: .byteBuffer(ByteBuffer()), endStream: true)))
-        frames.flush()
+        write { $0.writeFrameHeader(0, FrameType.data, FrameFlag.endStream, call.id) }
+        flushSoon()
     }
 
-    private func writeHeaders(_ stream: UInt32, _ headers: HPACKHeaders, endsStream: Bool) {
+    /// - Parameter write: Writes a header block, which must fit into one frame.
+    private func writeHeaders(_ stream: UInt32, _ flags: UInt8, _ write: (inout HPACKWriter, inout ByteBuffer) -> Void) {
+        self.write { out in
+            let start = out.writerIndex
+            out.writeFrameHeader(0, FrameType.headers, flags, stream)
+            write(&headerWriter, &out)
+            out.setInteger(UInt32(out.writerIndex - start - FrameHeader.byteCount) << 8 | UInt32(FrameType.headers), at: start)
+        }
         sentFrames += 1
-        writeFrame(stream, .headers(.init(headers: headers, endStream: endsStream)))
-    }
-}
-
-extension ByteBuffer {
-    /// Writes the prefix of a gRPC Length-Prefixed-Message: the compressed flag (always 0) and the length.
-    fileprivate mutating func writeMessagePrefix(_ length: Int) {
-        writeMultipleIntegers(UInt8(0), UInt32(truncatingIfNeeded: length))
+        flushSoon()
     }
 }

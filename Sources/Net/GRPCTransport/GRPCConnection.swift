@@ -1,16 +1,14 @@
 import HTTPTransport
 import NIOCore
-import NIOHTTP2
 
-/// One HTTP/2 server connection (RFC 9113): its calls, flow control and socket. See `FrameHandler` for the framing.
+/// One HTTP/2 server connection (RFC 9113), implementing the subset that gRPC needs.
 ///
 /// A call has no channel, task or timer of its own: a unary call costs one header decode, one object and its share of a write.
-/// `+Frames` handles input, `+Calls` manages calls and `+Sending` writes output. The responder is called only while the
+/// `+Frames` parses input, `+Calls` manages calls and `+Sending` writes output. The responder is called only while the
 /// connection's state is consistent. Confined to the event loop.
 final class GRPCConnection: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
-    typealias InboundOut = ByteBuffer
-    typealias OutboundIn = IOData
+    typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
     let server: GRPCServer
@@ -19,12 +17,14 @@ final class GRPCConnection: ChannelDuplexHandler {
     var responderState: AnyObject?
     var remoteAddress: SocketAddress?
     var context: ChannelHandlerContext?
-    let frames = FrameHandler()
 
     // Input.
-    private var floodMeter = FloodMeter()
+    var input = ByteBuffer()
+    var headerDecoder = HeaderDecoder()
+    /// A header block that awaits CONTINUATION frames, with its stream, flags and frame count.
+    var partialHeaderBlock: (stream: UInt32, flags: UInt8, frames: Int, block: ByteBuffer)?
     var hasSettings = false
-    /// Bytes of all frames received since the last WINDOW_UPDATE for the connection.
+    /// Bytes received since the last WINDOW_UPDATE for the connection.
     var receivedBytes = 0
     private var isReading = false
     private var isReadDeferred = false
@@ -48,7 +48,7 @@ final class GRPCConnection: ChannelDuplexHandler {
 
     // Output.
     var out = ByteBuffer()
-    var isWritingReset = false
+    var headerWriter = HPACKWriter()
     /// Flow-control windows for sending: that of the connection, and the initial one of a new stream.
     var sendWindow = 65_535
     var initialStreamWindow = 65_535
@@ -63,7 +63,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     var newlyWritable: [GRPCCall] = []
     /// Whether the server is serving and the channel is writable.
     var isSocketWritable = true
-    private(set) var isFlushing = false
+    private var isFlushing = false
     private var isFlushScheduled = false
     private var stalledSince: Int?
 
@@ -84,6 +84,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         self.server = server
         self.socket = socket
         account = MemoryAccount(budget: server.budget)
+        headerDecoder.maxListBytes = server.limits.maxHeaderListBytes
     }
 
     private var isServing: Bool { server.isServing || hasPlainRequest }
@@ -97,6 +98,8 @@ final class GRPCConnection: ChannelDuplexHandler {
         // Fails for a Unix domain socket.
         try? context.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: HTTPServerLimits.maxKernelUnsentBytes)
         isSocketWritable = isServing
+        writeSettings()
+        flushSoon()
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -107,31 +110,27 @@ final class GRPCConnection: ChannelDuplexHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isClosing { return }
         silentSeconds = 0
-        isReading = true
         var buffer = unwrapInboundIn(data)
-        while !isClosing, buffer.readableBytes > 0 {
-            let piece = floodMeter.nextPiece(of: buffer.readableBytesUInt8Span)
-            guard piece.settingsEntries <= GRPCLimits.maxSettingsEntries else { return fail(.enhanceYourCalm) }
-            guard countOverheadFrame(times: piece.overheadFrames), let bytes = buffer.readSlice(length: piece.length) else {
-                return
-            }
-            receivedBytes += piece.length
-            context.fireChannelRead(wrapInboundOut(bytes))
-        }
+        if input.readableBytes == 0 { input = buffer } else { withInput { $0.writeBuffer(&buffer) } }
+        isReading = true
+        readFrames()
+        // Release the read buffer.
+        if input.readableBytes == 0 { input = ByteBuffer() } else { withInput { $0.discardReadBytes() } }
     }
 
-    /// Collects the library's output, which comes in one or two pieces per frame. The library uses no promises.
-    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
-        if !isClosing, case .byteBuffer(let bytes) = unwrapOutboundIn(data) { write { $0.writeImmutableBuffer(bytes) } }
-        promise?.succeed()
+    /// Like `write`, but for `input`.
+    @discardableResult
+    func withInput<Value>(_ body: (inout ByteBuffer) -> Value) -> Value {
+        var bytes = ByteBuffer()
+        swap(&bytes, &input)
+        defer { input = bytes }
+        return body(&bytes)
     }
-
-    /// Ignores the library's flushes. `flushSoon` writes once per read or event-loop tick.
-    func flush(context: ChannelHandlerContext) {}
 
     func channelReadComplete(context: ChannelHandlerContext) {
         isReading = false
         flush()
+        context.fireChannelReadComplete()
     }
 
     /// Stops reading from a client that does not read its responses, because further requests would only produce more.
@@ -139,8 +138,10 @@ final class GRPCConnection: ChannelDuplexHandler {
         if !isSocketWritable, out.readableBytes > GRPCLimits.writeBytes { isReadDeferred = true } else { context.read() }
     }
 
-    /// Not passed on: the library would start to buffer frames, outside the memory budget.
-    func channelWritabilityChanged(context: ChannelHandlerContext) { updateWritability() }
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        updateWritability()
+        context.fireChannelWritabilityChanged()
+    }
 
     /// Resumes writing if possible. Any moment of writability resets the stall timer, because a client that reads at full speed
     /// may never be writable at a tick.
@@ -165,7 +166,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         latestCall = nil
         sendableCalls.removeAll()
         (newlyWritable, throttled) = ([], [])
-        out = ByteBuffer()
+        (input, out, partialHeaderBlock) = (ByteBuffer(), ByteBuffer(), nil)
         account.close()
     }
 
@@ -183,8 +184,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// The same for a partial frame, a partial header block, and frames that the socket has not accepted.
     private func updateCharge() {
         let inChannel = isSocketWritable || !isServing ? 0 : GRPCLimits.writeBytes
-        let input = max(floodMeter.pendingBytes, floodMeter.retainedBytes)
-        let bytes = input + out.storageCapacity + inChannel
+        let bytes = input.storageCapacity + (partialHeaderBlock?.block.storageCapacity ?? 0) + out.storageCapacity + inChannel
         account.addBuffered(bytes - chargedBytes)
         chargedBytes = bytes
     }
@@ -278,7 +278,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     // MARK: Closing
 
     /// Handles a connection error: sends GOAWAY, ignores further input and closes.
-    func fail(_ error: HTTP2ErrorCode, _ text: StaticString = "") {
+    func fail(_ error: FrameErrorCode, _ text: StaticString = "") {
         if isClosing { return }
         isClosing = true
         writeGoAway(error, text)
@@ -299,7 +299,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     func drain() {
         if isDraining || isClosing { return }
         isDraining = true
-        writeGoAway(.noError, "")
+        writeGoAway(.none, "")
         flushSoon()
     }
 
@@ -351,6 +351,10 @@ final class GRPCConnection: ChannelDuplexHandler {
         defer { silentSeconds += 1 }
         if silentSeconds - interval >= timeout { return socket.close() }
         guard silentSeconds == interval else { return }
-        writeFrame(0, .ping(HTTP2PingData(), ack: false))
+        write { out in
+            out.writeFrameHeader(8, FrameType.ping)
+            out.writeInteger(UInt64(0))
+        }
+        flushSoon()
     }
 }

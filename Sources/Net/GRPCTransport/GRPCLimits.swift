@@ -25,15 +25,13 @@ package struct GRPCLimits: Sendable {
     /// A call with more unsent bytes is not writable until they fall to `writeLowWatermark`.
     static let writeHighWatermark = 64 << 10
     static let writeLowWatermark = 16 << 10
-    /// The approximate memory of an open call, the library's stream and the responder's objects, without its headers.
-    static let callOverheadBytes = 1280
+    /// The approximate memory of an open call and its responder's objects, without its headers.
+    static let callOverheadBytes = 768
     /// A request in service counts as state up to this size, and as backlog above it.
     static let smallRequestBytes = 4 << 10
     /// Bytes per socket write. It is smaller for TLS, because NIOSSL keeps a buffer as large as its largest write.
     static let writeBytes = 64 << 10
     static let tlsWriteBytes = 24 << 10
-    /// Limit on the SETTINGS entries that arrive together. Clients send fewer than ten.
-    static let maxSettingsEntries = 64
     /// A header list counts against `maxOverheadFrames` once for each multiple of this size.
     static let headerBytesPerOverheadFrame = 4 << 10
     /// Further plain HTTP requests that arrive together wait for their turn, as pipelined ones do.

@@ -27,7 +27,7 @@ package final class GRPCServer {
     private var spareBuffers: [ByteBuffer] = []
     private var deadlineTimer: (time: NIODeadline, task: Scheduled<Void>)?
 
-    static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+    private static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
     private static let maxSpareBuffers = 8
 
     /// - Parameter budget: The listener's budget; nil creates a new one.
@@ -58,7 +58,6 @@ package final class GRPCServer {
         connections[ObjectIdentifier(connection)] = connection
         do {
             try channel.pipeline.syncOperations.addHandler(connection)
-            try connection.frames.start(after: connection, in: channel.pipeline.syncOperations)
         } catch {
             remove(connection)
             throw error

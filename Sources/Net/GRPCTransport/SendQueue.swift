@@ -1,3 +1,4 @@
+import DequeModule
 import HTTPTransport
 import NIOCore
 
@@ -8,16 +9,14 @@ struct SendQueue {
     /// Each buffer counts in full until its last byte is sent.
     private(set) var allocatedBytes = 0
 
-    private var buffers: [(bytes: ByteBuffer, allocated: Int)] = []
-    /// The index of the first buffer that is not sent completely.
-    private var first = 0
+    private var buffers = Deque<(bytes: ByteBuffer, allocated: Int)>()
 
     private static let maxChunkBytes = 4 << 10
 
     mutating func append(_ message: ByteBuffer) {
         if message.readableBytes == 0 { return }
         let last = buffers.count - 1
-        guard last >= first, buffers[last].bytes.writerIndex + message.readableBytes <= Self.maxChunkBytes else {
+        guard last >= 0, buffers[last].bytes.writerIndex + message.readableBytes <= Self.maxChunkBytes else {
             buffers.append((message, message.allocatedBytes))
             allocatedBytes += message.allocatedBytes
             return
@@ -31,18 +30,12 @@ struct SendQueue {
     /// Moves up to `count` bytes to `out`.
     mutating func move(_ count: Int, to out: inout ByteBuffer) {
         var rest = count
-        while rest > 0, first < buffers.count {
-            let length = min(rest, buffers[first].bytes.readableBytes)
-            if let chunk = buffers[first].bytes.readSlice(length: length) { out.writeImmutableBuffer(chunk) }
+        while rest > 0, !buffers.isEmpty {
+            let length = min(rest, buffers[0].bytes.readableBytes)
+            if let chunk = buffers[0].bytes.readSlice(length: length) { out.writeImmutableBuffer(chunk) }
             rest -= length
-            guard buffers[first].bytes.readableBytes == 0 else { break }
-            allocatedBytes -= buffers[first].allocated
-            buffers[first] = (ByteBuffer(), 0)
-            first += 1
-        }
-        if first == buffers.count || first >= 64 {
-            buffers.removeFirst(first)
-            first = 0
+            guard buffers[0].bytes.readableBytes == 0 else { break }
+            allocatedBytes -= buffers.removeFirst().allocated
         }
     }
 }

@@ -61,13 +61,14 @@ struct SpaceReclamationTests {
                 Files.size(testDir("data") + "/member/tree.db") + Files.size(testDir("data") + "/member/tree.db-wal") > 18 << 20
             })
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
-        // Push the events that refer to the values out of the history.
-        for number in 0..<1000 { #expect(try client.put("/small", "\(number)").isSuccess) }
+        // Push the events that refer to the values out of the history. The crash may come before the last put.
+        let acknowledged = (0..<1000).prefix { (try? client.put("/small", "\($0)"))?.isSuccess == true }.count
         #expect(server.child.wait(seconds: 60) == .signal(SIGKILL))
         let check = try Program.etcliteutl("check", testDir("data"))
         #expect(check.succeeded, "\(check.text)")
         try server.restart()
         #expect(try server.client().get("/kept").text.contains("\"value\":\"1\""))
+        for number in acknowledged..<1000 { #expect(try server.client().put("/small", "\(number)").isSuccess) }
         #expect(eventually(within: 60) { Files.size(testDir("data") + "/member/tree.db") < 4 << 20 })
         server.kill()
         let again = try Program.etcliteutl("check", testDir("data"))

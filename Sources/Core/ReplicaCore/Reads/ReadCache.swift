@@ -1,6 +1,6 @@
 import V2Store
 
-/// The event loop's cache of the v2 tree: recently read or written files, and encoded directory listings. Bounded by bytes.
+/// The event loop's cache of the v2 tree: recently read files, and encoded directory listings. Bounded by bytes.
 ///
 /// The cache is consistent with the index of the last event that the loop has seen, because each event updates or invalidates the
 /// affected entries before any read can see them.
@@ -42,9 +42,7 @@ struct ReadCache {
     }
 
     /// Updates the cache for one change of the tree.
-    ///
-    /// - Parameter insertsNew: Whether to cache a file that is not cached yet, because its writer is likely to read it soon.
-    mutating func apply(_ event: Event, insertsNew: Bool) {
+    mutating func apply(_ event: Event) {
         guard event.action != .cluster else { return }
         if event.action.isRemoval {
             // Removing a directory removes its whole subtree. This is rare enough to clear the cache.
@@ -52,7 +50,7 @@ struct ReadCache {
             files.remove(event.path)
         } else if event.node.isDirectory {
             files.remove(event.path)
-        } else if insertsNew || files.find(event.path) != nil {
+        } else if files.find(event.path) != nil {
             insert(event.node, at: event.path)
         }
         guard hasListings else { return }

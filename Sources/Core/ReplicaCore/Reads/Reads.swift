@@ -282,11 +282,10 @@ package final class Reads: ReplicaComponent {
 
     func handleApplied(_ batch: AppliedBatch) {
         (keysIndex, revision) = (batch.keysIndex, batch.revisions.current)
-        let insertsNew = raft.isLeading
         for index in batch.results.indices {
             switch batch.results[index].outcome {
-            case .event(let event): v2Cache.apply(event, insertsNew: insertsNew)
-            case .expired(let events): for event in events { v2Cache.apply(event, insertsNew: insertsNew) }
+            case .event(let event): v2Cache.apply(event)
+            case .expired(let events): for event in events { v2Cache.apply(event) }
             case .revisions(_, let events, _): rangeCache.invalidate(events)
             case .nothing, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .denied: break
             }

@@ -1,6 +1,5 @@
 import HTTPTransport
 import NIOCore
-import NIOHTTP2
 
 /// Streams that carry plain HTTP requests.
 extension GRPCConnection {
@@ -34,7 +33,7 @@ extension GRPCConnection {
     func finishPlainResponse(of call: GRPCCall) {
         writeEndOfStream(of: call)
         // Tell the client to stop sending the rest of its request (RFC 9113 §8.1).
-        if call.input == .open { writeReset(call.id, .noError) }
+        if call.input == .open { writeReset(call.id, .none) }
         remove(call)
     }
 }

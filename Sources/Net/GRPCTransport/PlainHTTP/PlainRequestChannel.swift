@@ -1,6 +1,5 @@
 import HTTPTransport
 import NIOCore
-import NIOHTTP2
 
 /// Presents one HTTP/2 stream to the listener as a connection with one HTTP/1.1 request (`Listener.adoptStream`).
 ///
@@ -75,7 +74,7 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
     }
 
     /// Closes the channel, and resets the stream unless it has ended.
-    private func abort(_ error: HTTP2ErrorCode) {
+    private func abort(_ error: FrameErrorCode) {
         guard let call else { return }
         self.call = nil
         if !call.isClosed {

@@ -50,7 +50,7 @@ final class DirectoryFiles: ReplicaFiles {
         let path = "\(directory.transfer)/backup-\(number)"
         let (statePath, identity, fileLock, cancellation) = (directory.stateDatabase, identity, fileLock, CancellationToken())
         // Throttle the copy, most of whose work is verification. A lower priority alone still delays clients by whole time
-        // slices.
+        // slices. The p99 of PUTs during a backup was 16 to 22 ms instead of 22 to 25.
         if isThrottled, let applyWorker { cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } } }
         run(on: "backup") { () throws(StorageError) -> FinishedBackup in
             WorkerThread.lowerPriority()

@@ -142,8 +142,6 @@ final class FlushWorker: @unchecked Sendable {
     var isDiskFull: Bool { full.withLock { $0 } }
 
     func run() {
-        // The state database is allowed to lag behind the log.
-        WorkerThread.lowerPriority()
         do {
             var isStopping = false
             while !isStopping {

@@ -1,0 +1,46 @@
+/// The request header fields that the gRPC server uses.
+struct RequestHeaders {
+    private(set) var path = ""
+    /// `grpc-encoding`: the algorithm of messages that are flagged as compressed.
+    private(set) var encoding = ""
+    private(set) var token: String?
+    private(set) var hasLeader: String?
+    private(set) var authorization: String?
+    /// `grpc-timeout` in nanoseconds; nil if absent, negative if malformed.
+    private(set) var timeout: Int64?
+    private(set) var isPost = false
+    private(set) var isGRPC = false
+    /// The size of the header list, as defined in RFC 7541 §4.1.
+    private(set) var bytes = 0
+    /// Whether a field violates RFC 9113 §8.
+    private var hasInvalidField = false
+    /// One bit per pseudo-header seen, by raw value of `HeaderField.Name`: method, scheme, authority, path.
+    private var pseudoFields: UInt8 = 0
+    private var hasRegularFields = false
+
+    var isMalformed: Bool { hasInvalidField || pseudoFields & 0b1011 != 0b1011 || path.isEmpty }
+
+    mutating func add(_ field: HeaderField) {
+        bytes += field.size
+        switch (field.name, field.value) {
+        case (.other, _): break
+        case (.method, .isExpected(let isExpected)): isPost = isExpected
+        case (.path, .text(let text)): path = text
+        case (.contentType, .isExpected(let isExpected)): isGRPC = isExpected
+        case (.encoding, .text(let text)): encoding = text
+        case (.timeout, .time(let time)): timeout = time
+        case (.token, .text(let text)): token = token ?? text
+        case (.hasLeader, .text(let text)): hasLeader = text
+        case (.authorization, .text(let text)): authorization = authorization ?? text
+        case (.te, .isExpected(true)), (.scheme, _), (.authority, _): break
+        default: hasInvalidField = true
+        }
+        guard field.name.rawValue <= HeaderField.Name.path.rawValue else {
+            hasRegularFields = true
+            return
+        }
+        let bit: UInt8 = 1 << field.name.rawValue
+        if hasRegularFields || pseudoFields & bit != 0 { hasInvalidField = true }
+        pseudoFields |= bit
+    }
+}
