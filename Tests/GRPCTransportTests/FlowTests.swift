@@ -155,6 +155,15 @@ struct FlowTests {
         #expect(!client.channel.isActive && client.responder.endedCount == client.responder.held.count)
     }
 
+    @Test func floodOfProvokedResetsClosesConnection() throws {
+        let client = try TestClient()
+        for stream in 0..<3_000 where client.channel.isActive {
+            try client.send(1, 4, UInt32(2 * stream + 1), TestClient.headerBlock("/t/Hold"))
+            try client.send(8, 0, UInt32(2 * stream + 1), [0, 0, 0, 0])
+        }
+        #expect(!client.channel.isActive)
+    }
+
     @Test("A cancelled call counts against the limit while the responder holds it")
     func cancelledCallCountsWhileResponderHoldsIt() throws {
         var limits = GRPCLimits()

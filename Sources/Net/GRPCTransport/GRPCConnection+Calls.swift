@@ -183,6 +183,8 @@ extension GRPCConnection {
     func reset(_ call: GRPCCall, _ error: FrameErrorCode) {
         writeReset(call.id, error)
         cancel(call)
+        // A client that provokes resets could otherwise start and cancel calls without limit (CVE-2025-8671).
+        if error == .protocolError || error == .flowControl || error == .streamClosed { _ = countOverheadFrame() }
     }
 
     /// Ends a call on the transport's initiative. Unlike `finish`, it frees the unsent bytes and notifies the responder, which

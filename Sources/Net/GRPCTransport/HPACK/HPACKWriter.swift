@@ -14,7 +14,8 @@ struct HPACKWriter {
 
     /// Handles the client's SETTINGS_HEADER_TABLE_SIZE.
     mutating func limitTable(to bytes: Int) {
-        guard bytes < 256, mayIndex else { return }
+        // Any reduction of the default size must be answered with a size update (RFC 7541 §4.2).
+        guard bytes < 4096, mayIndex else { return }
         (mayIndex, needsTableSizeUpdate) = (false, true)
     }
 

@@ -22,7 +22,10 @@ struct PlainRequest {
             guard value.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f || $0 == 9 }) else { return nil }
             switch name {
             case ":method": method = value
-            case ":path": target = value
+            case ":path":
+                // The decoder has replaced invalid UTF-8, so different keys would get the same path.
+                guard !value.unicodeScalars.contains("\u{fffd}") else { return nil }
+                target = value
             case ":scheme", "te": break
             case ":authority", "host":
                 guard host == nil || host?.lowercased() == value.lowercased() else { return nil }

@@ -30,7 +30,7 @@ struct PeersJoin: Sendable {
         case joined(BootstrapCluster, via: String)
     }
 
-    /// - Throws: `StartupFailure`; `CancellationError`.
+    /// - Throws: `StartupError`; `CancellationError`.
     func join() throws -> BootstrapCluster {
         var silent = 0
         var rejected = 0

@@ -4,7 +4,7 @@ import GoCompat
 import HTTPTransport
 import NIOCore
 
-/// Serves the v3 API as JSON over HTTP/1.1, like etcd's gRPC gateway: `POST /v3/kv/range`. Streamed responses are
+/// Serves the v3 API as JSON over HTTP, like etcd's gRPC gateway: `POST /v3/kv/range`. Streamed responses are
 /// newline-delimited. Over a WebSocket, the client can send further requests on an open stream.
 final class JSONGateway {
     private let services: V3Services
