@@ -179,6 +179,25 @@ struct SnapshotTests {
         #expect(check.keys == 1)
     }
 
+    @Test("An installation resumes after a crash that left a hot journal beside the swapped file")
+    func installResumesDespiteHotJournal() throws {
+        let manifest = try sender.snapshot(to: file)
+        let data = try MemberDatabases(temporary.file("receiver")).directory
+        let log = try LogStore(data.log)
+        try SnapshotInstall.stage(file, in: data)
+        try log.beginInstall(manifest)
+        try SnapshotInstall.swap(in: data)
+        let interrupted = try Connection(data.stateDatabase, as: .scratch)
+        for sql in ["PRAGMA journal_mode=DELETE", "BEGIN", "PRAGMA user_version=0"] { try interrupted.execute(sql) }
+        let journal = try Files.read(data.stateDatabase + "-journal")
+        interrupted.close()
+        try Files.write(journal, to: data.stateDatabase + "-journal")
+        #expect(throws: StorageError.self, "a reader cannot roll back") { try StateReader(path: data.stateDatabase, as: .reader) }
+
+        #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.position)
+        try Verification.quickCheck(log: log, stateWriter: StateFixture(data.stateDatabase).store)
+    }
+
     @Test("Installing a snapshot with a newer term adopts that term and clears the vote")
     func installAdoptsNewerTermAndClearsVote() throws {
         let receiver = try MemberDatabases(temporary.file("receiver"))

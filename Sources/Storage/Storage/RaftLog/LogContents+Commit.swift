@@ -6,7 +6,7 @@ extension LogContents {
     ///
     /// Three facts count: the commit index in the hard state, the applied index of the state database, and a configuration in
     /// which this member is the only voter. No other member can become leader then, so its log is final up to and including the
-    /// next configuration change (compare `RaftCore.commitAddition`).
+    /// next configuration change (compare `RaftCore.maybeCommit`).
     ///
     /// - Parameter stored: The stored state, read before this log was opened; nil if it is missing or unreadable.
     package func knownCommitIndex(stored: StoredState?) throws(StorageError) -> Index {

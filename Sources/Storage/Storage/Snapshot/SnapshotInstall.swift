@@ -69,6 +69,11 @@ package enum SnapshotInstall {
                 file: directory.stateDatabase, location: "the file",
                 reason: "it is missing, and so is the snapshot that should replace it")
         }
+        // A snapshot's first writer switches it to WAL mode in a transaction with a rollback journal. Only a writer can roll
+        // that back after a crash (sqlite.org/rescode.html#readonly_rollback).
+        if FileOperations.exists(directory.stateDatabase + "-journal") {
+            try mapErrors { () throws(SQLiteError) in try Connection(directory.stateDatabase, as: .stateWriter).close() }
+        }
         let reader = try StateReader(path: directory.stateDatabase, as: .reader)
         let state = try reader.state()
         reader.close()
