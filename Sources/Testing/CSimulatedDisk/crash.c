@@ -111,7 +111,8 @@ void etclite_disk_crash_after(const char *name, uint64_t count, uint64_t seed, i
     volume->crash_after = count;
     volume->crash_seed = seed;
     volume->crash_keep = keep;
-    volume->has_crashed = 0;
+    /* Cancelling must not hide a crash that the process has not noticed yet. */
+    if (count > 0) volume->has_crashed = 0;
 }
 
 int etclite_disk_has_crashed(const char *name) {
