@@ -1,5 +1,5 @@
-/// The numbered SQL migrations, embedded in the binary. `log` is for `log.db`, `tree` for the state database. See README.md in
-/// this directory for the rules.
+/// The numbered SQL migrations, embedded in the binary. `log` is for `log.db`, `tree` for the state database, and `history`
+/// for log segments. See README.md in this directory for the rules.
 package enum Migrations {
     package struct File: Sendable {
         package let number: Int
@@ -25,6 +25,11 @@ package enum Migrations {
         File(number: 12, title: "tree alarms", sql: text(PackageResources._012_tree_alarms_sql)),
         File(number: 13, title: "tree compaction", sql: text(PackageResources._013_tree_compaction_sql)),
         File(number: 14, title: "tree lease checkpoints", sql: text(PackageResources._014_tree_lease_checkpoints_sql)),
+        File(number: 15, title: "tree timeline", sql: text(PackageResources._015_tree_timeline_sql)),
+    ]
+
+    package static let history: [File] = [
+        File(number: 16, title: "history initial", sql: text(PackageResources._016_history_initial_sql))
     ]
 
     private static func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }

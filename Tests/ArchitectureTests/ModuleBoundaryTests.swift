@@ -7,31 +7,38 @@ private enum Boundaries {
 
     /// Modules that may not even import the C library.
     static let pure: [String: Set<String>] = [
-        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "MVCC": [], "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"],
+        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "History": ["MVCC"], "MVCC": [],
+        "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"],
         "ReplicaCore": ["Raft", "V2Store", "MVCC", "Auth", "Codec"],
     ]
 
     static let modules: [String: Set<String>] = pure.merging(
         [
             "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
-            "Storage": ["SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
-            "ReplicaRuntime": ["ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "Storage": ["History", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "ReplicaRuntime": [
+                "History", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+            ],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Codec"], "TLS": [], "HTTPTransport": ["TLS"],
             "GRPCTransport": ["HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": [
-                "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+                "History", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC",
+                "Auth",
             ],
             "Server": [
                 "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
                 "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual",
             ],
             "CSimulatedDisk": ["CSQLite"],
-            "Simulation": ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
-            "Recovery": ["Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
-            "Ctl": ["Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store", "Manual"],
-            "Manual": [],
+            "Simulation": ["History", "CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
+            "Recovery": ["History", "Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "Ctl": [
+                "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
+                "V2Store", "Manual",
+            ],
+            "Manual": [], "Presentation": ["History", "MVCC"],
             "ProcessStart": [], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
         ]
     ) { first, _ in first }
@@ -41,7 +48,7 @@ private enum Boundaries {
 
     /// Modules that may also import `GoCompat`.
     static let goCompatUsers: Set<String> = [
-        "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl",
+        "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl", "Presentation",
     ]
 
     /// Imports from outside the package.

@@ -33,7 +33,7 @@ package final class Connection {
         _ = etclite_sqlite_defensive(handle)
         if !profile.opensReadOnly { _ = etclite_sqlite_persist_wal(handle) }
         if profile == .durableWriter || profile == .stateWriter { etclite_wal_keep_locks(handle, 1) }
-        if profile == .stateWriter { _ = etclite_sqlite_reserve_page_checksum(handle) }
+        if profile == .stateWriter || profile == .segmentWriter { _ = etclite_sqlite_reserve_page_checksum(handle) }
         isReadOnly = sqlite3_db_readonly(handle, "main") == 1
         do throws(SQLiteError) {
             for pragma in profile.pragmas {

@@ -5,6 +5,8 @@ package enum ConnectionProfile: Sendable {
     /// The only connection that writes and checkpoints the state database. Commits need no fsync, because the Raft log has all
     /// changes.
     case stateWriter
+    /// The writer of a log segment. A commit is durable when it returns.
+    case segmentWriter
     /// Read-only, concurrent with a writer. It cannot checkpoint, not even on close.
     case reader
     /// Read-only, for copying a whole file with `VACUUM INTO`, which `query_only` would forbid.
@@ -49,6 +51,10 @@ package enum ConnectionProfile: Sendable {
                 "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
                 "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-18000", "PRAGMA cache_spill=6144",
             ]
+        case .segmentWriter:
+            // A segment only grows, so a rollback journal holds a few pages, whereas a WAL would write every page twice.
+            // Truncating the journal instead of deleting it saves creating a file for each commit.
+            return common + ["PRAGMA secure_delete=OFF", "PRAGMA journal_mode=TRUNCATE", "PRAGMA synchronous=FULL"]
         case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]
         case .copier: return common
         case .immutable: return common + ["PRAGMA query_only=ON"]
@@ -58,5 +64,11 @@ package enum ConnectionProfile: Sendable {
     }
 
     /// The wait for another connection's lock. Only a forgotten `sqlite3` shell can hold one; the owner of a writer retries.
-    var busyTimeoutMilliseconds: Int32 { self == .durableWriter || self == .stateWriter ? 1000 : 5000 }
+    var busyTimeoutMilliseconds: Int32 {
+        switch self {
+        case .segmentWriter: 200
+        case .durableWriter, .stateWriter: 1000
+        case .reader, .copier, .immutable, .scratch: 5000
+        }
+    }
 }

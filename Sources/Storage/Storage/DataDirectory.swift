@@ -11,6 +11,7 @@ import SQLite
 ///         ├── tree.db (-wal)      the state database: keys, events, members, applied position
 ///         ├── tree.db-checkpoint  the progress of the last checkpoint (`CheckpointMarker`)
 ///         ├── tree.db.incoming    a snapshot that is being installed
+///         ├── history/            log segments and base snapshots (`HistoryFile`)
 ///         ├── reserve             space for starting on a full disk (`BallastFile`)
 ///         └── transfer/           unfinished copies; emptied at start-up
 package final class DataDirectory {
@@ -30,6 +31,7 @@ package final class DataDirectory {
     package var member: String { path + "/member" }
     package var log: String { member + "/log.db" }
     package var stateDatabase: String { member + "/tree.db" }
+    package var history: String { member + "/history" }
     package var transfer: String { member + "/transfer" }
     package var lockFile: String { member + "/lock" }
     var ballastFile: String { member + "/reserve" }

@@ -1,7 +1,7 @@
 import Migrations
 import SQLite
 
-/// The embedded migrations of the Raft log and of the state database, in the form that `Migrator` takes.
+/// The embedded migrations of the Raft log, the state database and log segments, in the form that `Migrator` takes.
 package enum Schema {
     package static let log = Migrations.log.map { file in
         Migration(
@@ -9,4 +9,5 @@ package enum Schema {
             backfill: file.number == RowChecksum.schema ? RowChecksum.backfill : nil)
     }
     package static let state = Migrations.tree.map { Migration(number: $0.number, title: $0.title, sql: $0.sql) }
+    package static let history = Migrations.history.map { Migration(number: $0.number, title: $0.title, sql: $0.sql) }
 }

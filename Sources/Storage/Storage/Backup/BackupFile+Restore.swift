@@ -68,6 +68,7 @@ extension BackupFile {
         var buffer = WriteBuffer()
         buffer.members = options.members.sorted { $0.id < $1.id }
         buffer.state = store.state
+        buffer.timeline = Timeline.unassigned
         try store.write(buffer)
         try store.close()
         let start = ChainLink(position: manifest.applied, checksum: 0)

@@ -22,6 +22,13 @@ package final class StateMachine {
     /// The upper 16 bits of this member's request ids. Ranges in other members' transactions are not evaluated, because no client
     /// here awaits them. Nil evaluates all.
     package var localRequestPrefix: UInt64?
+    /// Whether write buffers carry what `HistoryWriter` needs. Set it before applying anything.
+    package var isRecording: Bool {
+        get { tree.table.isRecording }
+        set { tree.table.isRecording = newValue }
+    }
+    /// `Timeline.number`.
+    package private(set) var timeline: UInt32
     private var mvccStore: MVCCStore<BufferedMVCCTable>
     private var time: Int64
     private var sampler = DigestSampler()
@@ -53,6 +60,7 @@ package final class StateMachine {
         flushed = state.applied
         time = state.time
         clusterVersion = state.clusterVersion
+        timeline = try reader.timeline()
         members = try reader.members()
         access = try reader.access()
         history = try reader.history(maxEvents: historyEvents, maxBytes: historyBytes, keysIndex: state.keysIndex)
@@ -71,6 +79,7 @@ package final class StateMachine {
     /// Applies the entry that follows `applied`.
     package func apply(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         precondition(entry.index == applied.index.next, "apply: entries must be consecutive")
+        tree.table.beginEntry(keysIndex: tree.index &+ 1)
         let outcome: AppliedOutcome
         switch EntryKind(rawValue: entry.payload.kind) {
         case .empty:
@@ -86,6 +95,12 @@ package final class StateMachine {
         }
         applied = entry.position
         if entry.payload.time != 0 { time = entry.payload.time }
+        timeline = Timeline.number(after: entry, was: timeline)
+        if isRecording {
+            tree.table.record(
+                entry, outcome, revision: mvccStore.current, keysIndex: tree.index,
+                changesEnd: mvccStore.table.active.changes.count)
+        }
         if DigestSampler.isSampled(entry.index), let digest = currentDigest() { sampler.record(digest) }
         return outcome
     }
@@ -245,6 +260,7 @@ package final class StateMachine {
     package func freeze() -> WriteBuffer? {
         guard hasChanges, var buffer = tree.table.freeze(state) else { return nil }
         buffer.revisions = mvccStore.table.freeze()
+        buffer.timeline = timeline
         frozenUpTo = applied
         return buffer
     }

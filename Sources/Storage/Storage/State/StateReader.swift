@@ -317,6 +317,13 @@ package final class StateReader {
     static let alarmSchema = 12
 
     /// Ordered by id.
+    /// `Timeline.number`; 1 in a file that is older than timelines, as after its migration.
+    package func timeline() throws(StorageError) -> UInt32 {
+        let column = schema >= 15 ? "timeline" : "applied_index > 0"
+        return UInt32(
+            clamping: try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT \(column) FROM state") } ?? 0)
+    }
+
     package func members() throws(StorageError) -> [Member] {
         let rows = try mapErrors { () throws(SQLiteError) in
             let alarms = schema >= StateReader.alarmSchema ? "alarms" : "''"

@@ -18,6 +18,9 @@ package final class StateWriter {
     /// The size of all pages and of the free ones, as last measured by `vacuumStep`.
     package internal(set) var bytes = 0
     package internal(set) var bytesFree = 0
+    /// Receives each buffer before it is written. The state machine must be recording.
+    package var history: HistoryWriter?
+    private let stored: StateReader
     private let historyEvents: Int
     private var checksum: StateChecksum
     private var backlog = CheckpointBacklog()
@@ -114,9 +117,11 @@ package final class StateWriter {
         saveState = try prepare(
             """
             UPDATE state SET applied_index = ?, applied_term = ?, applied_time = ?, keys_index = ?, state_hash = ?,
-                cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?
+                cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?,
+                timeline = coalesce(?, timeline)
             """)
         let reader = try StateReader(connection)
+        stored = reader
         state = try reader.state()
         (members, access) = (try reader.members(), try reader.access())
         checksum = StateChecksum(members, access)
@@ -207,6 +212,9 @@ package final class StateWriter {
         let isFirstTime = buffer.state.applied.index > state.applied.index
         let changes = isFirstTime ? buffer.revisions : nil
         try requireSpaceForBlockedCheckpoint()
+        if isFirstTime, buffer.recording.entries.first?.entry.index == state.applied.index.next {
+            history?.record(buffer, from: StateMark(state), to: StateMark(newState), stored: stored)
+        }
         do {
             try connection.transaction { () throws(SQLiteError) in
                 for path in buffer.cleared { try clear(path, references) }
@@ -223,6 +231,7 @@ package final class StateWriter {
                     try V3AuthTables.write(access.v3, into: connection)
                 }
                 if let changes { try mvcc.write(changes) }
+                try saveState.bind(12, buffer.timeline.map { Int64($0) })
                 try put(newState, next, leases: changes.map { mvcc.leasesSum(with: $0) } ?? mvcc.leasesSum)
                 Failpoint.hit("tree.write.before-commit")
             }
@@ -264,9 +273,8 @@ package final class StateWriter {
     private func hashRemovedNodes(_ removals: [WriteBuffer.DeferredRemoval]) throws(StorageError) -> StateHash {
         var hash = StateHash()
         if removals.isEmpty { return hash }
-        let reader = try StateReader(connection)
         for removal in removals {
-            try reader.visitSubtree(removal.path) { path, node in if removal.includes(path) { hash.add(path, node) } }
+            try stored.visitSubtree(removal.path) { path, node in if removal.includes(path) { hash.add(path, node) } }
         }
         return hash
     }

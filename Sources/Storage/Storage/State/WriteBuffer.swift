@@ -25,10 +25,14 @@ package struct WriteBuffer: Sendable {
     package var access: V2AuthStore?
     /// The changes to the MVCC store.
     var revisions: MVCCWriteBuffer?
+    /// `Timeline.number` after these changes; nil keeps the stored one.
+    var timeline: UInt32?
+    /// Empty unless `StateMachine.isRecording` is set.
+    var recording = Recording()
     /// The metadata after these changes.
     package var state = StateMetadata()
     /// The approximate size of the v2 changes and events.
-    package var bytes: Int { changeBytes + eventBytes }
+    package var bytes: Int { changeBytes + eventBytes + recording.bytes }
     private var changeBytes = 0
     private var eventBytes = 0
     /// The expirations set in this buffer; some may have been changed or removed since.

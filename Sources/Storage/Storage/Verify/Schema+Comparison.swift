@@ -53,7 +53,7 @@ extension Schema {
     /// could not be built is absent; the caller then builds it again and gets the error.
     private static let latestSchemas: [Int: [SchemaObject]] = {
         var latestSchemas: [Int: [SchemaObject]] = [:]
-        for catalogue in [log, state] {
+        for catalogue in [log, state, history] {
             if let last = catalogue.last { latestSchemas[last.number] = try? buildReference(catalogue) }
         }
         return latestSchemas

@@ -40,6 +40,8 @@ package final class BufferedNodeTable: NodeTable {
     /// means no limit.
     private let maxHashedSubtreeNodes: Int?
 
+    var isRecording = false
+
     package init(reader: StateReader, hash: StateHash, maxHashedSubtreeNodes: Int? = nil) {
         self.reader = reader
         self.hash = hash
@@ -66,18 +68,24 @@ package final class BufferedNodeTable: NodeTable {
         if let old { hash.remove(path, old) } else { existenceFilter.insert(path.bytes) }
         hash.add(path, node)
         set(node, at: path, isNew: old == nil)
+        if isRecording { active.recording.add(path, before: old, after: node) }
     }
 
     package func remove(_ old: TreeNode, at path: TreePath) {
         hash.remove(path, old)
         set(nil, at: path)
+        recordRemoval(of: old, at: path)
+        active.recording.keysIndex &+= 1
     }
 
     package func removeSubtree(_ path: TreePath) throws(StorageError) {
+        // An entry may expire many nodes, each at its own index.
+        defer { active.recording.keysIndex &+= 1 }
         if let maxHashedSubtreeNodes, try isLarge(path, maxHashedSubtreeNodes) { return try removeLargeSubtree(path) }
         try visitSubtree(path) { child, node in
             hash.remove(child, node)
             evict(child)
+            recordRemoval(of: node, at: child)
             return true
         }
         active.clear(path)
@@ -85,12 +93,27 @@ package final class BufferedNodeTable: NodeTable {
     }
 
     private func isLarge(_ path: TreePath, _ maxNodes: Int) throws(StorageError) -> Bool {
-        var count = 0
-        try visitSubtree(path) { _, _ in
+        var (count, bytes) = (0, 0)
+        try visitSubtree(path) { _, node in
             count += 1
-            return count <= maxNodes
+            bytes += node.value.count
+            return count <= maxNodes && bytes <= Self.maxSmallSubtreeBytes
         }
-        return count > maxNodes
+        return count > maxNodes || bytes > Self.maxSmallSubtreeBytes
+    }
+
+    /// The values of a small subtree stay in memory until the history has them.
+    private static let maxSmallSubtreeBytes = 4 << 20
+
+    private func recordRemoval(of node: TreeNode, at path: TreePath) {
+        if isRecording { active.recording.add(path, before: node, after: nil) }
+    }
+
+    /// Starts the record of an entry whose first v2 change gets `keysIndex`.
+    func beginEntry(keysIndex: UInt64) { active.recording.keysIndex = keysIndex }
+
+    func record(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changesEnd: Int) {
+        active.recording.add(entry, outcome, revision: revision, keysIndex: keysIndex, changesEnd: changesEnd)
     }
 
     /// The cost depends on the size of the buffers and the cache, not on the stored subtree.
@@ -98,15 +121,18 @@ package final class BufferedNodeTable: NodeTable {
         func isInside(_ other: TreePath) -> Bool { other == path || other.isBelow(path) }
         var changed = Set<TreePath>()
         for change in active.changes where isInside(change.path) { changed.insert(change.path) }
-        for path in changed {
+        for path in changed.sorted() {
             if let node = try node(at: path) {
                 hash.remove(path, node)
                 set(nil, at: path)
+                recordRemoval(of: node, at: path)
             }
         }
         cache.young = cache.young.filter { $0.value.bufferNumber == cache.bufferNumber || !isInside($0.key) }
         cache.old = cache.old.filter { !isInside($0.key) }
+        let removal = active.deferredRemovals.count
         active.clearDeferred(path, changed: changed)
+        if isRecording, active.deferredRemovals.count > removal { active.recording.addStoredSubtree(removal: removal) }
         clearsSubtrees = true
     }
 

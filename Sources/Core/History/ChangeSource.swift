@@ -1,0 +1,89 @@
+/// A point in the history: the WHEN of the command line.
+package enum Moment: Equatable, Sendable {
+    /// The state after this log entry.
+    case index(UInt64)
+    /// The state after the entry that made this v3 revision or v2 index.
+    case revision(Int64)
+    /// The state before the first entry with a later time, in nanoseconds since 1970 UTC. Entry times are not monotonic, so this
+    /// is the last state that contains nothing later.
+    case time(Int64)
+}
+
+/// The counters of the state after one log entry.
+package struct HistoryPosition: Equatable, Sendable {
+    package var index: UInt64
+    /// The time of the last entry that had one, in nanoseconds since 1970 UTC; 0 if none had.
+    package var time: Int64
+    package var revision: Int64
+    package var keysIndex: UInt64
+
+    package init(index: UInt64, time: Int64, revision: Int64, keysIndex: UInt64) {
+        (self.index, self.time, self.revision, self.keysIndex) = (index, time, revision, keysIndex)
+    }
+
+    /// The v3 revision or the v2 index.
+    package func revision(of space: KeySpace) -> Int64 { space == .v3 ? revision : Int64(clamping: keysIndex) }
+}
+
+/// A part of the history without gaps: every change after `start`, up to and including `end`.
+package struct RetainedWindow: Equatable, Sendable {
+    package var start: HistoryPosition
+    package var end: HistoryPosition
+
+    package init(start: HistoryPosition, end: HistoryPosition) { (self.start, self.end) = (start, end) }
+
+    /// Whether the state at `index` can be reconstructed.
+    package func contains(_ index: UInt64) -> Bool { start.index <= index && index <= end.index }
+}
+
+/// The reason why a query of the history has no result.
+package enum HistoryError: Error, Equatable, Sendable {
+    /// The query reaches before the retained history, or into a gap between these windows.
+    case notRetained([RetainedWindow])
+    /// The index or revision is later than this last position.
+    case notYet(HistoryPosition)
+    /// A file cannot be read; the text names it.
+    case unreadable(String)
+}
+
+/// Differences in key order.
+package struct DifferencePage: Equatable, Sendable {
+    package var differences: [KeyDifference] = []
+    /// The key at which the next page starts; nil on the last page.
+    package var next: [UInt8]?
+
+    package init(differences: [KeyDifference] = [], next: [UInt8]? = nil) { (self.differences, self.next) = (differences, next) }
+}
+
+/// The size of a page. A page has at least one item, whatever its size.
+package struct PageLimit: Sendable {
+    package let items: Int
+    package let bytes: Int
+
+    package init(items: Int = 1000, bytes: Int = 4 << 20) { (self.items, self.bytes) = (max(1, items), bytes) }
+}
+
+/// Recorded changes. A range of indexes must lie within one window, so that a result is never silently incomplete.
+package protocol ChangeSource {
+    /// In ascending order, with a gap between neighbours.
+    var windows: [RetainedWindow] { get }
+    /// Returns the log index of a moment. A time after the last entry gives the last index.
+    ///
+    /// - Parameter space: The store whose counter `Moment.revision` means.
+    func index(at moment: Moment, in space: KeySpace) throws(HistoryError) -> UInt64
+    func position(at index: UInt64) throws(HistoryError) -> HistoryPosition
+    /// Visits the changes of the entries after `start` and up to `end`, in order, until `body` returns false.
+    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Bool)
+        throws(HistoryError)
+    /// Returns the keys that the entries after `start` and up to `end` changed, including those whose changes cancel out.
+    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit) throws(HistoryError)
+        -> DifferencePage
+}
+
+extension [RetainedWindow] {
+    /// Throws unless one window has every change after `start` and up to `end`.
+    package func require(after start: UInt64, upTo end: UInt64) throws(HistoryError) {
+        if let last, Swift.max(start, end) > last.end.index { throw .notYet(last.end) }
+        guard contains(where: { $0.contains(start) && $0.contains(end) }) else { throw .notRetained(self) }
+    }
+}

@@ -1,0 +1,64 @@
+import Raft
+
+/// The name of a file in `member/history` or in a timeline of an archive. Names sort by log index.
+///
+///     log-FIRST-LAST-MEMBER.db       a closed segment, which never changes
+///     log-FIRST-openN-MEMBER.db      a segment that is being written, or waits to be closed
+///     base-INDEX-MEMBER.db           a base snapshot: a backup of the state at INDEX
+package struct HistoryFile: Hashable, Sendable {
+    package enum Kind: Hashable, Sendable {
+        case segment(first: UInt64, last: UInt64)
+        /// A restart applies some entries again, so several open segments may have the same first index.
+        case openSegment(first: UInt64, attempt: Int)
+        case base(index: UInt64)
+    }
+
+    package let kind: Kind
+    /// The member that wrote the file.
+    package let member: MemberID
+
+    package init(_ kind: Kind, member: MemberID) { (self.kind, self.member) = (kind, member) }
+
+    /// Returns nil for any other name, including those of journals and partial copies.
+    package init?(name: String) {
+        let parts = name.dropLast(3).split(separator: "-")
+        guard parts.count >= 3, let index = UInt64(parts[1]), index <= Int64.max,
+            let member = MemberID(hex: String(parts[parts.count - 1]))
+        else { return nil }
+        if parts[0] == "base" {
+            self.init(.base(index: index), member: member)
+        } else if index > 0, let last = UInt64(parts[2]), last >= index {
+            self.init(.segment(first: index, last: last), member: member)
+        } else if index > 0, let attempt = Int(parts[2].dropFirst(4)) {
+            self.init(.openSegment(first: index, attempt: attempt), member: member)
+        } else {
+            return nil
+        }
+        guard self.name == name else { return nil }
+    }
+
+    package var name: String {
+        func padded(_ index: UInt64) -> String { String(repeating: "0", count: max(0, 16 - "\(index)".count)) + "\(index)" }
+        return switch kind {
+        case .segment(let first, let last): "log-\(padded(first))-\(padded(last))-\(member).db"
+        case .openSegment(let first, let attempt): "log-\(padded(first))-open\(attempt)-\(member).db"
+        case .base(let index): "base-\(padded(index))-\(member).db"
+        }
+    }
+
+    /// The index of the earliest state that the file describes.
+    package var start: UInt64 {
+        switch kind {
+        case .segment(let first, _), .openSegment(let first, _): first - 1
+        case .base(let index): index
+        }
+    }
+
+    package var isBase: Bool { if case .base = kind { true } else { false } }
+    package var isOpen: Bool { if case .openSegment = kind { true } else { false } }
+
+    /// The files of a directory, ordered by `start`; empty if it does not exist.
+    package static func all(in directory: String) -> [HistoryFile] {
+        FileOperations.names(in: directory).compactMap(HistoryFile.init(name:)).sorted { $0.start < $1.start }
+    }
+}

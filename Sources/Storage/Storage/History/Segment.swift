@@ -1,0 +1,288 @@
+import Auth
+import Codec
+import History
+import MVCC
+import Raft
+import SQLite
+import V2Store
+
+/// The extent and origin of a segment.
+package struct SegmentHeader: Equatable, Sendable {
+    package let file: HistoryFile
+    package let timeline: Timeline
+    /// The states before the first entry and after the last one.
+    package let start: StateMark
+    package let end: StateMark
+    /// The latest time of an entry, in nanoseconds since 1970 UTC.
+    package let maxTime: Int64
+}
+
+/// An applied log entry with its result.
+package struct RecordedEntry: Equatable, Sendable {
+    package let entry: LogEntry
+    package let outcome: EntryOutcome
+    /// The counters after the entry.
+    package let revision: Int64
+    package let keysIndex: UInt64
+}
+
+/// Reads one log segment. Page checksums protect every read.
+///
+/// Each query is short, and calls no closure while it holds a lock, because a reader of an open segment delays its writer.
+/// Confined to one thread.
+package final class Segment {
+    /// As of opening. An open segment may have grown since.
+    package let header: SegmentHeader
+    let hasKeyIndex: Bool
+    private let connection: Connection
+    private let selectChange: Statement
+
+    static let keyIndexSQL = "CREATE INDEX changes_key ON changes(api, key)"
+
+    /// Opens an untrusted file.
+    ///
+    /// - Returns: Nil for an open segment without entries.
+    package static func open(_ file: HistoryFile, in directory: String) throws(StorageError) -> Segment? {
+        let path = directory + "/" + file.name
+        try FileOperations.requireFile(path, followLinks: true)
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: file.isOpen ? .reader : .immutable) }
+        return try Segment(connection, file)
+    }
+
+    init?(_ connection: Connection, _ file: HistoryFile) throws(StorageError) {
+        let objects = try SchemaObject.all(in: connection)
+        if objects.isEmpty, file.isOpen { return nil }
+        guard !objects.isEmpty else { throw .corrupted(file: connection.path, location: "the file", reason: "it is empty") }
+        let index = objects.first { $0.sql.elementsEqual(Segment.keyIndexSQL.utf8) }
+        let difference = try Schema.compare(connection, Schema.history, allowing: Set([index?.label].compactMap { $0 }))
+        if let object = (difference.mismatched + difference.extra).first {
+            throw .corrupted(
+                file: connection.path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
+        }
+        guard let header = try mapErrors({ () throws(SQLiteError) in try Segment.readHeader(connection, file) }) else {
+            return nil
+        }
+        (self.connection, self.header, hasKeyIndex) = (connection, header, index != nil)
+        selectChange = try mapErrors { () throws(SQLiteError) in
+            try connection.prepare(
+                """
+                SELECT "index", api, key, action, changes.revision, created, modified, changes.version, expiry, previous_created,
+                    previous_modified, previous_version, previous_expiry,
+                    CASE WHEN created IS NOT NULL THEN coalesce(changes.value, log.value) END, previous_value, time, client,
+                    (SELECT last_change FROM log AS earlier WHERE earlier."index" = changes."index" - 1)
+                FROM changes JOIN log USING ("index") WHERE change = ?
+                """)
+        }
+    }
+
+    private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(SQLiteError) -> SegmentHeader? {
+        let row = try connection.prepare(
+            """
+            SELECT cluster_id, member_id, timeline, max_time, first.*, last.* FROM segment,
+                (SELECT * FROM states ORDER BY "index" LIMIT 1) AS first,
+                (SELECT * FROM states ORDER BY "index" DESC LIMIT 1) AS last
+            """)
+        defer { row.reset() }
+        guard try row.step() else {
+            if file.isOpen { return nil }
+            throw corruption(connection, "table segment", "it is empty")
+        }
+        guard let cluster = MemberID(hex: row.text(0)), let number = UInt32(exactly: row.integer(2)), let start = mark(row, 4),
+            let end = mark(row, 10), start.index < end.index
+        else { throw corruption(connection, "table segment", "a value is out of range") }
+        let kind = HistoryFile.Kind.segment(first: start.index + 1, last: end.index)
+        guard MemberID(hex: row.text(1)) == file.member, file.isOpen ? start.index == file.start : kind == file.kind else {
+            throw corruption(
+                connection, "its name", "it has the entries \(start.index + 1) to \(end.index) of member \(row.text(1))")
+        }
+        return SegmentHeader(
+            file: file, timeline: Timeline(cluster: cluster, number: number), start: start, end: end, maxTime: row.integer(3))
+    }
+
+    private static func mark(_ row: Statement, _ first: Int32) -> StateMark? {
+        guard let index = UInt64(exactly: row.integer(first)), let term = UInt64(exactly: row.integer(first + 1)),
+            let keysIndex = UInt64(exactly: row.integer(first + 4)), let hash = StateHash(hex: row.text(first + 5))
+        else { return nil }
+        let position = HistoryPosition(
+            index: index, time: row.integer(first + 2), revision: row.integer(first + 3), keysIndex: keysIndex)
+        return StateMark(position: position, term: Term(term), hash: hash)
+    }
+
+    private static func corruption(_ connection: Connection, _ location: String, _ reason: String) -> SQLiteError {
+        SQLiteError(extendedCode: 11, message: reason, file: connection.path, sql: location)
+    }
+
+    /// Makes queries fail soon after `shouldInterrupt` returns true.
+    package func interrupt(when shouldInterrupt: @escaping () -> Bool) { connection.interrupt(when: shouldInterrupt) }
+
+    /// Reads every page, and checks the index against its table.
+    package func verify() throws(StorageError) {
+        let result = try mapErrors { () throws(SQLiteError) in try connection.text("PRAGMA integrity_check(1)") ?? "" }
+        guard result == "ok" else { throw .corrupted(file: connection.path, location: "PRAGMA integrity_check", reason: result) }
+    }
+
+    // MARK: Entries
+
+    /// The recorded states, in order.
+    package func marks() throws(StorageError) -> [StateMark] {
+        var marks: [StateMark?] = []
+        try mapErrors { () throws(SQLiteError) in
+            try connection.forEachRow("SELECT * FROM states WHERE \"index\" <= \(header.end.index) ORDER BY 1") {
+                marks.append(Segment.mark($0, 0))
+            }
+        }
+        guard !marks.contains(nil) else {
+            throw .corrupted(file: connection.path, location: "table states", reason: "a value is out of range")
+        }
+        return marks.compactMap { $0 }
+    }
+
+    /// Returns consecutive entries after `start`, up to `end` or the limit. Both indexes must lie within the segment.
+    package func entries(after start: UInt64, upTo end: UInt64, limit: PageLimit = PageLimit()) throws(StorageError)
+        -> [RecordedEntry]
+    {
+        try mapErrors { () throws(SQLiteError) in
+            let rows = try connection.prepare(
+                """
+                SELECT "index", term, kind, version, operation, path, value, options, time, client, request, outcome, revision,
+                    keys_index
+                FROM log WHERE "index" > \(start) ORDER BY "index"
+                """)
+            defer { rows.reset() }
+            var (entries, bytes, last) = ([RecordedEntry](), 0, start)
+            while last < end, entries.isEmpty || entries.count < limit.items && bytes < limit.bytes {
+                last += 1
+                guard try rows.step(), let entry = LogContents.entry(rows), entry.index.value == last,
+                    let outcome = UInt8(exactly: rows.integer(11)).flatMap(EntryOutcome.init(rawValue:)),
+                    let keysIndex = UInt64(exactly: rows.integer(13))
+                else { throw Segment.corruption(connection, "table log, index \(last)", "the entry is missing or invalid") }
+                entries.append(RecordedEntry(entry: entry, outcome: outcome, revision: rows.integer(12), keysIndex: keysIndex))
+                bytes += entry.payload.size
+            }
+            return entries
+        }
+    }
+
+    /// The counters and the term at an index within the segment.
+    package func position(at index: UInt64) throws(StorageError) -> (position: HistoryPosition, term: Term) {
+        guard index > header.start.index, let recorded = try entries(after: index - 1, upTo: index).first else {
+            return (header.start.position, header.start.term)
+        }
+        let time = try integer("SELECT time FROM log WHERE \"index\" <= \(index) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
+        let position = HistoryPosition(
+            index: index, time: time ?? header.start.position.time, revision: recorded.revision, keysIndex: recorded.keysIndex)
+        return (position, recorded.entry.term)
+    }
+
+    /// The first entry after `start` that is later than `time`.
+    func firstIndex(after start: UInt64, laterThan time: Int64) throws(StorageError) -> UInt64? {
+        try firstIndex(after: start, where: "time > \(time)")
+    }
+
+    /// The first entry after `start` that reaches a v3 revision or a v2 index.
+    func firstIndex(after start: UInt64, reaching revision: Int64, in space: KeySpace) throws(StorageError) -> UInt64? {
+        try firstIndex(after: start, where: "\(space == .v3 ? "revision" : "keys_index") >= \(revision)")
+    }
+
+    private func firstIndex(after start: UInt64, where condition: String) throws(StorageError) -> UInt64? {
+        try integer(
+            """
+            SELECT "index" FROM log WHERE "index" > \(start) AND "index" <= \(header.end.index) AND \(condition)
+            ORDER BY "index" LIMIT 1
+            """
+        ).map { UInt64(clamping: $0) }
+    }
+
+    private func integer(_ sql: String) throws(StorageError) -> Int64? {
+        try mapErrors { () throws(SQLiteError) in try connection.integer(sql) }
+    }
+
+    // MARK: Changes
+
+    /// The numbers of the selected changes that the entries after `start` and up to `end` made, in order.
+    func changeNumbers(of keys: KeySelection, after start: UInt64, upTo end: UInt64) throws(StorageError) -> [Int64] {
+        var numbers: [Int64] = []
+        try select("change, key", keys, start, end, "") { row in
+            if keys.subtree == nil || keys.contains(row.bytes(1)) { numbers.append(row.integer(0)) }
+            return true
+        }
+        return numbers.sorted()
+    }
+
+    /// The first `count` selected keys that those entries changed, with the numbers of their first and last changes.
+    func changedKeys(of keys: KeySelection, after start: UInt64, upTo end: UInt64, count: Int) throws(StorageError)
+        -> [(key: [UInt8], first: Int64, last: Int64)]
+    {
+        var found: [(key: [UInt8], first: Int64, last: Int64)] = []
+        try select("key, min(change), max(change)", keys, start, end, "GROUP BY key ORDER BY key") { row in
+            let key = row.bytes(0)
+            if keys.contains(key) { found.append((key, row.integer(1), row.integer(2))) }
+            return found.count < count
+        }
+        return found
+    }
+
+    private func select(
+        _ columns: String, _ keys: KeySelection, _ start: UInt64, _ end: UInt64, _ clauses: String, _ body: (Statement) -> Bool
+    ) throws(StorageError) {
+        let (first, last) = (try lastChange(upTo: start), try lastChange(upTo: end))
+        guard first < last, !keys.range.isEmpty else { return }
+        let condition =
+            switch keys.range.end {
+            case .single: "key = ?1"
+            case .open: "key >= ?1"
+            case .before: "key >= ?1 AND key < ?2"
+            }
+        // The planner has no statistics. The index holds all that these queries need, whereas the rows include the values.
+        let access = hasKeyIndex && last - first > Segment.maxChangesToScan ? "INDEXED BY changes_key" : "NOT INDEXED"
+        try mapErrors { () throws(SQLiteError) in
+            let rows = try connection.prepare(
+                """
+                SELECT \(columns) FROM changes \(access)
+                WHERE api = \(keys.space.rawValue) AND \(condition) AND change > \(first) AND change <= \(last) \(clauses)
+                """)
+            defer { rows.reset() }
+            try rows.bind(1, blob: keys.range.start)
+            if case .before(let end) = keys.range.end { try rows.bind(2, blob: end) }
+            while try rows.step(), body(rows) {}
+        }
+    }
+
+    private static let maxChangesToScan: Int64 = 16
+
+    private func lastChange(upTo index: UInt64) throws(StorageError) -> Int64 {
+        guard index > header.start.index else { return 0 }
+        guard let number = try integer("SELECT last_change FROM log WHERE \"index\" = \(index)"), number >= 0 else {
+            throw .corrupted(file: connection.path, location: "table log, index \(index)", reason: "the entry is missing")
+        }
+        return number
+    }
+
+    func change(_ number: Int64) throws(StorageError) -> KeyChange {
+        try mapErrors { () throws(SQLiteError) in
+            let row = selectChange
+            try row.bind(1, number)
+            defer { row.reset() }
+            guard try row.step(), let index = UInt64(exactly: row.integer(0)), (0..<max(0, number)).contains(row.integer(17)),
+                let space = UInt8(exactly: row.integer(1)).flatMap(KeySpace.init(rawValue:)),
+                let action = UInt8(exactly: row.integer(3)).flatMap(ChangeAction.init(rawValue:))
+            else { throw Segment.corruption(connection, "table changes, row \(number)", "it is missing or invalid") }
+            let requester = Requester(row.bytes(16))
+            return KeyChange(
+                space: space, key: row.bytes(2), index: index, ordinal: Int(number - 1 - row.integer(17)),
+                revision: row.integer(4),
+                time: row.integer(15), user: requester.user, client: requester.address, action: action,
+                before: state(row, space, from: 9, value: 14), after: state(row, space, from: 5, value: 13))
+        }
+    }
+
+    private func state(_ row: Statement, _ space: KeySpace, from first: Int32, value: Int32) -> KeyState? {
+        guard let created = row.optionalInteger(first) else { return nil }
+        var state = KeyState(value: row.bytes(value), created: created, modified: row.integer(first + 1))
+        switch space {
+        case .v3: (state.version, state.lease) = (row.integer(first + 2), row.integer(first + 3))
+        case .v2: (state.isDirectory, state.expiration) = (row.integer(first + 2) != 0, row.optionalInteger(first + 3))
+        }
+        return state
+    }
+}

@@ -1,0 +1,74 @@
+/// Lists the segments of a directory. It remembers the headers of closed ones, so a repeated listing opens only new files.
+/// Confined to one thread.
+package final class SegmentCatalog {
+    /// A segment and the directory that has it.
+    package struct Item: Sendable {
+        package let directory: String
+        package let header: SegmentHeader
+
+        package init(directory: String, header: SegmentHeader) { (self.directory, self.header) = (directory, header) }
+
+        package var path: String { directory + "/" + header.file.name }
+
+        /// Opens the segment, under its final name if it has been closed since it was listed.
+        package func open() throws(StorageError) -> Segment {
+            do {
+                if let segment = try Segment.open(header.file, in: directory), isExtended(by: segment.header) { return segment }
+            } catch {
+                guard header.file.isOpen, !FileOperations.exists(path) else { throw error }
+            }
+            for file in HistoryFile.all(in: directory)
+            where header.file.isOpen && !file.isBase && file.start == header.start.index {
+                if let segment = try Segment.open(file, in: directory), isExtended(by: segment.header) { return segment }
+            }
+            throw .removed(file: path)
+        }
+
+        private func isExtended(by other: SegmentHeader) -> Bool {
+            header.file.isOpen ? other.start == header.start && other.end.index >= header.end.index : other == header
+        }
+    }
+
+    package struct Listing: Sendable {
+        /// Ordered by their first index.
+        package var segments: [Item] = []
+        package var unreadable: [(file: HistoryFile, error: StorageError)] = []
+    }
+
+    package let directory: String
+    private var closed: [HistoryFile: SegmentHeader] = [:]
+
+    package init(directory: String) { self.directory = directory }
+
+    /// Safe while a server writes, closes and removes segments.
+    package func list() -> Listing {
+        var files = HistoryFile.all(in: directory).filter { !$0.isBase }
+        var listing = list(files)
+        // A file that is renamed meanwhile may be missed under both names.
+        for _ in 1...5 {
+            let current = HistoryFile.all(in: directory).filter { !$0.isBase }
+            if Set(current).isSubset(of: files) { break }
+            (files, listing) = (current, list(current))
+        }
+        return listing
+    }
+
+    private func list(_ files: [HistoryFile]) -> Listing {
+        var listing = Listing()
+        var stillClosed: [HistoryFile: SegmentHeader] = [:]
+        for file in files {
+            do {
+                var header = closed[file]
+                if header == nil { header = try Segment.open(file, in: directory)?.header }
+                guard let header else { continue }
+                if !file.isOpen { stillClosed[file] = header }
+                listing.segments.append(Item(directory: directory, header: header))
+            } catch {
+                let isPresent = FileOperations.kind(directory + "/" + file.name) != nil
+                if isPresent { listing.unreadable.append((file, error)) }
+            }
+        }
+        closed = stillClosed
+        return listing
+    }
+}

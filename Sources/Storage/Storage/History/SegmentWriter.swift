@@ -1,0 +1,195 @@
+import History
+import MVCC
+import Raft
+import SQLite
+
+/// Appends to one open segment. Confined to one thread at a time.
+final class SegmentWriter {
+    let path: String
+    /// The state after the last entry.
+    private(set) var end: StateMark
+    private(set) var timeline: UInt32
+    /// The size of the file after the last commit.
+    private(set) var bytes = 0
+    private let connection: Connection
+    private let insertEntry: Statement
+    private let insertChange: Statement
+    private let insertState: Statement
+    private let updateHeader: Statement
+    private var changeCount: Int64 = 0
+    /// The bytes that the running transaction may still add.
+    private var allowance = 0
+
+    /// Creates the file. It counts as empty until the first `append` has committed.
+    init(_ path: String, identity: Identity, start: StateMark) throws(StorageError) {
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .segmentWriter) }
+        (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
+        do { _ = try Migrator.migrate(connection, Schema.history) } catch { throw StorageError(error) }
+        func prepare(_ sql: String) throws(StorageError) -> Statement {
+            try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+        }
+        func insert(into table: String, columns: Int) -> String {
+            "INSERT INTO \(table) VALUES (\(Array(repeating: "?", count: columns).joined(separator: ", ")))"
+        }
+        insertEntry = try prepare(insert(into: "log", columns: 15))
+        insertChange = try prepare(insert(into: "changes", columns: 16))
+        insertState = try prepare(insert(into: "states", columns: 6))
+        updateHeader = try prepare(
+            """
+            INSERT INTO segment VALUES (1, '\(identity.cluster)', '\(identity.member)', ?, ?)
+            ON CONFLICT(only) DO UPDATE SET timeline = excluded.timeline, max_time = max(max_time, excluded.max_time)
+            """)
+    }
+
+    func close() { connection.close() }
+
+    /// Appends the entries of a write buffer in one durable transaction. After an error the writer must be closed.
+    ///
+    /// - Parameters:
+    ///   - stored: The state before the buffer.
+    ///   - maxBytes: Throws `diskFull` once the rows exceed this size.
+    func append(_ buffer: WriteBuffer, end newEnd: StateMark, stored: StateReader, maxBytes: Int) throws(StorageError) {
+        // The cached pages lack their checksums. They must not reach the journal, which a sqlite3 shell may roll back.
+        connection.releaseCacheMemory()
+        allowance = maxBytes
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN IMMEDIATE") }
+        defer { connection.rollBack() }
+        let maxTime = try stored.withSnapshot { () throws(StorageError) in try putEntries(of: buffer, stored) }
+        try mapErrors { () throws(SQLiteError) in
+            if bytes == 0 { try put(end) }
+            try put(newEnd)
+            try updateHeader.bind(1, Int64(buffer.timeline ?? timeline))
+            try updateHeader.bind(2, maxTime)
+            try updateHeader.run()
+            Failpoint.hit("history.before-commit")
+            try connection.execute("COMMIT")
+        }
+        (end, timeline, bytes) = (newEnd, buffer.timeline ?? timeline, max(1, FileOperations.size(path) ?? 0))
+    }
+
+    /// Returns the latest time of the entries.
+    private func putEntries(of buffer: WriteBuffer, _ stored: StateReader) throws(StorageError) -> Int64 {
+        let (recording, revisions) = (buffer.recording, buffer.revisions ?? MVCCWriteBuffer(first: 1))
+        var (nodesStart, changesStart, maxTime) = (0, 0, Int64(0))
+        for entry in recording.entries {
+            for offset in nodesStart..<entry.nodesEnd { try put(recording.nodes[offset], of: entry, in: buffer, stored) }
+            for offset in changesStart..<entry.changesEnd { try put(revisions.changes[offset], of: entry, in: revisions, stored) }
+            try spend(entry.entry.payload.size)
+            try mapErrors { () throws(SQLiteError) in try put(entry) }
+            (nodesStart, changesStart, maxTime) = (entry.nodesEnd, entry.changesEnd, max(maxTime, entry.entry.payload.time))
+        }
+        return maxTime
+    }
+
+    private func put(_ change: Recording.NodeChange, of entry: Recording.Entry, in buffer: WriteBuffer, _ stored: StateReader)
+        throws(StorageError)
+    {
+        switch change {
+        case .node(let path, let keysIndex, let before, let after):
+            try put(
+                .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: before.map(KeyState.init),
+                after: after.map(KeyState.init))
+        case .storedSubtree(let offset, let keysIndex):
+            let removal = buffer.deferredRemovals[offset]
+            var failure: StorageError?
+            try stored.visitSubtree(removal.path) { path, node in
+                guard failure == nil, removal.includes(path) else { return }
+                do throws(StorageError) {
+                    try put(
+                        .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: KeyState(node), after: nil)
+                } catch { failure = error }
+            }
+            if let failure { throw failure }
+        }
+    }
+
+    private func put(_ change: MVCCChange, of entry: Recording.Entry, in buffer: MVCCWriteBuffer, _ stored: StateReader)
+        throws(StorageError)
+    {
+        var before: KeyState?
+        if !change.isNew {
+            let previous = try mapErrors { () throws(SQLiteError) -> KeyValue? in
+                if let buffered = buffer[change.previous] { return buffered.state }
+                return try stored.mvcc?.state(after: change.previous, key: change.key.bytes, withValue: true)
+            }
+            guard let previous else {
+                throw .corrupted(
+                    file: stored.connection.path, location: "table revisions", reason: "change \(change.previous) is missing")
+            }
+            before = KeyState(previous)
+        }
+        let isPut = change.version != 0
+        try put(
+            .v3, change.key.bytes, isPut ? .put : entry.action, change.revision, of: entry, before: before,
+            after: isPut ? KeyState(change.state) : nil)
+    }
+
+    private func put(
+        _ space: KeySpace, _ key: [UInt8], _ action: ChangeAction, _ revision: Int64, of entry: Recording.Entry,
+        before: KeyState?, after: KeyState?
+    ) throws(StorageError) {
+        let ownValue = after.flatMap { $0.value == entry.entry.payload.value ? nil : $0.value }
+        try spend(64 + key.count + (ownValue?.count ?? 0) + (before?.value.count ?? 0))
+        changeCount += 1
+        try mapErrors { () throws(SQLiteError) in
+            let row = insertChange
+            try row.bind(1, changeCount)
+            try row.bind(2, Int64(clamping: entry.entry.index.value))
+            try row.bind(3, Int64(space.rawValue))
+            try row.bind(4, blob: key)
+            try row.bind(5, Int64(action.rawValue))
+            try row.bind(6, revision)
+            try bind(after, of: space, from: 7)
+            try bind(before, of: space, from: 11)
+            if let ownValue { try row.bind(15, blob: ownValue) } else { try row.bindNull(15) }
+            if let before { try row.bind(16, blob: before.value) } else { try row.bindNull(16) }
+            try row.run()
+        }
+    }
+
+    private func bind(_ state: KeyState?, of space: KeySpace, from first: Int32) throws(SQLiteError) {
+        guard let state else {
+            for position in first..<first + 4 { try insertChange.bindNull(position) }
+            return
+        }
+        try insertChange.bind(first, state.created)
+        try insertChange.bind(first + 1, state.modified)
+        try insertChange.bind(first + 2, space == .v3 ? state.version : state.isDirectory ? 1 : 0)
+        try insertChange.bind(first + 3, state.lease != 0 ? state.lease : state.expiration)
+    }
+
+    private func put(_ recorded: Recording.Entry) throws(SQLiteError) {
+        let (row, payload) = (insertEntry, recorded.entry.payload)
+        try row.bind(1, Int64(clamping: recorded.entry.index.value))
+        try row.bind(2, Int64(clamping: recorded.entry.term.value))
+        try row.bind(3, payload.time)
+        try row.bind(4, Int64(recorded.outcome.rawValue))
+        try row.bind(5, recorded.revision)
+        try row.bind(6, Int64(clamping: recorded.keysIndex))
+        try row.bind(7, changeCount)
+        try row.bind(8, Int64(payload.kind))
+        try row.bind(9, Int64(payload.version))
+        try row.bind(10, Int64(payload.operation))
+        try row.bind(11, Int64(bitPattern: payload.request))
+        try row.bind(12, text: payload.client)
+        try row.bind(13, blob: payload.path)
+        try row.bind(14, blob: payload.options)
+        try row.bind(15, blob: payload.value)
+        try row.run()
+    }
+
+    private func put(_ mark: StateMark) throws(SQLiteError) {
+        try insertState.bind(1, Int64(clamping: mark.index))
+        try insertState.bind(2, Int64(clamping: mark.term.value))
+        try insertState.bind(3, mark.position.time)
+        try insertState.bind(4, mark.position.revision)
+        try insertState.bind(5, Int64(clamping: mark.position.keysIndex))
+        try insertState.bind(6, text: mark.hash.hex)
+        try insertState.run()
+    }
+
+    private func spend(_ count: Int) throws(StorageError) {
+        allowance -= count
+        guard allowance >= 0 else { throw .diskFull("the changes of one flush exceed the space allowed for the history") }
+    }
+}

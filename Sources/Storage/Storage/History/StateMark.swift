@@ -1,0 +1,61 @@
+import Codec
+import History
+import Raft
+import V2Store
+
+/// A fingerprint of the state after one log entry. It links segments and base snapshots, and replay must reproduce it.
+package struct StateMark: Equatable, Sendable {
+    package var position: HistoryPosition
+    package var term: Term
+    package var hash: StateHash
+
+    package init(position: HistoryPosition, term: Term, hash: StateHash) {
+        (self.position, self.term, self.hash) = (position, term, hash)
+    }
+
+    /// - Precondition: `state.hash` is exact (`StateMachine.isHashStale` is false).
+    package init(_ state: StateMetadata) {
+        let position = HistoryPosition(
+            index: state.applied.index.value, time: state.time, revision: state.revisions.current, keysIndex: state.keysIndex)
+        self.init(position: position, term: state.applied.term, hash: state.hash)
+    }
+
+    /// The state of a new cluster.
+    package static let origin = StateMark(StateMetadata())
+
+    package var index: UInt64 { position.index }
+}
+
+/// Tells apart histories that share a cluster ID: a cluster that was created or restored twice with the same flags, or continued
+/// with `--force-new-cluster`. Every member derives the same number from the log.
+package struct Timeline: Hashable, Sendable, CustomStringConvertible {
+    package let cluster: MemberID
+    package let number: UInt32
+
+    /// The number between a fork and the first entry after it that has a time.
+    package static let unassigned: UInt32 = 0
+
+    package init(cluster: MemberID, number: UInt32) { (self.cluster, self.number) = (cluster, number) }
+
+    /// Parses `description`.
+    package init?(_ text: String) {
+        let parts = text.split(separator: "-", omittingEmptySubsequences: false)
+        guard parts.count == 2, let cluster = MemberID(hex: String(parts[0])), let number = UInt32(parts[1], radix: 16) else {
+            return nil
+        }
+        self.init(cluster: cluster, number: number)
+        guard description == text else { return nil }
+    }
+
+    package var description: String { "\(cluster)-\(String(number, radix: 16))" }
+
+    /// The timeline number after `entry`.
+    static func number(after entry: LogEntry, was current: UInt32) -> UInt32 {
+        guard entry.payload.time != 0 else {
+            // Only the bootstrap, in term 1, and --force-new-cluster write membership entries without a time.
+            return entry.payload.kind == EntryKind.membership.rawValue ? unassigned : current
+        }
+        // The checksum covers the time in nanoseconds. 1 stands for clusters that are older than timelines.
+        return current == unassigned ? max(2, entry.checksum(after: 0)) : current
+    }
+}

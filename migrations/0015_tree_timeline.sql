@@ -1,0 +1,5 @@
+-- tree.db: the timeline tells apart histories that share a cluster ID, such as those before and after --force-new-cluster.
+-- 0: the next entry that has a time defines it. 1: the cluster is older than timelines.
+ALTER TABLE state ADD COLUMN timeline INTEGER NOT NULL DEFAULT 0;
+
+UPDATE state SET timeline = 1 WHERE applied_index > 0;

@@ -1,0 +1,83 @@
+-- A log segment (member/history/log-*.db, or the same file in an archive): consecutive applied entries and what they changed.
+
+CREATE TABLE segment(
+    only       INTEGER PRIMARY KEY CHECK (only = 1),
+    cluster_id TEXT NOT NULL,
+    member_id  TEXT NOT NULL,
+    timeline   INTEGER NOT NULL,  -- as state.timeline in tree.db, after the last entry
+    max_time   INTEGER NOT NULL   -- of all entries; their times are not monotonic
+) STRICT;
+
+-- The state before the first entry, and after each flush. Replay must reproduce these rows.
+CREATE TABLE states(
+    "index"    INTEGER PRIMARY KEY,
+    term       INTEGER NOT NULL,
+    time       INTEGER NOT NULL,  -- of the last entry that had one
+    revision   INTEGER NOT NULL,
+    keys_index INTEGER NOT NULL,
+    state_hash TEXT NOT NULL
+) STRICT;
+
+-- The columns of log.db, and the result of each entry.
+CREATE TABLE log(
+    "index"     INTEGER PRIMARY KEY,
+    term        INTEGER NOT NULL,
+    time        INTEGER NOT NULL,  -- nanoseconds since 1970 UTC; 0 for some internal entries
+    outcome     INTEGER NOT NULL,  -- 0 applied, 1 the comparison failed, 2 rejected, 3 permission denied
+    revision    INTEGER NOT NULL,  -- the v3 revision after the entry
+    keys_index  INTEGER NOT NULL,  -- the v2 index after the entry
+    last_change INTEGER NOT NULL,  -- the number of rows in `changes` up to and including this entry's
+    kind        INTEGER NOT NULL,
+    version     INTEGER NOT NULL,
+    operation   INTEGER NOT NULL,
+    request     INTEGER NOT NULL,
+    client      TEXT NOT NULL,
+    path        BLOB NOT NULL,
+    options     BLOB NOT NULL,
+    value       BLOB NOT NULL
+) STRICT;
+
+-- One row for each changed key. Closing a segment adds the index changes_key(api, key).
+CREATE TABLE changes(
+    change              INTEGER PRIMARY KEY,  -- counts from 1 in each segment
+    "index"             INTEGER NOT NULL,
+    api                 INTEGER NOT NULL,     -- 2 or 3
+    key                 BLOB NOT NULL,
+    action              INTEGER NOT NULL,
+    revision            INTEGER NOT NULL,     -- the v3 revision or the v2 index of the change
+    created             INTEGER,              -- NULL: the key was removed
+    modified            INTEGER,
+    version             INTEGER,              -- v3: the version. v2: 1 for a directory, else 0
+    expiry              INTEGER,              -- v3: the lease. v2: nanoseconds since 1970 UTC. NULL: none
+    previous_created    INTEGER,              -- NULL: the key did not exist
+    previous_modified   INTEGER,
+    previous_version    INTEGER,
+    previous_expiry     INTEGER,
+    value               BLOB,                 -- NULL while `created` is not: the same as log.value
+    previous_value      BLOB
+) STRICT;
+
+-- For a plain shell. Keys and values are shown as text; `raw_history` has their bytes.
+CREATE VIEW raw_history AS
+SELECT changes."index",
+       changes.revision,
+       strftime('%Y-%m-%dT%H:%M:%S', time / 1000000000, 'unixepoch') || printf('.%09dZ', time % 1000000000) AS time,
+       'v' || api AS api,
+       CASE action
+           WHEN 1 THEN 'set' WHEN 2 THEN 'create' WHEN 3 THEN 'update' WHEN 4 THEN 'compareAndSwap' WHEN 5 THEN 'delete'
+           WHEN 6 THEN 'compareAndDelete' WHEN 7 THEN 'expire' WHEN 8 THEN 'refresh' WHEN 9 THEN 'put' WHEN 10 THEN 'revoke'
+           ELSE 'action ' || action END AS action,
+       key,
+       CASE WHEN created IS NOT NULL THEN coalesce(changes.value, log.value) END AS value,
+       previous_value,
+       -- `client` is "user@address" or "address"; a user name may contain "@".
+       CASE WHEN client GLOB '?*@@' THEN substr(client, 1, length(client) - 2)
+           WHEN client GLOB '?*@?*' THEN substr(client, 1, length(rtrim(client, replace(client, '@', ''))) - 1) END AS user,
+       CASE WHEN client GLOB '*@' THEN '@'
+           ELSE substr(client, length(rtrim(client, replace(client, '@', ''))) + 1) END AS client
+FROM changes JOIN log USING ("index");
+
+CREATE VIEW history AS
+SELECT "index", revision, time, api, action, CAST(key AS TEXT) AS key, CAST(value AS TEXT) AS value,
+       CAST(previous_value AS TEXT) AS previous_value, user, client
+FROM raw_history;
