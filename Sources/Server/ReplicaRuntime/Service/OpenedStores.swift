@@ -16,7 +16,8 @@ struct OpenedStores: @unchecked Sendable {
 
     /// Opens and checks the data directory, bootstrapping it if it is empty.
     static func open(
-        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, logEvent: (ReplicaLogEvent) -> Void
+        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings,
+        logEvent: (ReplicaLogEvent) -> Void
     ) throws(StorageError) -> OpenedStores {
         try FileReplacement.resumeLog(in: directory)
         let isNew = try !LogStore.hasIdentity(directory.log)
@@ -71,6 +72,10 @@ struct OpenedStores: @unchecked Sendable {
             reader: stateReader, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
+        if history.isRecording {
+            stateMachine.isRecording = true
+            stateWriter.history = HistoryWriter(directory: directory.history, identity: log.identity)
+        }
         if let reason = configuration.rejectionReason(ofClusterVersion: stateMachine.clusterVersion) { throw .rejected(reason) }
         if configuration.checksStateAtStart { try Verification.requireStateHash(of: stateReader, at: directory.stateDatabase) }
         if configuration.forcesNewCluster, !isNew {

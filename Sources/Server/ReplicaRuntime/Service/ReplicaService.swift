@@ -29,13 +29,14 @@ package final class ReplicaService: @unchecked Sendable {
     ///   - onPublished: Called on the loop when this member has caught up and its name and URLs are applied, so that it can serve
     ///     clients.
     package static func open(
-        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, on loop: any EventLoop, peerTLS: TLSPolicy = .system,
+        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings = .off,
+        on loop: any EventLoop, peerTLS: TLSPolicy = .system,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         logPeerEvent: @escaping @Sendable (PeerLogEvent) -> Void = { _ in }, fail: @escaping @Sendable (StorageError) -> Never,
         onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in }, onRemoved: @escaping @Sendable () -> Void = {},
         onPublished: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
-        let opened = try OpenedStores.open(directory, configuration, logEvent: logEvent)
+        let opened = try OpenedStores.open(directory, configuration, history: history, logEvent: logEvent)
         let identity = opened.log.identity
         let files = DirectoryFiles(directory, identity, configuration, loop: loop, logEvent: logEvent, fail: fail)
         let queues = WorkerQueues(loop: loop, files: files, requestTimeout: configuration.requestTimeoutNanoseconds)

@@ -301,6 +301,7 @@ final class ApplyWorker: @unchecked Sendable {
         (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localRequestPrefix) = (
             old.watched, old.wantsPrevious, old.localRequestPrefix
         )
+        stateMachine.isRecording = old.isRecording
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
         guard stateMachine.applied == manifest.position else {

@@ -320,7 +320,9 @@ final class FlushWorker: @unchecked Sendable {
         while true {
             do {
                 try fileLock.withLock(swap)
+                let history = store.history
                 store = try StateWriter(path, historyEvents: historyEvents)
+                store.history = history
                 break
             } catch {
                 // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat them

@@ -137,6 +137,8 @@ enum ConfigFile {
             guard OptionValue.validationError(text, option.kind) == nil else { throw wrongType(node, target, showing: text) }
             return text
         case .duration:
+            // etclite's own durations may have a unit, as on the command line.
+            if option.group == .history, jsonType(node) == "string", GoLiteral.duration(text) != nil { return text }
             // The file has integer nanoseconds, whereas a flag needs a unit.
             guard jsonType(node) == "number", let nanoseconds = OptionValue.signed(text) else {
                 throw wrongType(node, target)

@@ -44,6 +44,7 @@ struct Option: Sendable {
     enum Group: String, CaseIterable, Sendable {
         case member = "Member"
         case clustering = "Clustering"
+        case history = "History and archive"
         case limits = "Limits"
         case security = "Security"
         case logging = "Logging and monitoring"

@@ -1,6 +1,6 @@
 /// All server flags, one row each: those of every etcd release, and etclite's own.
 enum OptionTable {
-    static let all: [Option] = member + clustering + limits + security + logging + proxy + experimental + legacy
+    static let all: [Option] = member + clustering + history + limits + security + logging + proxy + experimental + legacy
 
     private static let byName: [String: Option] = Dictionary(
         all.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
@@ -121,6 +121,25 @@ enum OptionTable {
         Option(
             "v2-deprecation", .choice(["not-yet", "write-only", "write-only-drop-data", "gone"]), "not-yet", .inert,
             in: .clustering, "Stage of the v2 deprecation in etcd 3.5."),
+    ]
+
+    // etclite's own flags.
+    private static let history: [Option] = [
+        Option(
+            "history-retention", .duration, "24h", in: .history,
+            "Time for which every change is kept with its old and new value, deleted secrets included; 0 turns the history off."),
+        Option(
+            "history-max-bytes", .unsigned(.uint64), "", in: .history,
+            "Maximum size of the history and its base snapshots, in bytes; defaults to 10% of the volume, at most 16 GiB."),
+        Option(
+            "archive-dir", .path, "", in: .history,
+            "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."),
+        Option(
+            "archive-interval", .duration, "60s", in: .history, "Maximum time from a write until it is archived; at least 1s."),
+        Option(
+            "archive-command", .text, "", in: .history,
+            "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive."
+        ),
     ]
 
     // etclite's own flags, except for max-request-bytes.

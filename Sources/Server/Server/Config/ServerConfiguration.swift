@@ -2,6 +2,7 @@ import ClientAPI
 import Discovery
 import GoCompat
 import ReplicaCore
+import Storage
 import TLS
 
 /// The server's configuration, typed and validated. Created by `launch`.
@@ -78,6 +79,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var logFormat = LogFormat.text
     /// The number of past v2 events retained for watches.
     package var historyEvents = 1000
+    package var history = HistorySettings()
     package var tokens = TokenOptions()
     /// The TTL of an unused simple token.
     package var tokenSeconds: UInt32 = 300
@@ -221,6 +223,13 @@ extension ServerConfiguration {
         logOutputs = Self.logOutputs(Blanks.items(text("log-outputs")))
         logFormat = Self.logFormat(settings)
         historyEvents = count("history-events")
+        history.maxBytes = settings.isGiven("history-max-bytes") ? count("history-max-bytes") : nil
+        history.retention = GoLiteral.duration(text("history-retention")) ?? 0
+        // No space at all turns the history off too.
+        if history.maxBytes == 0 { (history.retention, history.maxBytes) = (0, nil) }
+        history.archiveDirectory = settings.isGiven("archive-dir") ? text("archive-dir") : nil
+        history.archiveCommand = settings.isGiven("archive-command") ? text("archive-command") : nil
+        history.archiveInterval = GoLiteral.duration(text("archive-interval")) ?? 0
         tokens = (try? TokenOptions(settings.text("auth-token"))) ?? TokenOptions()
         tokenSeconds = UInt32(clamping: settings.unsigned("auth-token-ttl"))
         limits.maxConnections = count("max-connections")

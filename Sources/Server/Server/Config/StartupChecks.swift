@@ -1,5 +1,6 @@
 import GoCompat
 import PeerTransport
+import Storage
 
 /// The configuration checks that etcd runs at startup, in its order and with its messages.
 enum StartupChecks {
@@ -41,6 +42,18 @@ enum StartupChecks {
             throw .verification("--etcd-version must be like 3.5.24 (set to \(GoFormat.quoted(version)))")
         }
         try verifyLimits(settings)
+        try verifyHistory(settings)
+    }
+
+    private static func verifyHistory(_ settings: Settings) throws(StartupError) {
+        for (name, allowsZero) in [("history-retention", true), ("archive-interval", false)] where settings.isGiven(name) {
+            let duration = GoLiteral.duration(settings.text(name)) ?? 0
+            if allowsZero, duration == 0 { continue }
+            guard (HistorySettings.second...HistorySettings.maxDuration).contains(duration) else {
+                throw .verification(
+                    "--\(name) must be \(allowsZero ? "0 or " : "")between 1s and 876000h (set to \(settings.text(name)))")
+            }
+        }
     }
 
     private static func verifyLogging(_ settings: Settings) throws(StartupError) {

@@ -263,7 +263,8 @@ final class ServerLifecycle: @unchecked Sendable {
         let log = ReplicaLog()
         let service = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             try ReplicaService.open(
-                directory, settings, on: loop, peerTLS: certificates?.peers ?? .system, logEvent: { log.write($0) },
+                directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
+                logEvent: { log.write($0) },
                 logPeerEvent: { log.write($0) }, fail: { ServerLifecycle.die($0.description) },
                 onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
                 onPublished: { self.serve(handlers.value.clients) })

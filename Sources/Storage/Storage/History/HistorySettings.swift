@@ -1,0 +1,20 @@
+/// The server's flags for the history and the archive. Durations are in nanoseconds.
+package struct HistorySettings: Equatable, Sendable {
+    package static let second: Int64 = 1_000_000_000
+    /// 100 years, so that adding a duration to the present time cannot overflow.
+    package static let maxDuration = 876_000 * 3600 * second
+    package static let off = HistorySettings(retention: 0)
+
+    /// 0 keeps a file only until it is archived.
+    package var retention: Int64
+    /// Nil selects a share of the volume.
+    package var maxBytes: Int?
+    package var archiveDirectory: String?
+    package var archiveCommand: String?
+    package var archiveInterval = 60 * second
+
+    package init(retention: Int64 = 24 * 3600 * second) { self.retention = retention }
+
+    package var isArchiving: Bool { archiveDirectory != nil || archiveCommand != nil }
+    package var isRecording: Bool { retention > 0 || isArchiving }
+}
