@@ -15,6 +15,8 @@ package enum ConnectionProfile: Sendable {
     case immutable
     /// For a new, private file: no journal and no fsync. The caller syncs the file when it is complete.
     case scratch
+    /// Like `scratch`, for a state database that receives many transactions.
+    case builder
 
     var opensReadOnly: Bool { self == .reader || self == .copier || self == .immutable }
 
@@ -60,6 +62,12 @@ package enum ConnectionProfile: Sendable {
         case .immutable: return common + ["PRAGMA query_only=ON"]
         case .scratch:
             return common + ["PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA cache_size=-16000"]
+        case .builder:
+            // The exclusive lock keeps the cache valid between transactions.
+            return common + [
+                "PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA secure_delete=OFF", "PRAGMA locking_mode=EXCLUSIVE",
+                "PRAGMA cache_size=-128000",
+            ]
         }
     }
 
@@ -68,7 +76,7 @@ package enum ConnectionProfile: Sendable {
         switch self {
         case .segmentWriter: 200
         case .durableWriter, .stateWriter: 1000
-        case .reader, .copier, .immutable, .scratch: 5000
+        case .reader, .copier, .immutable, .scratch, .builder: 5000
         }
     }
 }

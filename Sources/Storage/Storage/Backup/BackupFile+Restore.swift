@@ -25,12 +25,7 @@ extension BackupFile {
     package static func restore(
         _ file: String, into directory: DataDirectory, as options: RestoreOptions
     ) throws(StorageError) -> BackupManifest {
-        try FileOperations.requireFile(file, followLinks: true)
-        try FileOperations.copy(file, to: directory.stateDatabase)
-        // Verify the copy, because the original could be modified concurrently.
-        let manifest = try reportingErrors(file, inPlaceOf: directory.stateDatabase) { () throws(StorageError) in
-            try verify(directory.stateDatabase)
-        }
+        let manifest = try unpack(file, to: directory.stateDatabase)
         Failpoint.hit("restore.copied")
         let (keysIndex, isTooHigh) = manifest.keysIndex.addingReportingOverflow(options.indexesSkipped)
         // The index is stored in 63 bits and needs headroom to grow.
@@ -48,9 +43,6 @@ extension BackupFile {
             try database.transaction { () throws(SQLiteError) in
                 for table in ["events", "members"] { try database.execute("DELETE FROM \(table)") }
                 if manifest.schema >= ValueLog.schema { try ValueLog.deleteEventValues(database) }
-                try database.execute("DROP TABLE backup")
-                // No checksum covers the statistics of ANALYZE, and forged ones could turn lookups into scans.
-                for table in SchemaObject.statisticsTables { try database.execute("DROP TABLE IF EXISTS \(table.name)") }
                 try database.execute("UPDATE state SET keys_index = \(keysIndex)\(checksum)")
                 guard manifest.schema >= MVCCReader.schema else { return }
                 // As with the events, a request for earlier history is rejected as compacted.
@@ -76,6 +68,24 @@ extension BackupFile {
             directory.log, identity: options.identity,
             hardState: HardState(term: manifest.applied.term, commit: manifest.applied.index),
             start: manifest.applied == .origin ? .origin : start)
+        return manifest
+    }
+
+    /// Copies a backup to `path`, verifies it, and makes the copy a state database.
+    static func unpack(_ file: String, to path: String, _ cancellation: CancellationToken = CancellationToken())
+        throws(StorageError) -> BackupManifest
+    {
+        try FileOperations.requireFile(file, followLinks: true)
+        try FileOperations.copy(file, to: path)
+        // Verify the copy, because the original could be modified concurrently.
+        let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in try verify(path, cancellation) }
+        try mapErrors { () throws(SQLiteError) in
+            let database = try Connection(path, as: .scratch)
+            defer { database.close() }
+            try database.execute("DROP TABLE backup")
+            // No checksum covers the statistics of ANALYZE, and forged ones could turn lookups into scans.
+            for table in SchemaObject.statisticsTables { try database.execute("DROP TABLE IF EXISTS \(table.name)") }
+        }
         return manifest
     }
 

@@ -163,10 +163,7 @@ package enum BackupFile {
     package static func inspect(
         at path: String, _ cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> (manifest: BackupManifest, revision: Int64) {
-        try FileOperations.requireFile(path, followLinks: true)
-        guard let connection = try ManifestDatabase.open(path, manifest: "backup", createdBy: manifestSQL, cancellation) else {
-            throw .rejected("\(path) is not an etclite backup: it has no table backup with the expected definition")
-        }
+        let connection = try open(path, checksIntegrity: true, cancellation)
         defer { connection.close() }
         var manifest = try readManifest(connection)
         let contents = try ManifestDatabase.verify(connection) { found in
@@ -187,6 +184,26 @@ package enum BackupFile {
             manifest.stateChecksum = checksum ?? 0
         }
         return (manifest, contents.state.revisions.current)
+    }
+
+    /// Reads the manifest, the `state` row and the timeline number, without verifying the keys.
+    static func readMetadata(_ path: String) throws(StorageError) -> (BackupManifest, StateMetadata, timeline: UInt32) {
+        let connection = try open(path, checksIntegrity: false, CancellationToken())
+        defer { connection.close() }
+        let reader = try StateReader(connection)
+        return (try readManifest(connection), try reader.state(), try reader.timeline())
+    }
+
+    private static func open(_ path: String, checksIntegrity: Bool, _ cancellation: CancellationToken) throws(StorageError)
+        -> Connection
+    {
+        try FileOperations.requireFile(path, followLinks: true)
+        let connection = try ManifestDatabase.open(
+            path, manifest: "backup", createdBy: manifestSQL, checksIntegrity: checksIntegrity, cancellation)
+        guard let connection else {
+            throw .rejected("\(path) is not an etclite backup: it has no table backup with the expected definition")
+        }
+        return connection
     }
 
     private static func readManifest(_ connection: Connection) throws(StorageError) -> BackupManifest {

@@ -19,10 +19,14 @@ package final class RecordedHistory: ChangeSource {
     /// Polled during queries; true ends them with an error.
     package var isCancelled: () -> Bool = { false }
 
-    /// - Parameter current: The present state of the member, if the segments are its own. Without a segment that reaches it, it
-    ///   forms an empty window, because nothing has changed since.
+    /// - Parameters:
+    ///   - bases: The states of base snapshots. One that no segment reaches forms an empty window.
+    ///   - current: The present state of the member, if the segments are its own. Without a segment that reaches it, it forms an
+    ///     empty window, because nothing has changed since.
     /// - Throws: `corrupted` if two segments disagree about an entry, so that they belong to different histories.
-    package init(_ segments: [SegmentCatalog.Item], current: HistoryPosition? = nil) throws(StorageError) {
+    package init(_ segments: [SegmentCatalog.Item], bases: [HistoryPosition] = [], current: HistoryPosition? = nil)
+        throws(StorageError)
+    {
         let ordered = segments.sorted {
             ($0.header.start.index, $1.header.end.index) < ($1.header.start.index, $0.header.end.index)
         }
@@ -41,6 +45,9 @@ package final class RecordedHistory: ChangeSource {
             try RecordedHistory.require(segment, agreesWithEndOf: last.segment)
             parts.append(Part(segment: segment, start: last.end))
             windows[windows.count - 1].end = header.end.position
+        }
+        for base in bases where !windows.contains(where: { $0.contains(base.index) }) {
+            windows.insert(RetainedWindow(start: base, end: base), at: windows.count { $0.end.index < base.index })
         }
         if let current, windows.last.map({ $0.end.index < current.index }) ?? true {
             windows.append(RetainedWindow(start: current, end: current))

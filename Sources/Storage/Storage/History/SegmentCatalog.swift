@@ -5,8 +5,12 @@ package final class SegmentCatalog {
     package struct Item: Sendable {
         package let directory: String
         package let header: SegmentHeader
+        /// Keeps a temporary copy in existence.
+        private let owner: ScratchDirectory?
 
-        package init(directory: String, header: SegmentHeader) { (self.directory, self.header) = (directory, header) }
+        package init(directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil) {
+            (self.directory, self.header, self.owner) = (directory, header, owner)
+        }
 
         package var path: String { directory + "/" + header.file.name }
 

@@ -6,10 +6,12 @@ enum ManifestDatabase {
     ///
     /// - Parameters:
     ///   - sql: The exact statement that created the manifest table.
+    ///   - checksIntegrity: False skips the check, which reads every page.
     ///   - cancellation: Interrupts any later use of the connection too.
     /// - Returns: Nil if the manifest table is missing or has another definition.
     static func open(
-        _ path: String, manifest: String, createdBy sql: String, _ cancellation: CancellationToken = CancellationToken()
+        _ path: String, manifest: String, createdBy sql: String, checksIntegrity: Bool = true,
+        _ cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> Connection? {
         if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .immutable) }
@@ -27,6 +29,7 @@ enum ManifestDatabase {
             if let object = (difference.mismatched + difference.extra).first {
                 throw .corrupted(file: path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
             }
+            guard checksIntegrity else { return connection }
             try mapErrors { () throws(SQLiteError) in
                 let result = try connection.text("PRAGMA integrity_check(1)") ?? ""
                 guard result == "ok" else {

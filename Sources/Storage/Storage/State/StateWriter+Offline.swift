@@ -2,6 +2,18 @@ import SQLite
 import V2Store
 
 extension StateWriter {
+    /// Opens a private file, creating or migrating it as needed, for writing without a journal or syncs. After an error or a crash
+    /// the file is useless. End with `closeWithoutWriting`.
+    ///
+    /// - Parameter historyEvents: Nil keeps the file's setting.
+    static func building(_ path: String, historyEvents: Int?) throws(StorageError) -> StateWriter {
+        let ordinary = try StateWriter(path, historyEvents: StateReader.defaultHistoryEvents)
+        let stored = try ordinary.reader().historyEvents()
+        try ordinary.closeAsFile()
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .builder) }
+        return try StateWriter(connection, historyEvents: historyEvents ?? stored, defersCheckpoint: true)
+    }
+
     /// A reader on the writer's connection, for single-threaded tools.
     package func reader() throws(StorageError) -> StateReader { try StateReader(connection) }
 

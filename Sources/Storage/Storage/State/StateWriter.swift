@@ -21,7 +21,7 @@ package final class StateWriter {
     /// Receives each buffer before it is written. The state machine must be recording.
     package var history: HistoryWriter?
     private let stored: StateReader
-    private let historyEvents: Int
+    let historyEvents: Int
     private var checksum: StateChecksum
     private var backlog = CheckpointBacklog()
     /// Changed by `setBudget`.
@@ -92,7 +92,7 @@ package final class StateWriter {
         try self.init(connection, historyEvents: historyEvents, defersCheckpoint: isWALIntact)
     }
 
-    private init(_ connection: Connection, historyEvents: Int, defersCheckpoint: Bool) throws(StorageError) {
+    init(_ connection: Connection, historyEvents: Int, defersCheckpoint: Bool) throws(StorageError) {
         self.connection = connection
         self.historyEvents = historyEvents
         func prepare(_ sql: String) throws(StorageError) -> Statement {

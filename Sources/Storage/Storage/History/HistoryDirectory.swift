@@ -1,0 +1,176 @@
+import History
+import Raft
+import SQLite
+
+/// The segments and base snapshots of one timeline of an archive, or of `member/history`, as listed at one moment.
+///
+/// The directory is never modified, and a server may be writing to it. A file that cannot be read is listed as such, because others
+/// may cover for it. A file of another history is an error, because nothing tells which of the two is meant. Confined to one thread.
+package final class HistoryDirectory {
+    package struct UnreadableFile: Sendable {
+        package let file: HistoryFile
+        package let error: StorageError
+
+        /// The last index that the file has according to its name; the first one for an open segment.
+        package var end: UInt64 {
+            switch file.kind {
+            case .segment(_, let index), .openSegment(let index, _), .base(let index): index
+            }
+        }
+    }
+
+    /// The entries after `start` and up to `end`, which no readable segment has.
+    package struct Gap: Equatable, Sendable {
+        package let start: HistoryPosition
+        package let end: HistoryPosition
+    }
+
+    package let path: String
+    /// The timeline of the newest file; nil if none is readable.
+    package let timeline: Timeline?
+    /// Ordered by their first index, including redundant copies.
+    package let segments: [SegmentCatalog.Item]
+    /// Ordered by index. Each agrees with the segments.
+    package let bases: [BaseSnapshot]
+    package let unreadable: [UnreadableFile]
+    /// A base snapshot that no segment reaches forms an empty window.
+    package let history: RecordedHistory
+
+    /// Opens a directory of an archive, whose files must all belong to one timeline.
+    package convenience init(archived path: String) throws(StorageError) {
+        let listing = Listing(path)
+        let found = listing.timelines.map(\.timeline)
+        if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned }) ?? found.first {
+            try listing.requireAll(belongTo: "timeline \(expected)") {
+                $0.cluster == expected.cluster && [expected.number, Timeline.unassigned].contains($0.number)
+            }
+        }
+        try self.init(listing, current: nil)
+    }
+
+    /// Opens a member's own history, which continues across `--force-new-cluster` and so may have several timelines.
+    ///
+    /// - Parameters:
+    ///   - cluster: The member's cluster; nil if its log is unreadable.
+    ///   - current: The state in `tree.db`; see `RecordedHistory.init`.
+    package convenience init(of directory: DataDirectory, cluster: MemberID?, current: HistoryPosition? = nil)
+        throws(StorageError)
+    {
+        let listing = Listing(directory.history)
+        if let cluster = cluster ?? listing.timelines.first?.timeline.cluster {
+            try listing.requireAll(belongTo: "cluster \(cluster)") { $0.cluster == cluster }
+        }
+        try self.init(listing, current: current)
+    }
+
+    private init(_ listing: Listing, current: HistoryPosition?) throws(StorageError) {
+        var listing = listing
+        history = try listing.link(current: current)
+        (path, segments, bases, unreadable) = (listing.path, listing.segments, listing.bases, listing.unreadable)
+        let found = listing.timelines.sorted { $0.index < $1.index }.map(\.timeline)
+        timeline = Archive.timeline(of: listing.path) ?? found.last { $0.number != Timeline.unassigned } ?? found.last
+    }
+
+    package var windows: [RetainedWindow] { history.windows }
+
+    package var gaps: [Gap] { zip(windows, windows.dropFirst()).map { Gap(start: $0.end, end: $1.start) } }
+
+    /// The states that replay can build: in each window, those from its first base snapshot on.
+    package var restorable: [RetainedWindow] {
+        windows.compactMap { window in
+            if window.start == StateMark.origin.position { return window }
+            return bases.first { window.contains($0.mark.index) }.map { RetainedWindow(start: $0.mark.position, end: window.end) }
+        }
+    }
+
+    /// The unreadable files whose names show that the history continues after the last window.
+    package var unreadableAfterEnd: [UnreadableFile] { unreadable.filter { $0.end > windows.last?.end.index ?? 0 } }
+}
+
+/// The files of a directory, divided into readable and unreadable ones.
+private struct Listing {
+    let path: String
+    private(set) var segments: [SegmentCatalog.Item]
+    private(set) var bases: [BaseSnapshot] = []
+    private(set) var unreadable: [HistoryDirectory.UnreadableFile] = []
+
+    init(_ path: String) {
+        self.path = path
+        for file in HistoryFile.all(in: path) where file.isBase {
+            do { bases.append(try BaseSnapshot(file, in: path)) } catch {
+                // Retention may have removed it meanwhile.
+                if FileOperations.kind(path + "/" + file.name) != nil { unreadable.append(.init(file: file, error: error)) }
+            }
+        }
+        let listed = SegmentCatalog(directory: path).list()
+        segments = listed.segments
+        for (file, error) in listed.unreadable {
+            guard file.isOpen, FileSystem.simulated == nil, FileOperations.size("\(path)/\(file.name)-journal") ?? 0 > 0 else {
+                unreadable.append(.init(file: file, error: error))
+                continue
+            }
+            do { if let copy = try rolledBackCopy(of: file) { segments.append(copy) } } catch {
+                unreadable.append(.init(file: file, error: error))
+            }
+        }
+        segments.sort { $0.header.start.index < $1.header.start.index }
+    }
+
+    /// A crash during a commit leaves a hot journal, and SQLite reads the file only after a writer has rolled that back.
+    private func rolledBackCopy(of file: HistoryFile) throws(StorageError) -> SegmentCatalog.Item? {
+        let scratch = try ScratchDirectory()
+        for name in [file.name + "-journal", file.name] {
+            try FileOperations.requireFile(path + "/" + name, followLinks: true)
+            try FileOperations.copy(path + "/" + name, to: scratch.path + "/" + name)
+        }
+        guard let closed = try HistoryWriter.close(file, in: scratch.path),
+            let segment = try Segment.open(closed, in: scratch.path)
+        else { return nil }
+        return SegmentCatalog.Item(directory: scratch.path, header: segment.header, owner: scratch)
+    }
+
+    var timelines: [(path: String, index: UInt64, timeline: Timeline)] {
+        segments.map { ($0.path, $0.header.end.index, $0.header.timeline) } + bases.map { ($0.path, $0.mark.index, $0.timeline) }
+    }
+
+    func requireAll(belongTo expected: String, _ belongs: (Timeline) -> Bool) throws(StorageError) {
+        guard let foreign = timelines.first(where: { !belongs($0.timeline) }) else { return }
+        throw .rejected("\(foreign.path) belongs to timeline \(foreign.timeline), not to \(expected); move it out of \(path)")
+    }
+
+    /// Joins the files to one history. A segment that proves to be damaged on the way becomes unreadable.
+    mutating func link(current: HistoryPosition?) throws(StorageError) -> RecordedHistory {
+        while true {
+            do throws(StorageError) {
+                let history = try RecordedHistory(segments, bases: bases.map(\.mark.position), current: current)
+                for base in bases { try require(base, agreesWith: history) }
+                return history
+            } catch {
+                guard case .corrupted(let file, _, _) = error, let offset = segments.firstIndex(where: { $0.path == file }),
+                    (try? segments[offset].open().verify()) == nil
+                else { throw error }
+                unreadable.append(.init(file: segments.remove(at: offset).header.file, error: error))
+            }
+        }
+    }
+
+    private func require(_ base: BaseSnapshot, agreesWith history: RecordedHistory) throws(StorageError) {
+        let mark = base.mark
+        var conflict = bases.first { $0.mark.index == mark.index && $0.mark != mark }?.path
+        if let item = history.parts.first(where: { $0.start <= mark.index && mark.index <= $0.end })?.segment {
+            let segment = try item.open()
+            // Members flush at different entries, so another member's segment may have no hash for this one.
+            let isSame =
+                if let recorded = try segment.marks().first(where: { $0.index == mark.index }) {
+                    recorded == mark
+                } else {
+                    try segment.position(at: mark.index) == (mark.position, mark.term)
+                }
+            if !isSame { conflict = item.path }
+        }
+        guard let conflict else { return }
+        throw .rejected(
+            "\(base.path) and \(conflict) disagree about index \(mark.index), so they belong to different histories; "
+                + "move the files of one of the two out of \(path)")
+    }
+}
