@@ -123,7 +123,9 @@ let targets: [Target] = [
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),
     module("Testing/Simulation", ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec", "History"]),
     module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Codec", protobuf] + crypto),
-    module("Storage/Recovery", ["GoCompat", "Storage", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History"]),
+    module(
+        "Storage/Recovery",
+        ["GoCompat", "Storage", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", "Presentation"]),
     module("CLI/Manual"),
     module("CLI/Presentation", ["GoCompat", "History", "MVCC"]),
     module(
@@ -152,7 +154,7 @@ let targets: [Target] = [
     tests("MVCCTests", ["TestSupport", "MVCC"]),
     tests("CodecTests", ["TestSupport", "Codec", "Raft", "V2Store", "MVCC", "Auth"]),
     tests("ReplicaCoreTests", ["TestSupport", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
-    tests("PresentationTests", ["Presentation", "History", "MVCC"]),
+    tests("PresentationTests", ["GoCompat", "Presentation", "History", "MVCC"]),
     tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests("StorageTests", ["TestSupport", "History", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),

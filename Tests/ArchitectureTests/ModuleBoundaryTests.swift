@@ -33,7 +33,9 @@ private enum Boundaries {
             ],
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": ["History", "CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
-            "Recovery": ["History", "Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "Recovery": [
+                "History", "Presentation", "Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+            ],
             "Ctl": [
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
                 "V2Store", "Manual",

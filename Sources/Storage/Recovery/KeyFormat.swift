@@ -1,29 +1,4 @@
-import GoCompat
+import Presentation
 
-/// Formats and parses v3 keys, which are arbitrary bytes. Printable keys appear as text and all others as `X'00FF'`, as in the
-/// `v3_keys` view.
-package enum KeyFormat {
-    /// Returns a single line that `parse` converts back to the same bytes.
-    package static func format(_ key: [UInt8]) -> String {
-        if isText(key), unquoted(key) == nil { return String(decoding: key, as: UTF8.self) }
-        return "X'\(Hex.encoded(key, uppercase: true))'"
-    }
-
-    /// Accepts both the text form and the hexadecimal form.
-    package static func parse(_ text: String) -> [UInt8] { unquoted(Array(text.utf8)) ?? Array(text.utf8) }
-
-    /// Returns true for valid UTF-8 without control or format characters, except those in `allowed`.
-    package static func isText(_ bytes: [UInt8], allowing allowed: Set<Unicode.Scalar> = []) -> Bool {
-        let text = String(decoding: bytes, as: UTF8.self)
-        guard text.utf8.elementsEqual(bytes) else { return false }
-        return text.unicodeScalars.allSatisfy { scalar in
-            let category = scalar.properties.generalCategory
-            return (category != .control && category != .format) || allowed.contains(scalar)
-        }
-    }
-
-    private static func unquoted(_ text: [UInt8]) -> [UInt8]? {
-        guard text.starts(with: "X'".utf8), text.last == UInt8(ascii: "'"), !text.count.isMultiple(of: 2) else { return nil }
-        return Hex.decoded(text.dropFirst(2).dropLast())
-    }
-}
+/// The form in which the offline commands print and accept keys.
+package typealias KeyFormat = Presentation.KeyFormat

@@ -1,0 +1,82 @@
+import GoCompat
+
+/// One member of a JSON object that is being built. A nil value omits it.
+package typealias JSONField = (name: String, value: JSONValue?)
+
+/// Construction and printing of the tools' JSON output.
+extension JSONValue {
+    package init(_ text: String) { self = .string(Array(text.utf8)) }
+    package init(_ number: some BinaryInteger) { self = .number(Array(String(number).utf8)) }
+
+    package init(fields: [JSONField]) {
+        self = .object(fields.compactMap { field in field.value.map { (Array(field.name.utf8), $0) } })
+    }
+
+    /// The lossless form of a byte string: `NAME` as text, and also `NAMEBase64` if the bytes are not valid UTF-8.
+    package static func fields(_ name: String, bytes: [UInt8]) -> [JSONField] {
+        [(name, .string(bytes)), (name + "Base64", SafeText.isUTF8(bytes[...]) ? nil : .string(base64(bytes)))]
+    }
+
+    /// The value on one line that is safe for a terminal.
+    package var line: String {
+        switch self {
+        case .null: "null"
+        case .bool(let value): "\(value)"
+        case .number(let digits): String(decoding: digits, as: UTF8.self)
+        case .string(let bytes): Self.quoted(bytes)
+        case .array(let values): "[" + values.map(\.line).joined(separator: ",") + "]"
+        case .object(let members): "{" + members.map { Self.quoted($0.name) + ":" + $0.value.line }.joined(separator: ",") + "}"
+        }
+    }
+
+    /// Pretty-prints the value with its members in their order and its numbers as they were written.
+    func write(to output: inout DisplayLines, depth: Int = 0, label: String = "", suffix: String = "") {
+        switch self {
+        case .array(let values) where !values.isEmpty:
+            output.add(label + "[", depth: depth)
+            for (offset, value) in values.enumerated() where !output.isTruncated {
+                value.write(to: &output, depth: depth + 1, suffix: offset + 1 < values.count ? "," : "")
+            }
+            output.add("]" + suffix, depth: depth)
+        case .object(let members) where !members.isEmpty:
+            output.add(label + "{", depth: depth)
+            for (offset, member) in members.enumerated() where !output.isTruncated {
+                let comma = offset + 1 < members.count ? "," : ""
+                member.value.write(to: &output, depth: depth + 1, label: Self.quoted(member.name) + ": ", suffix: comma)
+            }
+            output.add("}" + suffix, depth: depth)
+        default: output.add(label + line + suffix, depth: depth)
+        }
+    }
+
+    private static func quoted(_ bytes: [UInt8]) -> String {
+        if bytes.allSatisfy({ $0 >= 0x20 && $0 < 0x7f && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }) {
+            return "\"" + String(decoding: bytes, as: UTF8.self) + "\""
+        }
+        var text = "\""
+        for scalar in String(decoding: bytes, as: UTF8.self).unicodeScalars {
+            switch scalar {
+            case "\"": text += "\\\""
+            case "\\": text += "\\\\"
+            case "\n": text += "\\n"
+            case "\t": text += "\\t"
+            case _ where SafeText.isUnsafe(scalar):
+                for unit in scalar.utf16 { text += "\\u" + GoFormat.hex(UInt64(unit), width: 4) }
+            default: text.unicodeScalars.append(scalar)
+            }
+        }
+        return text + "\""
+    }
+
+    /// RFC 4648 §4.
+    private static func base64(_ bytes: [UInt8]) -> [UInt8] {
+        let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
+        var text: [UInt8] = []
+        for start in stride(from: 0, to: bytes.count, by: 3) {
+            let group = bytes[start...].prefix(3)
+            let bits = group.reduce(0) { $0 << 8 | Int($1) } << (8 * (3 - group.count))
+            for digit in 0..<4 { text.append(digit <= group.count ? alphabet[bits >> (18 - 6 * digit) & 63] : UInt8(ascii: "=")) }
+        }
+        return text
+    }
+}

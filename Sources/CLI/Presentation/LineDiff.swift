@@ -1,0 +1,69 @@
+/// Compares two texts by line, with bounded work. The result is always correct, but not minimal for very different texts.
+package enum LineDiff {
+    private typealias Edit = (mark: Character, text: String)
+
+    /// The lines of each text that are compared at once. Myers' algorithm takes quadratic time and memory at worst.
+    private static let windowLines = 400
+    /// The limit on the sum of (lines × differences) over all windows. The rest is then shown as removed and added.
+    private static let maxWork = 2_000_000
+
+    /// Returns the hunks of a unified diff: each line begins with `@@`, `-`, `+` or a space. Equal texts have none.
+    package static func unified(from old: [String], to new: [String], context: Int = 3) -> [String] {
+        let edits = edits(from: old[...], to: new[...])
+        var hunks: [Range<Int>] = []
+        for index in edits.indices where edits[index].mark != " " {
+            var start = max(0, index - context)
+            if let last = hunks.last, last.upperBound >= start { start = hunks.removeLast().lowerBound }
+            hunks.append(start..<min(edits.count, index + context + 1))
+        }
+        var (lines, added) = ([String](), (old: 0, new: 0))
+        for hunk in hunks {
+            let counts = (old: edits[hunk].count { $0.mark != "+" }, new: edits[hunk].count { $0.mark != "-" })
+            // An empty range is named by the line before it.
+            let oldStart = hunk.lowerBound - added.new + min(1, counts.old)
+            let newStart = hunk.lowerBound - added.old + min(1, counts.new)
+            lines.append("@@ -\(oldStart),\(counts.old) +\(newStart),\(counts.new) @@")
+            lines += edits[hunk].map { String($0.mark) + $0.text }
+            added = (added.old + hunk.count - counts.new, added.new + hunk.count - counts.old)
+        }
+        return lines
+    }
+
+    private static func edits(from old: ArraySlice<String>, to new: ArraySlice<String>) -> [Edit] {
+        var (old, new, edits, work) = (old, new, [Edit](), 0)
+        while !old.isEmpty, !new.isEmpty, work < maxWork {
+            var window = compare(Array(old.prefix(windowLines)), Array(new.prefix(windowLines)))
+            work += window.count * window.count { $0.mark != " " }
+            // The lines after the last match may match lines beyond the window.
+            if let last = window.lastIndex(where: { $0.mark == " " }) { window.removeSubrange((last + 1)...) }
+            old = old.dropFirst(window.count { $0.mark != "+" })
+            new = new.dropFirst(window.count { $0.mark != "-" })
+            edits += window
+        }
+        return edits + old.map { ("-", $0) } + new.map { ("+", $0) }
+    }
+
+    private static func compare(_ old: [String], _ new: [String]) -> [Edit] {
+        var (removed, inserted) = (Set<Int>(), Set<Int>())
+        for change in new.difference(from: old) {
+            switch change {
+            case .remove(let offset, _, _): removed.insert(offset)
+            case .insert(let offset, _, _): inserted.insert(offset)
+            }
+        }
+        var (edits, left, right) = ([Edit](), 0, 0)
+        while left < old.count || right < new.count {
+            if removed.contains(left) {
+                edits.append(("-", old[left]))
+                left += 1
+            } else if inserted.contains(right) {
+                edits.append(("+", new[right]))
+                right += 1
+            } else {
+                edits.append((" ", old[left]))
+                (left, right) = (left + 1, right + 1)
+            }
+        }
+        return edits
+    }
+}

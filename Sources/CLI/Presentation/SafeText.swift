@@ -1,0 +1,52 @@
+/// Converts untrusted bytes to text that cannot move a terminal's cursor or reorder what surrounds it.
+package enum SafeText {
+    /// Returns one line without quotes. Invalid UTF-8 is replaced.
+    package static func escaped(_ bytes: some Collection<UInt8>) -> String {
+        if bytes.allSatisfy(isPrintableASCII) { return String(decoding: bytes, as: UTF8.self) }
+        var text = ""
+        for scalar in String(decoding: bytes, as: UTF8.self).unicodeScalars {
+            switch scalar {
+            case "\n": text += "\\n"
+            case "\r": text += "\\r"
+            case "\t": text += "\\t"
+            case _ where isUnsafe(scalar): text += "\\u{\(String(scalar.value, radix: 16))}"
+            default: text.unicodeScalars.append(scalar)
+            }
+        }
+        return text
+    }
+
+    /// Returns one word for a POSIX shell.
+    package static func shellQuoted(_ text: String) -> String {
+        let isPlain = text.unicodeScalars.allSatisfy {
+            $0.isASCII && ($0.properties.isAlphabetic || ("0"..."9").contains($0) || "-_./:@=,+".unicodeScalars.contains($0))
+        }
+        if isPlain, !text.isEmpty { return text }
+        return "'" + text.unicodeScalars.map { $0 == "'" ? "'\\''" : String($0) }.joined() + "'"
+    }
+
+    /// Control characters, line separators, and format characters, which include the bidirectional overrides.
+    static func isUnsafe(_ scalar: Unicode.Scalar) -> Bool {
+        if scalar.isASCII { return !isPrintableASCII(UInt8(scalar.value)) }
+        switch scalar.properties.generalCategory {
+        case .control, .format, .lineSeparator, .paragraphSeparator: return true
+        default: return false
+        }
+    }
+
+    /// Whether the bytes are UTF-8 without the control characters that indicate binary data. Colored logs count as text.
+    static func isText(_ bytes: ArraySlice<UInt8>) -> Bool {
+        bytes.allSatisfy { $0 >= 0x20 || $0 == 0x09 || $0 == 0x0a || $0 == 0x0d || $0 == 0x1b } && isUTF8(bytes)
+    }
+
+    static func isUTF8(_ bytes: ArraySlice<UInt8>) -> Bool { String(validating: bytes, as: UTF8.self) != nil }
+
+    /// Cuts the text after `length` Unicode scalars, and marks the cut.
+    package static func shortened(_ text: String, to length: Int) -> String {
+        guard text.utf8.count > length else { return text }
+        let head = text.unicodeScalars.prefix(length)
+        return head.endIndex == text.endIndex ? text : String(head) + "…"
+    }
+
+    private static func isPrintableASCII(_ byte: UInt8) -> Bool { byte >= 0x20 && byte < 0x7f }
+}

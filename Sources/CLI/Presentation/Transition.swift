@@ -1,0 +1,54 @@
+import GoCompat
+import History
+
+/// The step from one state of a key to another, for reading. Nil is a key that does not exist.
+package struct Transition {
+    /// A diff is cut after this many lines, and a line after `maxLineLength` characters.
+    private static let maxLines = 200
+    private static let maxLineLength = 1000
+
+    private let before: KeyState?
+    private let after: KeyState?
+    private let old: ValueDisplay?
+    private let new: ValueDisplay?
+
+    package init(from before: KeyState?, to after: KeyState?) {
+        (self.before, self.after) = (before, after)
+        (old, new) = (before.map { ValueDisplay($0.value) }, after.map { ValueDisplay($0.value) })
+    }
+
+    /// One line, such as `"a" -> "b"` or `"b" -> (none)`.
+    package var summary: String {
+        let (from, to) = (Self.describe(before, old), Self.describe(after, new))
+        return from == to && !diffIsNeeded ? "\(to) (unchanged)" : from == to ? to : "\(from) -> \(to)"
+    }
+
+    /// A unified diff of the displayed values; empty if `summary` says everything.
+    package var diff: [String] {
+        guard diffIsNeeded else { return [] }
+        if [old, new].allSatisfy({ $0 == nil || $0?.format == .encrypted }) { return [] }
+        var lines = LineDiff.unified(from: old?.lines ?? [], to: new?.lines ?? [])
+        if lines.isEmpty { return ["(the values differ only in bytes that are not shown, such as white space)"] }
+        if before == nil || after == nil { lines.removeFirst() }
+        let omitted = lines.count - Self.maxLines
+        return lines.prefix(Self.maxLines).map { SafeText.shortened($0, to: Self.maxLineLength) }
+            + (omitted > 0 ? ["… (\(omitted) more lines; the JSON output has the whole values)"] : [])
+    }
+
+    /// Returns `heading` and the summary on one line, followed by the indented diff.
+    package func text(heading: String) -> String {
+        (["\(heading)  \(summary)"] + diff.map { "    " + $0 }).joined(separator: "\n")
+    }
+
+    private var diffIsNeeded: Bool {
+        before?.value != after?.value && [old, new].contains { $0 != nil && $0?.inline == nil }
+    }
+
+    private static func describe(_ state: KeyState?, _ display: ValueDisplay?) -> String {
+        guard let state, let display else { return "(none)" }
+        var text = state.isDirectory ? "(directory)" : display.summary
+        if state.lease != 0 { text += " [lease \(GoFormat.lease(state.lease))]" }
+        if let expiration = state.expiration { text += " [expires \(TimeText.seconds(expiration))]" }
+        return text
+    }
+}

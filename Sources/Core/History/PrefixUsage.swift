@@ -1,0 +1,86 @@
+import MVCC
+
+/// The result of `du`: keys and bytes below a prefix, by group.
+package struct UsageReport: Equatable, Sendable {
+    package struct Amount: Equatable, Sendable {
+        package var keys: Int64
+        /// The sizes of the keys and their current values.
+        package var bytes: Int64
+
+        package init(keys: Int64 = 0, bytes: Int64 = 0) { (self.keys, self.bytes) = (keys, bytes) }
+
+        package mutating func add(_ other: Amount) {
+            keys = Int64(clamping: Int128(keys) + Int128(other.keys))
+            bytes = Int64(clamping: Int128(bytes) + Int128(other.bytes))
+        }
+    }
+
+    package struct Group: Equatable, Sendable {
+        /// A prefix that ends with a slash, or a whole key.
+        package var prefix: [UInt8]
+        package var amount: Amount
+
+        package init(prefix: [UInt8], amount: Amount) { (self.prefix, self.amount) = (prefix, amount) }
+    }
+
+    package var prefix: [UInt8]
+    /// The largest groups, largest first.
+    package var groups: [Group]
+    /// The sum of the groups that are not listed.
+    package var other: Amount
+
+    package init(prefix: [UInt8], groups: [Group], other: Amount = Amount()) {
+        (self.prefix, self.groups, self.other) = (prefix, groups, other)
+    }
+
+    package var total: Amount { groups.reduce(into: other) { $0.add($1.amount) } }
+}
+
+/// Sums keys and bytes by the path components that follow a prefix, in bounded memory.
+///
+/// The keys of a group must be added consecutively, as they are in key order. A group is then complete when the next one starts,
+/// so the largest groups are exact however many small ones are dropped.
+package struct PrefixUsage: Sendable {
+    /// Longer group names are cut, so that huge keys cannot exhaust memory.
+    private static let maxNameBytes = 1024
+
+    private let depth: Int
+    private let maxGroups: Int
+    private var usage: UsageReport
+
+    /// - Parameters:
+    ///   - depth: The number of path components after the prefix that name a group.
+    ///   - maxGroups: The number of groups in the report.
+    package init(prefix: [UInt8], depth: Int = 1, maxGroups: Int = 1000) {
+        (self.depth, self.maxGroups) = (max(1, depth), min(max(1, maxGroups), 100_000))
+        usage = UsageReport(prefix: prefix, groups: [])
+    }
+
+    /// Counts one key that begins with the prefix.
+    package mutating func add(key: [UInt8], valueBytes: Int) {
+        let name = key.prefix(nameLength(of: key))
+        let amount = UsageReport.Amount(keys: 1, bytes: Int64(clamping: Int128(key.count) + Int128(valueBytes)))
+        if usage.groups.last?.prefix[...] == name { return usage.groups[usage.groups.count - 1].amount.add(amount) }
+        if usage.groups.count >= 2 * maxGroups { usage = report }
+        usage.groups.append(UsageReport.Group(prefix: Array(name), amount: amount))
+    }
+
+    package var report: UsageReport {
+        let groups = usage.groups.sorted {
+            $0.amount.bytes != $1.amount.bytes ? $0.amount.bytes > $1.amount.bytes : $0.prefix.compareBytes(to: $1.prefix) < 0
+        }
+        let other = groups.dropFirst(maxGroups).reduce(into: usage.other) { $0.add($1.amount) }
+        return UsageReport(prefix: usage.prefix, groups: Array(groups.prefix(maxGroups)), other: other)
+    }
+
+    /// A slash directly after the prefix ends no component, so `/app` and `/app/` give the same groups.
+    private func nameLength(of key: [UInt8]) -> Int {
+        let end = min(key.count, usage.prefix.count + Self.maxNameBytes)
+        var (length, components) = (usage.prefix.count + 1, 0)
+        while length < end, components < depth {
+            if key[length] == UInt8(ascii: "/") { components += 1 }
+            length += 1
+        }
+        return length
+    }
+}

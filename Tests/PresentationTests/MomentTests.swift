@@ -1,0 +1,36 @@
+import History
+import Presentation
+import Testing
+
+@Suite("Naming a moment")
+struct MomentTests {
+    private static let second: Int64 = 1_000_000_000
+    private static let now = 1_000_000 * second
+    private static let forms: [(String, Moment)] = [
+        ("0", .index(0)), ("1234", .index(1234)), ("18446744073709551615", .index(.max)), ("@567", .revision(567)),
+        ("now", .latest), ("1970-01-01T01:00:10+01:00", .time(10 * second)), ("1970-01-02", .time(86_400 * second)),
+        ("10m ago", .time(999_400 * second)), (" 1h 30m  ago ", .time(994_600 * second)), ("2d ago", .time(827_200 * second)),
+        ("90s", .time(999_910 * second)),
+    ]
+
+    @Test(arguments: forms)
+    func eachFormIsParsedAndPrintedBack(text: String, moment: Moment) throws {
+        #expect(try Moment(parsing: text, now: Self.now) == moment)
+        #expect(try Moment(parsing: moment.argument, now: 0) == moment)
+    }
+
+    @Test(arguments: [
+        "", "@", "@-1", "@+1", "-5", "+5", "ago", "10 ago", "-10m ago", "yesterday", "18446744073709551616",
+        "@9223372036854775808",
+        "999999999999d ago", "9999-01-01T00:00:00Z", "2026-11-21T11:22:33", "\u{1b}[2J",
+    ])
+    func otherTextIsRejectedWithTheAcceptedForms(text: String) {
+        let error = #expect(throws: MomentSyntaxError.self) { try Moment(parsing: text, now: Self.now) }
+        #expect(error?.description.hasSuffix(Moment.syntax) == true)
+        #expect(error?.description.contains("\u{1b}") == false)
+    }
+
+    @Test func ageBeforeTheEarliestTimeIsClamped() throws {
+        #expect(try Moment(parsing: "100000d ago", now: .min + 1) == .time(.min))
+    }
+}
