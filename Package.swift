@@ -92,6 +92,7 @@ let targets: [Target] = [
             "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", logging,
             deque,
         ] + nio),
+    module("Server/InspectProto", ["History", "MVCC"]),
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
     module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     module("Net/GRPCTransport", ["HTTPTransport", deque] + nio),
@@ -103,7 +104,7 @@ let targets: [Target] = [
         "Server/ClientAPI",
         [
             "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
-            "History", protobuf, logging, jwt,
+            "History", "InspectProto", protobuf, logging, jwt,
         ] + nio
             + [
                 nioHTTP
@@ -132,7 +133,7 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "GoCompat", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store", "Manual",
-            "MVCC", "History", "Presentation", protobuf, subprocess,
+            "MVCC", "History", "InspectProto", "Presentation", protobuf, subprocess,
         ]
             + nio),
     .target(

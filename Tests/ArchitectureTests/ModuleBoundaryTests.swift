@@ -25,8 +25,9 @@ private enum Boundaries {
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": [
                 "History", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC",
-                "Auth",
+                "Auth", "InspectProto",
             ],
+            "InspectProto": ["History", "MVCC"],
             "Server": [
                 "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
                 "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual",
@@ -38,7 +39,7 @@ private enum Boundaries {
             ],
             "Ctl": [
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
-                "V2Store", "Manual",
+                "V2Store", "Manual", "InspectProto",
             ],
             "Manual": [], "Presentation": ["History", "MVCC"],
             "ProcessStart": [], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
@@ -67,7 +68,7 @@ private enum Boundaries {
         "ClientAPI": network.union(system).union([
             "Crypto", "CryptoExtras", "JWTKit", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
         ]), "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),
-        "ProcessStart": system,
+        "ProcessStart": system, "InspectProto": ["FoundationEssentials"],
         "Ctl": network.union(system).union(["FoundationEssentials", "Dispatch", "SwiftProtobuf", "Subprocess"]),
         "etclite": system.union(["FoundationEssentials"]),
     ]

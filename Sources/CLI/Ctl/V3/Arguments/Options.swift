@@ -175,17 +175,17 @@ extension V3 {
             }
         }
 
+        /// Returns the configured user, if any. Prompts for a password that was not given.
+        func credentials() throws(CommandError) -> (name: String, password: String)? {
+            guard let user = options.user else { return nil }
+            if let password = options.password { return (user, password) }
+            if let colon = user.firstIndex(of: ":") { return (String(user[..<colon]), String(user[user.index(after: colon)...])) }
+            guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
+            return (user, typed)
+        }
+
         private func authenticated(_ gateway: Gateway) async throws -> Gateway {
-            guard let user = options.user else { return gateway }
-            var (name, password) = (user, options.password ?? "")
-            if options.password == nil {
-                if let colon = user.firstIndex(of: ":") {
-                    (name, password) = (String(user[..<colon]), String(user[user.index(after: colon)...]))
-                } else {
-                    guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
-                    password = typed
-                }
-            }
+            guard let (name, password) = try credentials() else { return gateway }
             var authorized = gateway
             do {
                 let request = Etcdserverpb_AuthenticateRequest.with {

@@ -1,0 +1,239 @@
+import History
+import InspectProto
+import MVCC
+
+/// Reads the history of one key store from a live cluster.
+///
+/// Each member records its own history, and has a gap where it was caught up by a snapshot. The client therefore turns to the
+/// other members when the first one lacks a range, and joins their windows.
+///
+/// Its methods throw `HistoryError` or `CommandError`.
+final class HistoryClient {
+    struct Member: Sendable {
+        let endpoint: V3.Endpoint
+        let status: Inspect.Status
+
+        var windows: [RetainedWindow] { status.windows.map(\.window) }
+    }
+
+    let space: KeySpace
+    /// Its gateway is logged in if `space` is v3.
+    let connection: InspectClient
+    /// The state at `init` or at the last `refresh`. It includes every write that was acknowledged before.
+    private(set) var now = HistoryPosition(index: 0, time: 0, revision: 0, keysIndex: 0)
+    /// Whether a selection so far included keys that the user may not read, and whose changes were left out.
+    private(set) var isFiltered = false
+    /// The members that have answered.
+    private(set) var members: [Member] = []
+    /// The reasons why other members have not.
+    private(set) var problems: [String] = []
+    /// The endpoints that have not been asked yet.
+    private var candidates: [V3.Endpoint] = []
+    private let console: Console
+
+    init(_ invocation: V3.Invocation, space: KeySpace) async throws {
+        (self.space, console) = (space, invocation.console)
+        connection = try await InspectClient(invocation, usesToken: space == .v3)
+        try await refresh()
+    }
+
+    // MARK: Members and their windows
+
+    /// Advances `now` to the present.
+    func refresh() async throws {
+        (members, problems, candidates) = ([], [], connection.gateway.endpoints)
+        while members.isEmpty {
+            guard !candidates.isEmpty else { throw CommandError(v3: problems.joined(separator: "\n")) }
+            let result = await Self.member(at: candidates.removeFirst(), connection, space)
+            if case .failure(let failure) = result { try note(failure) } else { add(result) }
+        }
+        let first = members[0]
+        now = first.status.current.position
+        for endpoint in first.status.peers.flatMap({ InspectClient.endpoints(of: $0, from: first.endpoint) })
+        where !candidates.contains(where: { $0.url.address == endpoint.url.address }) {
+            candidates.append(endpoint)
+        }
+    }
+
+    /// Asks all remaining members for their windows. Returns false if there were none.
+    @discardableResult
+    func askAllMembers() async -> Bool {
+        let (endpoints, connection, space) = (candidates, connection, space)
+        candidates = []
+        let tasks = endpoints.map { endpoint in Task { await Self.member(at: endpoint, connection, space) } }
+        for task in tasks { add(await task.value) }
+        return !endpoints.isEmpty
+    }
+
+    private static func member(at endpoint: V3.Endpoint, _ connection: InspectClient, _ space: KeySpace) async
+        -> Result<Member, Inspect.Failure>
+    {
+        do throws(Inspect.Failure) {
+            let path = Inspect.Query.status.path(in: space)
+            return .success(Member(endpoint: endpoint, status: try await connection.call(path, Inspect.Request(), at: endpoint)))
+        } catch { return .failure(error) }
+    }
+
+    private func add(_ result: Result<Member, Inspect.Failure>) {
+        switch result {
+        case .failure(let failure): problems.append(failure.message)
+        case .success(let member):
+            let (name, status) = (member.endpoint.text, member.status)
+            guard status.cluster == members.first?.status.cluster ?? status.cluster else {
+                return problems.append("\(name) belongs to another cluster")
+            }
+            guard !members.contains(where: { $0.status.member == status.member }) else { return }
+            members.append(member)
+            if status.unreadableSegments > 0 {
+                problems.append("\(name) cannot read \(status.unreadableSegments) of its history files; see its log")
+            }
+        }
+    }
+
+    /// The joined windows of the members that have answered, up to `now`.
+    var windows: [RetainedWindow] {
+        var joined: [RetainedWindow] = []
+        for var window in members.flatMap(\.windows).sorted(by: { $0.start.index < $1.start.index })
+        where window.start.index <= now.index {
+            if window.end.index > now.index { window.end = now }
+            if let last = joined.last, window.start.index <= last.end.index {
+                if window.end.index > last.end.index { joined[joined.count - 1].end = window.end }
+            } else {
+                joined.append(window)
+            }
+        }
+        return joined
+    }
+
+    /// The error for a range that no member has. Prints why some members could not be asked.
+    func notRetained() -> any Error {
+        for problem in problems { console.errorLine(problem) }
+        problems = []
+        guard members.isEmpty || members.contains(where: \.status.isRecording) else {
+            return CommandError(
+                v3: "the history is turned off; start the members with a --history-retention and --history-max-bytes above 0")
+        }
+        return HistoryError.notRetained(windows)
+    }
+
+    /// Throws unless the members together have every change after `start` and up to `end`.
+    func require(after start: UInt64, upTo end: UInt64) async throws {
+        guard max(start, end) <= now.index else { throw HistoryError.notYet(now) }
+        while !windows.contains(where: { $0.contains(start) && $0.contains(end) }) {
+            guard await askAllMembers() else { throw notRetained() }
+        }
+    }
+
+    /// The member whose history reaches furthest from `start`, and the index up to which to ask it.
+    private func source(after start: UInt64, upTo end: UInt64) async throws -> (member: Member, end: UInt64) {
+        try await require(after: start, upTo: end)
+        let reaches = members.map { ($0, min(end, $0.windows.last { $0.contains(start) }?.end.index ?? 0)) }
+        guard let best = reaches.max(by: { $0.1 < $1.1 }), best.1 > start else { throw notRetained() }
+        return best
+    }
+
+    /// Returns nil if the member has failed. It is then no longer used.
+    private func call<Response: Decodable>(_ query: Inspect.Query, _ request: Inspect.Request, at member: Member) async throws
+        -> Response?
+    {
+        do throws(Inspect.Failure) {
+            return try await connection.call(query.path(in: space), request, at: member.endpoint)
+        } catch {
+            try note(error)
+            await askAllMembers()
+            members.removeAll { $0.status.member == member.status.member }
+            guard members.isEmpty else { return nil }
+            if let windows = error.windows { throw HistoryError.notRetained(windows.map(\.window)) }
+            throw CommandError(v3: problems.joined(separator: "\n"))
+        }
+    }
+
+    /// Throws if no other member would answer either.
+    private func note(_ failure: Inspect.Failure) throws(CommandError) {
+        guard failure.reason != .denied, failure.reason != .invalid else { throw CommandError(v3: failure.message) }
+        problems.append(failure.message)
+    }
+
+    // MARK: Queries
+
+    /// Resolves a moment. A time after the last entry gives `now`.
+    func position(at moment: Moment) async throws -> HistoryPosition {
+        var asked = 0
+        while true {
+            if asked == members.count { await askAllMembers() }
+            guard asked < members.count else { throw notRetained() }
+            let member = members[asked]
+            asked += 1
+            do throws(Inspect.Failure) {
+                let found: Inspect.Position = try await connection.call(
+                    Inspect.Query.position.path(in: space), Inspect.Request(moment), at: member.endpoint)
+                if found.position.index <= now.index { return found.position }
+                if case .time = moment { return now }
+            } catch {
+                if error.reason != .notRetained, error.reason != .notYet { try note(error) }
+                guard error.reason == .notYet, asked == 1 else { continue }
+            }
+            throw HistoryError.notYet(now)
+        }
+    }
+
+    /// Passes the changes of the entries after `start` and up to `end` to `body`, page by page, until it returns false.
+    func visitChanges(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int? = nil,
+        _ body: ([KeyChange]) async throws -> Bool
+    ) async throws {
+        try await require(after: start, upTo: end)
+        var request = Inspect.Request(keys)
+        request.limit = pageSize
+        var (after, skip) = (start, 0)
+        while after < end {
+            let (member, upTo) = try await source(after: after, upTo: end)
+            while after < upTo {
+                (request.after, request.skip, request.upTo) = (after, skip, upTo)
+                guard let page: Inspect.Changes = try await call(.changes, request, at: member) else {
+                    // Members may order the changes of one entry differently, so no other can continue within it.
+                    guard skip == 0 else { throw CommandError(v3: problems.joined(separator: "\n")) }
+                    break
+                }
+                guard (page.after, page.skip) > (after, skip) else { throw Self.invalidResponse(member) }
+                (after, skip, isFiltered) = (page.after, page.skip, isFiltered || page.isFiltered)
+                guard try await body(page.changes.map { $0.change(in: space) }) else { return }
+            }
+        }
+    }
+
+    /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
+    /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
+    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int? = nil) async throws
+        -> DifferencePage
+    {
+        try await require(after: start, upTo: end)
+        var request = Inspect.Request(keys)
+        request.limit = pageSize
+        var (page, after) = (DifferencePage(), start)
+        while after < end {
+            let (member, upTo) = try await source(after: after, upTo: end)
+            (request.after, request.upTo) = (after, upTo)
+            guard let response: Inspect.Differences = try await call(.differences, request, at: member) else { continue }
+            let later = response.page(in: space)
+            if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 { throw Self.invalidResponse(member) }
+            (page, after, isFiltered) = (page.followed(by: later), upTo, isFiltered || response.isFiltered)
+        }
+        return page
+    }
+
+    private static func invalidResponse(_ member: Member) -> CommandError {
+        CommandError(v3: "\(member.endpoint.text) returned a page that makes no progress; use another endpoint")
+    }
+}
+
+extension DifferencePage {
+    /// Joins the pages of two adjacent ranges of indexes. The result ends where the shorter page does.
+    func followed(by later: DifferencePage) -> DifferencePage {
+        let next = [next, later.next].compactMap { $0 }.min { $0.compareBytes(to: $1) < 0 }
+        var byKey = Dictionary(differences.map { ($0.key, $0) }) { first, _ in first }
+        for difference in later.differences { byKey[difference.key, default: difference].last = difference.last }
+        let complete = byKey.values.filter { difference in next.map { difference.key.compareBytes(to: $0) < 0 } ?? true }
+        return DifferencePage(differences: complete.sorted { $0.key.compareBytes(to: $1.key) < 0 }, next: next)
+    }
+}

@@ -1,0 +1,90 @@
+import FoundationEssentials
+import HTTPTransport
+import InspectProto
+
+/// Calls the routes below `/etclite/inspect/` on one member at a time.
+struct InspectClient: Sendable {
+    let gateway: V3.Gateway
+    /// The value of the Authorization header: a v3 token, or Basic credentials.
+    let authorization: String?
+    let isSerializable: Bool
+    /// The limit for one page of a query, which may take much longer than an ordinary call.
+    let queryTimeout: Duration
+
+    private static let maxBodyBytes = 256 << 20
+    private static let retryDelay = Duration.milliseconds(200)
+
+    /// - Parameter usesToken: Whether to log in to the v3 API. Otherwise a password is sent with each request.
+    init(_ invocation: V3.Invocation, usesToken: Bool) async throws {
+        if usesToken {
+            gateway = try await invocation.connect()
+            authorization = gateway.token
+        } else {
+            gateway = try await invocation.unauthenticatedGateway()
+            authorization = try invocation.credentials().map { "Basic " + Data("\($0):\($1)".utf8).base64EncodedString() }
+        }
+        let consistency = invocation.flags.string("consistency")
+        guard ["", "l", "s"].contains(consistency) else { throw CommandError(v3: "--consistency must be l or s") }
+        isSerializable = consistency == "s"
+        queryTimeout = invocation.options.hasCommandTimeout ? invocation.options.commandTimeout : .seconds(60)
+    }
+
+    /// Repeats the request while the member is busy.
+    ///
+    /// - Throws: A failure whose message names the endpoint, unless every member would give the same one.
+    func call<Response: Decodable>(_ path: String, _ request: Inspect.Request, at endpoint: V3.Endpoint, timeout: Duration? = nil)
+        async throws(Inspect.Failure) -> Response
+    {
+        var request = request
+        if isSerializable { request.serializable = true }
+        var headers: HTTPClientHeaders = ["User-Agent": "etclitectl", "Content-Type": "application/json"]
+        if let authorization { headers.append("Authorization", authorization) }
+        let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
+        var message = HTTPClientRequest(
+            method: "POST", url: endpoint.url.with(target: base + path), headers: headers, body: Array(Inspect.encode(request)))
+        let deadline = ContinuousClock.now + (timeout ?? queryTimeout)
+        while true {
+            message.deadlines = HTTPClientDeadlines(
+                connect: gateway.dialTimeout, total: ContinuousClock.now.duration(to: deadline))
+            let response: HTTPClientResponse
+            do { response = try await gateway.http.response(to: message, maxBodyBytes: Self.maxBodyBytes) } catch {
+                throw Inspect.Failure(.unavailable, "\(endpoint.text): \(error)")
+            }
+            if response.status == 200, let result: Response = Inspect.decode(response.body) { return result }
+            var failure = Inspect.decode(response.body) ?? Self.failure(response, path: path)
+            if failure.reason == .busy, ContinuousClock.now.duration(to: deadline) > Self.retryDelay * 2,
+                (try? await Task.sleep(for: Self.retryDelay)) != nil
+            {
+                continue
+            }
+            if failure.reason != .denied { failure.message = "\(endpoint.text): \(failure.message)" }
+            throw failure
+        }
+    }
+
+    /// Describes a response that did not come from the route's handler.
+    private static func failure(_ response: HTTPClientResponse, path: String) -> Inspect.Failure {
+        switch response.status {
+        case 401, 403: return Inspect.Failure(.denied, "permission denied; give a user who may do this with --user")
+        case 200, 404, 405:
+            let v2 = path.hasPrefix(Inspect.pathPrefix + "v2/") ? ", and do not turn off --enable-v2" : ""
+            return Inspect.Failure(
+                .unavailable,
+                "the server does not support this command: it is etcd, or an older etclite; upgrade it to this version of etclite\(v2)"
+            )
+        default:
+            let text = (Inspect.decode(response.body) as ErrorBody?)?.message ?? "see its log"
+            return Inspect.Failure(.unavailable, "HTTP \(response.status): \(text)")
+        }
+    }
+
+    private struct ErrorBody: Decodable {
+        let message: String
+    }
+
+    /// The endpoints of a member's advertised URLs. Credentials that `origin` received over TLS are never sent without it.
+    static func endpoints(of peer: Inspect.Peer, from origin: V3.Endpoint) -> [V3.Endpoint] {
+        peer.clientURLs.compactMap { try? V3.Invocation.endpoint($0, scheme: "") }
+            .filter { $0.url.isEncrypted || !origin.url.isEncrypted }
+    }
+}

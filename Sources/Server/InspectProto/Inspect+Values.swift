@@ -1,0 +1,94 @@
+import FoundationEssentials
+import History
+
+/// The JSON forms of the types of `History`.
+extension Inspect {
+    package struct Position: Codable, Sendable {
+        private let index: UInt64
+        private let time: Int64
+        private let revision: Int64
+        private let keysIndex: UInt64
+
+        package init(_ position: HistoryPosition) {
+            (index, time, revision, keysIndex) = (position.index, position.time, position.revision, position.keysIndex)
+        }
+
+        package var position: HistoryPosition {
+            HistoryPosition(index: index, time: time, revision: revision, keysIndex: keysIndex)
+        }
+    }
+
+    package struct Window: Codable, Sendable {
+        private let start: Position
+        private let end: Position
+
+        init(_ window: RetainedWindow) { (start, end) = (Position(window.start), Position(window.end)) }
+
+        package var window: RetainedWindow { RetainedWindow(start: start.position, end: end.position) }
+    }
+
+    struct State: Codable, Sendable {
+        private let value: Data
+        private let created: Int64
+        private let modified: Int64
+        private let version: Int64?
+        private let lease: Int64?
+        private let dir: Bool?
+        private let expiration: Int64?
+
+        init(_ state: KeyState) {
+            (value, created, modified, expiration) = (Data(state.value), state.created, state.modified, state.expiration)
+            version = state.version == 0 ? nil : state.version
+            lease = state.lease == 0 ? nil : state.lease
+            dir = state.isDirectory ? true : nil
+        }
+
+        var state: KeyState {
+            KeyState(
+                value: Array(value), created: created, modified: modified, version: version ?? 0, lease: lease ?? 0,
+                isDirectory: dir ?? false, expiration: expiration)
+        }
+    }
+
+    /// Has no ordinal, which would count the changes of keys that the caller may not read.
+    package struct Change: Codable, Sendable {
+        private let key: Data
+        private let index: UInt64
+        private let revision: Int64
+        private let time: Int64
+        private let user: Data?
+        private let client: Data
+        private let action: Action
+        private let before: State?
+        private let after: State?
+
+        init(_ change: KeyChange) {
+            (key, index, revision, time) = (Data(change.key), change.index, change.revision, change.time)
+            (user, client, action) = (change.user.map { Data($0) }, Data(change.client), Action(change.action))
+            (before, after) = (change.before.map(State.init), change.after.map(State.init))
+        }
+
+        package func change(in space: KeySpace) -> KeyChange {
+            KeyChange(
+                space: space, key: Array(key), index: index, revision: revision, time: time, user: user.map { Array($0) },
+                client: Array(client), action: action.action, before: before?.state, after: after?.state)
+        }
+    }
+
+    /// The stored number of a `ChangeAction`.
+    private struct Action: Codable, Sendable {
+        let action: ChangeAction
+
+        init(_ action: ChangeAction) { self.action = action }
+
+        init(from decoder: any Decoder) throws {
+            let container = try decoder.singleValueContainer()
+            guard let action = ChangeAction(rawValue: try container.decode(UInt8.self)) else {
+                throw DecodingError.dataCorruptedError(in: container, debugDescription: "unknown action")
+            }
+            self.action = action
+        }
+
+        func encode(to encoder: any Encoder) throws { try action.rawValue.encode(to: encoder) }
+    }
+}

@@ -1,0 +1,173 @@
+import FoundationEssentials
+import History
+import MVCC
+
+/// The JSON messages of the routes below `/etclite/inspect/`, shared by the server and `etclitectl`. Keys and values are base64.
+package enum Inspect {
+    package static let pathPrefix = "/etclite/inspect/"
+
+    /// A question about one key store.
+    package enum Query: String, Sendable, CaseIterable {
+        case status, position, changes, differences, usage
+
+        package func path(in space: KeySpace) -> String { "\(Inspect.pathPrefix)v\(space.rawValue)/\(rawValue)" }
+    }
+
+    package static let trafficPath = pathPrefix + "traffic"
+
+    /// The parameters of all routes. Each route ignores those of the others.
+    package struct Request: Codable, Sendable {
+        /// Accepts this member's flushed state, which needs neither a quorum nor free space, but may lack recent writes.
+        package var serializable: Bool?
+        /// The selected keys, as in a v3 range request.
+        package var key: Data?
+        package var rangeEnd: Data?
+        /// The v2 directory to which the selection is limited.
+        package var subtree: Data?
+        /// The moment to resolve: one of these three.
+        package var index: UInt64?
+        package var revision: Int64?
+        package var time: Int64?
+        /// The log indexes between which changes are wanted.
+        package var after: UInt64?
+        package var upTo: UInt64?
+        /// The number of changes of the entry that follows `after` which the client has already received.
+        package var skip: Int?
+        /// The maximum number of items in the response.
+        package var limit: Int?
+        /// The number of path segments by which keys are grouped.
+        package var depth: Int?
+        /// The key after which a scan of the usage continues.
+        package var cursor: Data?
+        /// The length of a traffic sample.
+        package var milliseconds: Int?
+
+        package init() {}
+
+        package init(_ keys: KeySelection) {
+            (key, rangeEnd, subtree) = (Data(keys.range.start), Data(keys.range.rangeEnd), keys.subtree.map { Data($0) })
+        }
+
+        package init(_ moment: Moment) {
+            switch moment {
+            case .index(let value): index = value
+            case .revision(let value): revision = value
+            case .time(let value): time = value
+            }
+        }
+
+        package var moment: Moment? { index.map(Moment.index) ?? revision.map(Moment.revision) ?? time.map(Moment.time) }
+
+        package func keys(in space: KeySpace) -> KeySelection {
+            let range = KeyRange(key: Array(key ?? Data()), rangeEnd: Array(rangeEnd ?? Data()))
+            guard space == .v2, let subtree else { return KeySelection(space, range) }
+            var keys = KeySelection(subtree: Array(subtree))
+            if key != nil { keys.range = range }
+            return keys
+        }
+    }
+
+    /// The history that one member has.
+    package struct Status: Codable, Sendable {
+        package var cluster: UInt64
+        package var member: UInt64
+        package var isRecording: Bool
+        package var current: Position
+        package var windows: [Window]
+        /// The number of segments that cannot be read, and are therefore missing from the windows.
+        package var unreadableSegments: Int
+        /// The other members, if the caller may list them.
+        package var peers: [Peer]
+
+        package init(
+            cluster: UInt64, member: UInt64, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow],
+            unreadableSegments: Int, peers: [Peer]
+        ) {
+            (self.cluster, self.member, self.isRecording, self.current) = (cluster, member, isRecording, Position(current))
+            (self.windows, self.unreadableSegments, self.peers) = (windows.map(Window.init), unreadableSegments, peers)
+        }
+    }
+
+    package struct Peer: Codable, Sendable {
+        package var member: UInt64
+        package var clientURLs: [String]
+
+        package init(member: UInt64, clientURLs: [String]) { (self.member, self.clientURLs) = (member, clientURLs) }
+    }
+
+    /// A page of changes, in the order in which they happened. It may be empty although more follow.
+    package struct Changes: Codable, Sendable {
+        package var changes: [Change]
+        /// The `after` and `skip` of the next page. `after` equals the request's `upTo` on the last page.
+        package var after: UInt64
+        package var skip: Int
+        /// Whether the selection includes keys, existing or not, that the caller may not read.
+        package var isFiltered: Bool
+
+        package init(_ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool) {
+            (self.changes, self.after, self.skip, self.isFiltered) = (changes.map(Change.init), after, skip, isFiltered)
+        }
+    }
+
+    /// A page of differences, in key order.
+    package struct Differences: Codable, Sendable {
+        /// Each key's last change, with the state before its first one.
+        private var differences: [Change]
+        private var next: Data?
+        package var isFiltered: Bool
+
+        package init(_ page: DifferencePage, isFiltered: Bool) {
+            differences = page.differences.map { difference in
+                var change = difference.last
+                change.before = difference.before
+                return Change(change)
+            }
+            (next, self.isFiltered) = (page.next.map { Data($0) }, isFiltered)
+        }
+
+        package func page(in space: KeySpace) -> DifferencePage {
+            let changes = differences.map { $0.change(in: space) }
+            return DifferencePage(
+                differences: changes.map { KeyDifference(before: $0.before, last: $0) }, next: next.map { Array($0) })
+        }
+    }
+
+    /// The body of an error response.
+    package struct Failure: Codable, Error, Sendable {
+        package enum Reason: String, Codable, Sendable {
+            case invalid, denied, notRetained, notYet
+            /// The same request may succeed in a moment.
+            case busy
+            /// Another member may have an answer.
+            case unavailable
+        }
+
+        package var reason: Reason
+        package var message: String
+        /// With `notRetained`.
+        package var windows: [Window]?
+        /// With `notYet`.
+        package var current: Position?
+
+        package init(_ reason: Reason, _ message: String) { (self.reason, self.message) = (reason, message) }
+
+        package init(_ error: HistoryError) {
+            switch error {
+            case .notRetained(let retained):
+                self.init(.notRetained, "the query reaches beyond the history of this member")
+                windows = retained.map(Window.init)
+            case .notYet(let last):
+                self.init(.notYet, "the query reaches beyond the last entry")
+                current = Position(last)
+            case .unreadable(let text): self.init(.unavailable, text)
+            }
+        }
+    }
+
+    /// Encoding fails only for floating-point numbers, which no message has.
+    package static func encode(_ message: some Encodable) -> Data { (try? JSONEncoder().encode(message)) ?? Data() }
+
+    package static func decode<Message: Decodable>(_ json: some Sequence<UInt8>) -> Message? {
+        try? JSONDecoder().decode(Message.self, from: Data(json))
+    }
+}
