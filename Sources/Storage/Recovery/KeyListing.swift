@@ -1,37 +1,48 @@
+import History
 import MVCC
 import Storage
 import V2Store
 
-/// Reads both stores of a data directory or a backup, after applying the entries that are known to be committed.
-package final class KeyListing {
-    private let stateMachine: StateMachine
-    /// Nil for a backup.
-    private let reader: DirectoryReader?
+/// Reads both stores of a `StoreView` at one moment.
+package struct KeyListing {
+    package let view: StoreView
+    private let moment: Moment?
 
-    /// - Parameter path: A data directory or a backup. A backup is fully verified first.
-    package init(_ path: String, progress: ProgressReport? = nil) throws(RecoveryError) {
-        guard FileOperations.isDirectory(path) else {
-            _ = try Backup.inspect(of: path)
-            self.reader = nil
-            stateMachine = try mappingStorageErrors { () throws(StorageError) in
-                try StateMachine(reader: StateReader(path: path, as: .immutable), historyEvents: StateReader.defaultHistoryEvents)
-            }
-            return
-        }
-        let reader = try ReadOnlyOpen.reader(path)
-        self.reader = reader
-        stateMachine = try mappingStorageErrors { () throws(StorageError) in try reader.currentState(progress) }
-    }
+    /// - Parameter moment: Nil for the present.
+    package init(_ view: StoreView, at moment: Moment? = nil) { (self.view, self.moment) = (view, moment) }
 
-    /// The entries of a data directory's log that the listing omits.
-    package var uncommittedTail: UncommittedTail? { reader?.uncommittedTail }
+    /// The present keys of a data directory, a backup or an archive.
+    package init(_ path: String) throws(RecoveryError) { self.init(try StoreView(path)) }
 
     /// The v2 index.
-    package var index: UInt64 { stateMachine.tree.index }
+    package var index: UInt64 {
+        get throws(RecoveryError) {
+            try mappingHistoryErrors { () throws(HistoryError) in
+                try view.changes(in: .v2).position(at: view.index(at: moment, in: .v2)).keysIndex
+            }
+        }
+    }
+
+    /// Visits the selected keys in byte order.
+    package func scan(_ keys: KeySelection, withValues: Bool = true, _ body: ([UInt8], KeyState) -> ScanStep)
+        throws(RecoveryError)
+    {
+        try mappingHistoryErrors { () throws(HistoryError) in
+            try view.scan(keys, at: view.index(at: moment, in: keys.space), withValues: withValues, body)
+        }
+    }
+
+    private func state(of key: [UInt8], in space: KeySpace) throws(RecoveryError) -> KeyState? {
+        try mappingHistoryErrors { () throws(HistoryError) in
+            try view.state(of: key, in: space, at: view.index(at: moment, in: space))
+        }
+    }
+
+    // MARK: v2 store
 
     /// Returns the v2 node at `path`; nil if it does not exist or is the root.
     package func node(at path: TreePath) throws(RecoveryError) -> TreeNode? {
-        try mappingStorageErrors { () throws(StorageError) in try stateMachine.tree.table.node(at: path) }
+        try state(of: path.bytes, in: .v2).map(TreeNode.init)
     }
 
     /// Visits the contents of a v2 directory depth-first, in pre-order, with names in byte order. If `path` is a file, visits
@@ -46,60 +57,84 @@ package final class KeyListing {
             guard let node = try node(at: path) else { throw .rejected("\(path.text): key not found") }
             if !node.isDirectory { return body(path, node) }
         }
-        try mappingStorageErrors { () throws(StorageError) in
-            // An explicit stack instead of recursion, because clients control the depth of the tree.
-            var stack = try children(path, hidden)
-            while let next = stack.popLast() {
-                body(next.path, next.node)
-                if recursive, next.node.isDirectory { stack += try children(next.path, hidden) }
+        let slash = UInt8(ascii: "/")
+        var order = PreOrder()
+        try scan(KeySelection(.v2, prefix: path.bytes + [slash])) { key, state in
+            let names = key[path.bytes.count...].split(separator: slash)
+            let firstHidden = hidden ? nil : names.firstIndex { $0.first == UInt8(ascii: "_") }
+            if let omitted = recursive ? firstHidden : 0, omitted < names.count - 1 {
+                // '0' follows '/' in ASCII.
+                return .skip(to: key[..<names[omitted].endIndex] + [UInt8(ascii: "0")])
             }
+            if firstHidden == nil { order.add(key, TreeNode(state), body) }
+            return .next
         }
+        order.flush(body)
     }
 
-    private func children(_ path: TreePath, _ hidden: Bool) throws(StorageError) -> [(path: TreePath, node: TreeNode)] {
-        try stateMachine.tree.table.children(of: path).filter { hidden || !$0.path.isHidden }.reversed()
-    }
-}
+    // MARK: MVCC store (empty in files whose schema predates it)
 
-// MARK: MVCC store (empty in files whose schema predates it)
-
-extension KeyListing {
-    /// Bounds the memory of one page. A page may exceed the byte limit by one key.
-    private static let pageLimit = RangeLimit(keys: 1000, bytes: 1 << 20)
-
-    /// Returns the current state of a key; nil if it does not exist.
+    /// Returns the state of a v3 key; nil if it does not exist.
     package func state(of key: [UInt8]) throws(RecoveryError) -> KeyValue? {
-        let response = try mappingStorageErrors { () throws(StorageError) in
-            try stateMachine.read(.range(RangeRequest(KeyRange(key))))
-        }
-        guard case .success(.range(let result))? = response else { return nil }
-        return result.keyValues.first
+        try state(of: key, in: .v3).map { KeyValue(key, $0) }
     }
 
     /// Returns true if any key begins with `prefix`.
-    package func hasKeys(prefix: [UInt8]) throws(RecoveryError) -> Bool {
-        try states(from: prefix, RangeLimit(keys: 1), withValues: false).first?.key.starts(with: prefix) == true
+    package func hasKeys(prefix: [UInt8], in space: KeySpace = .v3) throws(RecoveryError) -> Bool {
+        try mappingHistoryErrors { () throws(HistoryError) in
+            try view.hasKeys(KeySelection(space, prefix: prefix), at: view.index(at: moment, in: space))
+        }
     }
 
-    /// Visits the keys that begin with `prefix`, in byte order.
+    /// Visits the v3 keys that begin with `prefix`, in byte order.
     package func visitKeys(prefix: [UInt8], withValues: Bool, _ body: (KeyValue) -> Void) throws(RecoveryError) {
-        var start = prefix
-        while true {
-            let found = try states(from: start, KeyListing.pageLimit, withValues: withValues)
-            for state in found {
-                guard state.key.starts(with: prefix) else { return }
-                body(state)
-            }
-            guard let last = found.last else { return }
-            // Appending a zero byte gives the smallest key that is greater.
-            start = last.key + [0]
+        try scan(KeySelection(.v3, prefix: prefix), withValues: withValues) { key, state in
+            body(KeyValue(key, state))
+            return .next
         }
     }
+}
 
-    private func states(from start: [UInt8], _ limit: RangeLimit, withValues: Bool) throws(RecoveryError) -> [KeyValue] {
-        try mappingStorageErrors { () throws(StorageError) in
-            try stateMachine.states(
-                in: KeyRange(start, .open), at: stateMachine.revisions.current, limit: limit, withValues: withValues)
+/// Turns the byte order of paths into pre-order. They differ only after a directory `/a` that has a sibling such as `/a-b`, which
+/// sorts before `/a/c`; the nodes of both are then held back and sorted.
+private struct PreOrder {
+    private var lastDirectory: [UInt8]?
+    /// Nodes before this path are held back.
+    private var end: [UInt8] = []
+    private var held: [(order: [UInt16], path: TreePath, node: TreeNode)] = []
+
+    mutating func add(_ path: [UInt8], _ node: TreeNode, _ body: (TreePath, TreeNode) -> Void) {
+        let slash = UInt8(ascii: "/")
+        if let last = lastDirectory, path.count > last.count, path[last.count] < slash, path.starts(with: last) {
+            end = last + [slash + 1]
         }
+        lastDirectory = nil
+        guard path.compareBytes(to: end) >= 0 else {
+            return held.append((path.map { $0 == slash ? 0 : UInt16($0) + 1 }, TreePath(clean: path), node))
+        }
+        flush(body)
+        body(TreePath(clean: path), node)
+        if node.isDirectory { lastDirectory = path }
+    }
+
+    mutating func flush(_ body: (TreePath, TreeNode) -> Void) {
+        for item in held.sorted(by: { $0.order.lexicographicallyPrecedes($1.order) }) { body(item.path, item.node) }
+        held = []
+    }
+}
+
+extension TreeNode {
+    fileprivate init(_ state: KeyState) {
+        self.init(
+            isDirectory: state.isDirectory, value: state.value, created: UInt64(clamping: state.created),
+            modified: UInt64(clamping: state.modified), expiration: state.expiration)
+    }
+}
+
+extension KeyValue {
+    fileprivate init(_ key: [UInt8], _ state: KeyState) {
+        self.init(
+            key: key, value: state.value, created: state.created, modified: state.modified, version: state.version,
+            lease: state.lease)
     }
 }

@@ -38,15 +38,17 @@ package enum ReadOnlyOpen {
     /// acknowledged earlier is omitted.
     static func reader(_ path: String) throws(RecoveryError) -> DirectoryReader {
         let directory = try directory(path)
-        return try mappingStorageErrors { () throws(StorageError) in
-            var reader = try DirectoryReader(directory)
-            let lastIndex = reader.tail.position.index
-            for _ in 0..<maxPolls where reader.committed < lastIndex && directory.lockHolder != .unlocked {
-                usleep(pollMicroseconds)
-                reader = try DirectoryReader(directory)
-            }
-            return reader
+        return try mappingStorageErrors { () throws(StorageError) in try reader(of: directory) }
+    }
+
+    static func reader(of directory: DataDirectory) throws(StorageError) -> DirectoryReader {
+        var reader = try DirectoryReader(directory)
+        let lastIndex = reader.tail.position.index
+        for _ in 0..<maxPolls where reader.committed < lastIndex && directory.lockHolder != .unlocked {
+            usleep(pollMicroseconds)
+            reader = try DirectoryReader(directory)
         }
+        return reader
     }
 
     /// Limits the wait to three seconds, because a member without a quorum never catches up.

@@ -15,8 +15,8 @@ struct KeySource: ParsableArguments {
 
     /// Opens the source, and reports the log entries that are omitted.
     func open(progress: @escaping ProgressReport) throws -> KeyListing {
-        let listing = try KeyListing(source, progress: progress)
-        if let tail = listing.uncommittedTail { Output.standardError("note: \(tail.omissionNotice)") }
+        let listing = try KeyListing(StoreView(source, progress: progress))
+        if let tail = listing.view.uncommittedTail { Output.standardError("note: \(tail.omissionNotice)") }
         return listing
     }
 }

@@ -7,6 +7,13 @@ package final class SegmentCatalog {
         package let header: SegmentHeader
         /// Keeps a temporary copy in existence.
         private let owner: ScratchDirectory?
+        /// A segment that has no file. Its item must stay on the thread that made it.
+        private nonisolated(unsafe) var resident: Segment?
+
+        init(inMemory segment: Segment) {
+            self.init(directory: ":memory:", header: segment.header)
+            resident = segment
+        }
 
         package init(directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil) {
             (self.directory, self.header, self.owner) = (directory, header, owner)
@@ -16,6 +23,7 @@ package final class SegmentCatalog {
 
         /// Opens the segment, under its final name if it has been closed since it was listed.
         package func open() throws(StorageError) -> Segment {
+            if let resident { return resident }
             do {
                 if let segment = try Segment.open(header.file, in: directory), isExtended(by: segment.header) { return segment }
             } catch {

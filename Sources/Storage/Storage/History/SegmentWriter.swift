@@ -43,6 +43,12 @@ final class SegmentWriter {
 
     func close() { connection.close() }
 
+    /// Indexes a segment whose path is `:memory:`, and hands it over for reading.
+    func finishInMemory(as file: HistoryFile) throws(StorageError) -> Segment? {
+        try mapErrors { () throws(SQLiteError) in try connection.execute(Segment.keyIndexSQL) }
+        return try Segment(connection, file)
+    }
+
     /// Appends the entries of a write buffer in one durable transaction. After an error the writer must be closed.
     ///
     /// - Parameters:

@@ -200,7 +200,7 @@ final class MVCCReader {
         return RangeCursor(statement, withValues: withValues)
     }
 
-    private static func condition(_ range: KeyRange) -> (sql: String, end: [UInt8]?) {
+    static func condition(_ range: KeyRange) -> (sql: String, end: [UInt8]?) {
         switch range.end {
         case .open: ("key >= ?1", nil)
         case .before(let end): ("key >= ?1 AND key < ?2", end)

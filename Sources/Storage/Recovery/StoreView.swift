@@ -1,0 +1,195 @@
+import History
+import MVCC
+import Presentation
+import Storage
+
+/// A read-only view of the keys and the history in a data directory, a backup or an archive, as of the moment it was opened.
+///
+/// The view of a running member holds a read transaction, which keeps the member's WAL from being reused, and retention removes the
+/// segments that it lists. Do not keep such a view while idle; open a new one. Confined to one thread.
+package final class StoreView {
+    package enum Kind: Sendable {
+        case directory, backup, archive
+    }
+
+    /// The changes that fall into one interval of time.
+    package struct Activity: Equatable, Sendable {
+        /// The start of the interval, in nanoseconds since 1970 UTC.
+        package var time: Int64
+        package var changes: Int
+        /// The last entry that made one of the changes; nil if there are none.
+        package var lastIndex: UInt64?
+    }
+
+    package let path: String
+    package let kind: Kind
+    /// Whether a server had the directory open.
+    package let isRunning: Bool
+    private let store: RecordedStore?
+    private let states: (v2: PastStates, v3: PastStates)
+    private let isDiverged: Bool
+
+    /// A backup is verified in full first.
+    ///
+    /// - Parameter timeline: Selects one timeline of an archive that has several.
+    package init(_ path: String, timeline: String? = nil, progress: ProgressReport? = nil) throws(RecoveryError) {
+        self.path = path
+        let directory = DataDirectory(path: path)
+        let archive = FileOperations.exists(directory.member) ? nil : Archive(path)
+        kind = archive != nil ? .archive : FileOperations.isDirectory(path) ? .directory : .backup
+        guard timeline == nil || kind == .archive else { throw .rejected("\(path) is not an archive; omit --timeline") }
+        isRunning = kind == .directory && directory.lockHolder != .unlocked
+        isDiverged = kind == .directory && DamageMarker(in: directory).isDiverged
+        guard kind != .backup else {
+            _ = try Backup.inspect(of: path)
+            store = nil
+            states = try mappingStorageErrors { () throws(StorageError) in
+                (try BackupHistory.states(of: path, in: .v2), try BackupHistory.states(of: path, in: .v3))
+            }
+            return
+        }
+        let files = try archive?.open(timeline: timeline)
+        if files == nil, HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
+        let opened = try mappingStorageErrors { () throws(StorageError) in
+            if let files { return try RecordedStore(archive: files) }
+            let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
+            return try RecordedStore(directory, reader: reader, progress: progress)
+        }
+        (store, states) = (opened, (opened.states, opened.states))
+    }
+
+    /// False for a backup. Each index of the view is then a v3 revision or a v2 index, according to the store in question.
+    package var hasLogIndexes: Bool { store != nil }
+
+    /// The entries with their outcomes, including committed ones that only the log has yet; nil for a backup.
+    package var recorded: RecordedHistory? { store?.history }
+
+    /// The entries at the end of a directory's log that the view omits.
+    package var uncommittedTail: UncommittedTail? { store?.uncommittedTail }
+
+    /// What an operator should know about the result. A scan adds one for each state that it finds damaged.
+    package var notices: [String] {
+        guard let store else { return [] }
+        var notices = (store.skipped + store.states.failures).map { "not used: \($0)" }
+        if let staleness = store.staleness { notices.append("changes after index \(store.lastIndex) are missing: \(staleness)") }
+        if isDiverged { notices.append("the state in \(path) differs from the majority's; prefer another member") }
+        return notices + [uncommittedTail?.omissionNotice].compactMap { $0 }
+    }
+
+    // MARK: History
+
+    /// The changes of a store. Only for a backup do the two stores have different sources.
+    package func changes(in space: KeySpace) -> any ChangeSource { states(of: space).changes }
+
+    /// The index of the newest state that the view has.
+    package func lastIndex(in space: KeySpace) -> UInt64 { store?.lastIndex ?? changes(in: space).windows.last?.end.index ?? 0 }
+
+    /// The position of the newest state that the view has.
+    package func current(in space: KeySpace) throws(HistoryError) -> HistoryPosition {
+        try changes(in: space).position(at: lastIndex(in: space))
+    }
+
+    /// Resolves a moment; nil stands for the present. That fails if damage hides the latest changes, so that an earlier state is
+    /// never taken for the present one.
+    package func index(at moment: Moment?, in space: KeySpace) throws(HistoryError) -> UInt64 {
+        let last = lastIndex(in: space)
+        if let moment, moment != .latest {
+            let index = try changes(in: space).index(at: moment, in: space)
+            guard case .time = moment, index >= last else { return index }
+        }
+        guard let staleness = store?.staleness else { return last }
+        throw .unreadable("\(staleness). The last readable state is that of index \(last); name that index to read it")
+    }
+
+    /// Visits the recorded entries after `start` and up to `end`, in order, until `body` returns false.
+    package func visitEntries(after start: UInt64, upTo end: UInt64, _ body: (RecordedEntry) -> Bool) throws(HistoryError) {
+        guard let recorded else { throw .unreadable("a backup has no log entries; read a data directory or an archive") }
+        try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+            var last = start
+            while last < end {
+                let entries = try segment.entries(after: last, upTo: end)
+                guard entries.allSatisfy(body) else { return false }
+                last += UInt64(entries.count)
+            }
+            return true
+        }
+    }
+
+    /// Counts the selected changes in at most `intervals` equal intervals, from the earliest of their times to the latest.
+    package func activity(of keys: KeySelection, after start: UInt64, upTo end: UInt64, intervals: Int) throws(HistoryError)
+        -> [Activity]
+    {
+        var entries: [Activity] = []
+        func add(_ index: UInt64, _ time: Int64) {
+            if entries.last?.lastIndex != index { entries.append(Activity(time: max(0, time), changes: 0, lastIndex: index)) }
+            entries[entries.count - 1].changes += 1
+        }
+        if let recorded {
+            try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+                for (index, time) in try segment.changeTimes(of: keys, after: start, upTo: end) { add(index, time) }
+                return true
+            }
+        } else {
+            try changes(in: keys.space).visitChanges(of: keys, after: start, upTo: end) {
+                add($0.index, $0.time)
+                return true
+            }
+        }
+        // Imported changes have no time, and count as the earliest.
+        guard let latest = entries.lazy.map(\.time).max() else { return [] }
+        let earliest = entries.lazy.map(\.time).filter { $0 > 0 }.min() ?? 0
+        let width = Int64(clamping: Int128(latest - earliest) / Int128(max(1, intervals)) + 1)
+        var result = (0...(latest - earliest) / width).map { Activity(time: earliest + $0 * width, changes: 0) }
+        for entry in entries {
+            let offset = Int(max(0, entry.time - earliest) / width)
+            result[offset].changes += entry.changes
+            result[offset].lastIndex = entry.lastIndex
+        }
+        return result
+    }
+
+    // MARK: Keys
+
+    /// Visits the selected keys that exist at `index`, in byte order. For the next page of a result, use `KeySelection.resuming`.
+    ///
+    /// - Parameter withValues: If false, all values are empty.
+    package func scan(_ keys: KeySelection, at index: UInt64, withValues: Bool = true, _ body: ([UInt8], KeyState) -> ScanStep)
+        throws(HistoryError)
+    {
+        try states(of: keys.space).scan(keys, at: index, withValues: withValues, body)
+    }
+
+    /// Nil if the key does not exist at `index`.
+    package func state(of key: [UInt8], in space: KeySpace, at index: UInt64) throws(HistoryError) -> KeyState? {
+        var found: KeyState?
+        try scan(KeySelection(space, KeyRange(key)), at: index) { _, state in
+            found = state
+            return .stop
+        }
+        return found
+    }
+
+    /// Whether any selected key exists at `index`.
+    package func hasKeys(_ keys: KeySelection, at index: UInt64) throws(HistoryError) -> Bool {
+        var isFound = false
+        try scan(keys, at: index, withValues: false) { _, _ in
+            isFound = true
+            return .stop
+        }
+        return isFound
+    }
+
+    private func states(of space: KeySpace) -> PastStates { space == .v2 ? states.v2 : states.v3 }
+}
+
+extension RecoveryError {
+    package init(_ error: HistoryError) {
+        // The general message for an unreadable history advises asking another member.
+        if case .unreadable(let reason) = error { self = .rejected(reason) } else { self = .rejected(error.message) }
+    }
+}
+
+/// Runs `body` and converts a `HistoryError` to a `RecoveryError`.
+func mappingHistoryErrors<Value>(_ body: () throws(HistoryError) -> Value) throws(RecoveryError) -> Value {
+    do { return try body() } catch { throw RecoveryError(error) }
+}
