@@ -1,0 +1,56 @@
+import History
+
+/// What `revert` does, or did, to one key.
+struct RevertStep: Equatable, Sendable {
+    enum Status: String, Sendable, CaseIterable {
+        /// To be written, if the key still is as in `current`.
+        case planned
+        case written
+        /// The key already has the contents of `target`, for example after an interrupted run.
+        case alreadyReverted = "already_reverted"
+        /// A later change is in the way.
+        case conflict
+        /// The key's lease is gone, or its TTL has run out.
+        case expired
+        /// The guarded write exceeds the server's request size.
+        case tooLarge = "too_large"
+    }
+
+    let key: [UInt8]
+    /// Nil if the key is absent.
+    var current: KeyState?
+    /// Nil if the key is to be removed.
+    var target: KeyState?
+    var status = Status.planned
+    /// The key's last change after `--until`, if the history showed one.
+    var laterChange: KeyChange?
+    /// Whether `target` had a lease or TTL that has ended, and is restored without it.
+    var losesExpiry = false
+
+    func with(_ status: Status) -> RevertStep {
+        var step = self
+        step.status = status
+        return step
+    }
+
+    /// Whether a v2 directory has to go, which is possible only after its children have.
+    var removesDirectory: Bool { current?.isDirectory == true && target?.isDirectory != true }
+}
+
+extension KeyState {
+    /// A restored v2 TTL is rounded to seconds and passes through the client's clock, so its end is not exactly the old one.
+    private static let expirationToleranceNanoseconds: Int64 = 5_000_000_000
+
+    /// Whether a key in state `current` needs no write to be back at `target`.
+    ///
+    /// A TTL that was only extended counts as unchanged: undoing a client's refreshes would make its key expire early.
+    static func isReverted(_ current: KeyState?, to target: KeyState?) -> Bool {
+        guard var current, let target else { return current == nil && target == nil }
+        if let end = current.expiration, let wanted = target.expiration,
+            max(end, 0) >= max(wanted, 0) - expirationToleranceNanoseconds
+        {
+            current.expiration = wanted
+        }
+        return current.hasSameContents(as: target)
+    }
+}
