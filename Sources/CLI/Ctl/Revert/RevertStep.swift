@@ -7,13 +7,13 @@ struct RevertStep: Equatable, Sendable {
         case planned
         case written
         /// The key already has the contents of `target`, for example after an interrupted run.
-        case alreadyReverted = "already_reverted"
+        case alreadyReverted
         /// A later change is in the way.
         case conflict
         /// The key's lease is gone, or its TTL has run out.
         case expired
         /// The guarded write exceeds the server's request size.
-        case tooLarge = "too_large"
+        case tooLarge
     }
 
     let key: [UInt8]

@@ -7,6 +7,8 @@ struct ClusterRequest: Equatable, Sendable {
     let method: String
     /// The path, before percent-encoding.
     let path: String
+    /// Follows `path`. For a key that may not be valid UTF-8.
+    var key: [UInt8] = []
     var query: [String: String] = [:]
     /// The form body; nil sends none. Values are bytes, because they may come from stdin.
     var form: [String: [UInt8]]?
@@ -21,7 +23,7 @@ struct ClusterRequest: Equatable, Sendable {
 
     /// Returns the request target: the endpoint's base path, this path, and the query sorted by name.
     func target(below base: String) -> String {
-        let joined = GoText.pathEscaped(path.utf8)
+        let joined = GoText.pathEscaped(Array(path.utf8) + key)
         let prefix = base.hasSuffix("/") ? String(base.dropLast()) : base
         let parameters = query.sorted { $0.key < $1.key }
         guard !parameters.isEmpty else { return prefix + joined }

@@ -1,0 +1,88 @@
+import GoCompat
+import History
+import Presentation
+
+/// Counts the steps of one pass over the keys, and prints each at once, so that none has to be kept.
+final class RevertReport {
+    enum Form {
+        /// A line for each key.
+        case preview
+        /// A line for each key that is left alone although the preview did not say so.
+        case result
+        /// The elements of an array.
+        case json
+    }
+
+    private let form: Form
+    private let print: (String) -> Void
+    private var counts: [RevertStep.Status: Int] = [:]
+    private var actions: [String: Int] = [:]
+
+    init(_ form: Form, print: @escaping (String) -> Void) { (self.form, self.print) = (form, print) }
+
+    subscript(status: RevertStep.Status) -> Int { counts[status] ?? 0 }
+
+    /// - Parameter isExpected: Whether the key is as it was at the preview.
+    func add(_ step: RevertStep, isExpected: Bool = false) {
+        switch form {
+        case .preview: if step.status != .alreadyReverted { print(step.text + "\n") }
+        case .result: if !isExpected, step.status != .written, step.status != .alreadyReverted { print(step.text + "\n") }
+        case .json: print((counts.isEmpty ? "" : ",") + step.json.line)
+        }
+        counts[step.status, default: 0] += 1
+        if step.status == .planned || step.status == .written { actions[step.action, default: 0] += 1 }
+    }
+
+    /// Such as `3 to restore, 1 to remove, 1 conflict`; empty if there were no steps.
+    var summary: String {
+        let verbs = [("restore", "restored"), ("change", "changed"), ("remove", "removed")]
+        var parts = verbs.map { verb, past in (actions[verb] ?? 0, form == .preview ? "to \(verb)" : past) }
+        parts += [
+            (self[.alreadyReverted], "already reverted"), (self[.conflict], self[.conflict] == 1 ? "conflict" : "conflicts"),
+            (self[.expired], "skipped as expired"), (self[.tooLarge], "too large"),
+        ]
+        return parts.filter { $0.0 > 0 }.map { "\($0) \($1)" }.joined(separator: ", ")
+    }
+
+    var json: JSONValue { JSONValue(fields: RevertStep.Status.allCases.map { ($0.rawValue, JSONValue(self[$0])) }) }
+}
+
+extension RevertStep {
+    fileprivate var action: String { target == nil ? "remove" : current == nil ? "restore" : "change" }
+
+    fileprivate var text: String {
+        let transition = Transition(from: current, to: target).summary
+        let later = laterChange.map { "\($0.action.name) by \($0.author) at \(TimeText.seconds($0.time)), index \($0.index)" }
+        let (label, detail): (String, String)
+        switch status {
+        case .planned, .written, .alreadyReverted:
+            let notes = [
+                losesExpiry ? "without its lease or TTL, which has ended" : nil, later.map { "overwrites the \($0)" },
+                removesDirectory ? "only if the directory is empty by then" : nil,
+            ]
+            (label, detail) = (action, ([transition] + notes.compactMap { $0 }).joined(separator: "; "))
+        case .conflict:
+            let reason = removesDirectory ? "the directory is not empty, or has changed" : "it or its parent has changed"
+            (label, detail) = ("conflict", "left alone: " + (later.map { "changed later (\($0))" } ?? reason))
+        case .expired:
+            let lease = target?.lease ?? 0
+            (label, detail) = ("skip", lease == 0 ? "its TTL has run out" : "its lease \(GoFormat.lease(lease)) is gone")
+        case .tooLarge: (label, detail) = ("skip", "the guarded write is larger than the server accepts")
+        }
+        return label + String(repeating: " ", count: 10 - label.count) + KeyFormat.format(key) + "  " + detail
+    }
+
+    fileprivate var json: JSONValue {
+        let later = laterChange.map { change in
+            JSONValue(fields: [
+                ("index", JSONValue(change.index)), ("time", TimeText.json(change.time)), ("user", change.user.map { .string($0) }),
+                ("client", .string(change.client)), ("action", JSONValue(change.action.name)),
+            ])
+        }
+        let fields: [JSONField] = [
+            ("action", JSONValue(action)), ("status", JSONValue(status.rawValue)),
+            ("withoutExpiry", losesExpiry ? .bool(true) : nil), ("laterChange", later),
+        ]
+        return JSONValue(fields: JSONValue.fields("key", bytes: key) + fields)
+    }
+}

@@ -1,0 +1,88 @@
+import History
+
+/// Reverts v2 nodes one at a time, since v2 has no transactions. Files are guarded by `prevIndex` or `prevExist=false`.
+///
+/// The API has no guard for an existing directory. It is read just before the write instead, and is never deleted recursively, so
+/// it stays if it contains any node.
+struct V2RevertWriter: RevertWriter {
+    /// Key not found, compare failed, not a file, not a directory, key exists, directory not empty.
+    private static let conflictCodes: Set = [100, 101, 102, 104, 105, 108]
+
+    private var client: ClusterClient
+    private let timeout: Duration
+    /// Nanoseconds since 1970 UTC.
+    private let now: () -> Int64
+    private(set) var writeCount = 0
+
+    init(_ client: ClusterClient, timeout: Duration, now: @escaping () -> Int64) {
+        (self.client, self.timeout, self.now) = (client, timeout, now)
+    }
+
+    func liveLeases(among leases: Set<Int64>) -> Set<Int64> { [] }
+
+    func finish(report: (RevertStep) -> Void) {}
+
+    mutating func write(_ step: RevertStep, report: (RevertStep) -> Void) async throws {
+        let isWritten = try await write(step)
+        report(step.with(isWritten ? .written : try await isReverted(step) ? .alreadyReverted : .conflict))
+    }
+
+    /// Returns false if a guard failed.
+    private mutating func write(_ step: RevertStep) async throws -> Bool {
+        var condition = ["prevExist": "false"]
+        if let current = step.current {
+            if current.isDirectory {
+                guard let node = try await read(step.key), node.isDirectory, node.createdIndex == current.created else { return false }
+            }
+            condition = current.isDirectory ? ["dir": "true", "prevExist": "true"] : ["prevIndex": "\(current.modified)"]
+            if step.target?.isDirectory != current.isDirectory {
+                condition["prevExist"] = nil
+                guard try await change("DELETE", step.key, condition) else { return false }
+                condition = ["prevExist": "false"]
+            }
+        }
+        guard let target = step.target else { return true }
+        if target.isDirectory { condition["dir"] = "true" }
+        var form = target.isDirectory ? [:] : ["value": target.value]
+        if let expiration = target.expiration {
+            let seconds = (Int128(expiration) - Int128(now()) + 999_999_999) / 1_000_000_000
+            form["ttl"] = Array("\(max(seconds, 1))".utf8)
+        }
+        return try await change("PUT", step.key, condition, form)
+    }
+
+    /// Whether the change that was in the way has the wanted result, as the last write of a killed run would.
+    private mutating func isReverted(_ step: RevertStep) async throws -> Bool {
+        let node = try await read(step.key)
+        guard let node, let target = step.target else { return node == nil && step.target == nil }
+        return node.isDirectory == target.isDirectory && node.value.utf8.elementsEqual(target.value)
+            && (node.expiration == nil) == (target.expiration == nil)
+    }
+
+    private mutating func read(_ key: [UInt8]) async throws -> KeyNode? {
+        try await send(ClusterRequest(method: "GET", path: "/v2/keys", key: key, query: ["quorum": "true"]))?.node
+    }
+
+    private mutating func change(_ method: String, _ key: [UInt8], _ query: [String: String], _ form: [String: [UInt8]]? = nil)
+        async throws -> Bool
+    {
+        let request = ClusterRequest(method: method, path: "/v2/keys", key: key, query: query, form: form, isAtMostOnce: true)
+        guard let response = try await send(request) else { return false }
+        writeCount += 1
+        if query["dir"] != nil, response.previous?.isDirectory == false {
+            throw CommandError(
+                v3: "another client replaced the directory \(response.node.key) by a file at the moment of the write, and that file "
+                    + "was overwritten; `etclitectl history --v2` has its value")
+        }
+        return true
+    }
+
+    /// Returns nil if the node is not as the request requires.
+    private mutating func send(_ request: ClusterRequest) async throws -> KeyResponse? {
+        do {
+            return try KeyResponse(await client.response(to: request, before: .now + timeout))
+        } catch UnexpectedResponse.etcdError(let code, _, _, _) where Self.conflictCodes.contains(code) {
+            return nil
+        }
+    }
+}
