@@ -11,7 +11,8 @@ struct RevertPlannerTests {
     private let directory = KeyState(value: [], created: 1, modified: 1, isDirectory: true)
 
     private func file(_ value: String, lease: Int64 = 0, ttl: Int64? = nil) -> KeyState {
-        KeyState(value: Array(value.utf8), created: 1, modified: 2, lease: lease, expiration: ttl.map { Self.now + $0 * Self.second })
+        KeyState(
+            value: Array(value.utf8), created: 1, modified: 2, lease: lease, expiration: ttl.map { Self.now + $0 * Self.second })
     }
 
     private func change(_ key: String = "/k", _ before: KeyState?, _ after: KeyState?, at index: UInt64 = 30) -> KeyChange {

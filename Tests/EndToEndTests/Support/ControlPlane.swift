@@ -63,7 +63,9 @@ final class ControlPlane {
 
     var log: String { "\(server.text.suffix(3000))\n\(controllers?.text.suffix(3000) ?? "")" }
 
-    func kubectl(_ arguments: String...) throws -> Run {
+    func kubectl(_ arguments: String...) throws -> Run { try kubectl(arguments) }
+
+    func kubectl(_ arguments: [String]) throws -> Run {
         try Run(
             Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "--request-timeout=60s"] + arguments, seconds: 120)
     }

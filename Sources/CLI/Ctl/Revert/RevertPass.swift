@@ -53,7 +53,9 @@ struct RevertPass {
                 position = following ?? later.differences.count
                 let match = later.differences[position...].first.flatMap { $0.key == difference.key ? $0.last : nil }
                 let change = try await completed(match, for: difference)
-                for step in planner.add(difference, later: change, liveLeases: leases, now: now()) { try await body(step, &writer) }
+                for step in planner.add(difference, later: change, liveLeases: leases, now: now()) {
+                    try await body(step, &writer)
+                }
             }
         }
         for step in planner.finish() { try await body(step, &writer) }

@@ -33,8 +33,8 @@ struct RevertPlanner {
             openDirectories.removeLast()
             if directory.status == .planned { due.append(directory) }
         }
-        let hasExpired = undone.before.map { hasExpired(undone.key, $0, liveLeases, now) } ?? false
-        guard let step = step(undone, later: later, hasExpired: hasExpired) else { return due }
+        let hasExpired = undone.before.map { isExpired(undone.key, $0, liveLeases, now) } ?? false
+        guard let step = makeStep(undone, later: later, hasExpired: hasExpired) else { return due }
         let isDeferred = step.status == .planned && step.removesDirectory
         let isExpiredDirectory = step.status == .expired && step.target?.isDirectory == true && step.current?.isDirectory != true
         if isDeferred || isExpiredDirectory { openDirectories.append(step) }
@@ -48,12 +48,12 @@ struct RevertPlanner {
     }
 
     /// The contents of an expired directory count as expired: writing them would create it again, without a TTL.
-    private func hasExpired(_ key: [UInt8], _ state: KeyState, _ liveLeases: Set<Int64>, _ now: Int64) -> Bool {
+    private func isExpired(_ key: [UInt8], _ state: KeyState, _ liveLeases: Set<Int64>, _ now: Int64) -> Bool {
         state.lease != 0 && !liveLeases.contains(state.lease) || state.expiration.map { $0 <= now } ?? false
             || openDirectories.contains { $0.status == .expired && KeySelection(subtree: $0.key).contains(key) }
     }
 
-    private func step(_ undone: KeyDifference, later: KeyChange?, hasExpired: Bool) -> RevertStep? {
+    private func makeStep(_ undone: KeyDifference, later: KeyChange?, hasExpired: Bool) -> RevertStep? {
         guard !KeyState.isReverted(undone.after, to: undone.before) else { return nil }
         let current = later == nil ? undone.after : later?.after
         var step = RevertStep(key: undone.key, current: current, target: undone.before, laterChange: later)

@@ -75,7 +75,8 @@ extension RevertStep {
     fileprivate var json: JSONValue {
         let later = laterChange.map { change in
             JSONValue(fields: [
-                ("index", JSONValue(change.index)), ("time", TimeText.json(change.time)), ("user", change.user.map { .string($0) }),
+                ("index", JSONValue(change.index)), ("time", TimeText.json(change.time)),
+                ("user", change.user.map { .string($0) }),
                 ("client", .string(change.client)), ("action", JSONValue(change.action.name)),
             ])
         }

@@ -32,7 +32,9 @@ struct V2RevertWriter: RevertWriter {
         var condition = ["prevExist": "false"]
         if let current = step.current {
             if current.isDirectory {
-                guard let node = try await read(step.key), node.isDirectory, node.createdIndex == current.created else { return false }
+                guard let node = try await read(step.key), node.isDirectory, node.createdIndex == current.created else {
+                    return false
+                }
             }
             condition = current.isDirectory ? ["dir": "true", "prevExist": "true"] : ["prevIndex": "\(current.modified)"]
             if step.target?.isDirectory != current.isDirectory {
@@ -71,7 +73,8 @@ struct V2RevertWriter: RevertWriter {
         writeCount += 1
         if query["dir"] != nil, response.previous?.isDirectory == false {
             throw CommandError(
-                v3: "another client replaced the directory \(response.node.key) by a file at the moment of the write, and that file "
+                v3:
+                    "another client replaced the directory \(response.node.key) by a file at the moment of the write, and that file "
                     + "was overwritten; `etclitectl history --v2` has its value")
         }
         return true

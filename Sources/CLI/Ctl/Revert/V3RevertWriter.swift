@@ -43,7 +43,9 @@ struct V3RevertWriter: RevertWriter {
         } catch V3.CallError.rejected(_, let message) where Self.isSizeError(message) {
             return batch.count > 1 ? batcher.handleTooManyBytes(in: batch) : report(batch[0].with(.tooLarge))
         } catch V3.CallError.rejected(let code, let message) where message == "etcdserver: requested lease not found" {
-            guard try await handleEndedLeases(in: batch, report) else { throw V3.CallError.rejected(code: code, message: message) }
+            guard try await handleEndedLeases(in: batch, report) else {
+                throw V3.CallError.rejected(code: code, message: message)
+            }
             return
         }
         guard response.succeeded else { return try await handleChangedKeys(in: batch, response, report) }
@@ -107,18 +109,18 @@ struct V3RevertWriter: RevertWriter {
             var (compare, write, read) = (Etcdserverpb_Compare(), Etcdserverpb_RequestOp(), Etcdserverpb_RequestOp())
             (compare.key, compare.target, compare.modRevision) = (key, .mod, expectedRevision(step))
             if let target = step.target {
-                write.requestPut = .with { 
-$0.key = key
-$0.value = Data(target.value)
-$0.lease = target.lease
-}
+                write.requestPut = .with {
+                    $0.key = key
+                    $0.value = Data(target.value)
+                    $0.lease = target.lease
+                }
             } else {
                 write.requestDeleteRange = .with { $0.key = key }
             }
-            read.requestRange = .with { 
-$0.key = key
-$0.keysOnly = true
-}
+            read.requestRange = .with {
+                $0.key = key
+                $0.keysOnly = true
+            }
             request.compare.append(compare)
             request.success.append(write)
             request.failure.append(read)

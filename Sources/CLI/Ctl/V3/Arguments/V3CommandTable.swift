@@ -6,7 +6,7 @@ extension V3 {
         static let commands: [Command] = [
             get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot, mirror,
             lock, elect, auth, user,
-            role, check, Ctl.CommandTable.completion,
+            role, check, RevertCommand.command, Ctl.CommandTable.completion,
         ]
 
         private static func bool(_ name: String, _ usage: String) -> Flag { Flag(name, kind: .bool, usage: usage) }

@@ -1,0 +1,217 @@
+import FoundationEssentials
+import GoCompat
+import History
+import MVCC
+import Presentation
+
+/// `etclitectl revert`: shows a preview, asks, and undoes changes. See "Undoing changes" in docs/history.md.
+struct RevertCommand {
+    static let command = Command(
+        name: "revert", usage: "Undoes the changes to the keys with a prefix", argumentsUsage: "[options] <prefix> --to <when>",
+        description: """
+            Undoes the changes made after --to and up to --until. Shows a preview, asks, and then writes ordinary guarded changes.
+
+            <when> is \(Moment.syntax).
+
+            Keys that changed after --until are conflicts, and are left alone. The exit status is then 1, except with --dry-run.
+            Keys whose lease is gone, or whose TTL has run out, are skipped.
+            """,
+        flags: [
+            Flag("to", kind: .string(), usage: "the moment to go back to (required)"),
+            Flag("until", kind: .string(), usage: "undo only the changes up to this moment (default: the moment of the preview)"),
+            Flag("deleted-only", kind: .bool, usage: "only bring back keys that are absent now"),
+            Flag("force", kind: .bool, usage: "also overwrite keys that changed after --until"),
+            Flag("force-until", kind: .string(), usage: "like --force, but keep the keys that changed after this moment"),
+            Flag("restore-expired", kind: .bool, usage: "restore keys whose lease or TTL has ended, without a lease or TTL"),
+            Flag("exact", kind: .bool, usage: "revert only the key with exactly this name"),
+            Flag("prefix", kind: .bool, usage: "revert the keys with this prefix (the default)"),
+            Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
+            Flag("yes", "y", kind: .bool, usage: "do not ask"),
+            Flag("v2", kind: .bool, usage: "revert a node of the v2 key tree and its descendants"),
+        ], action: .v3(run))
+
+    private let invocation: V3.Invocation
+    private let history: HistoryClient
+    private let pass: RevertPass
+    private let to: HistoryPosition
+    private let until: HistoryPosition
+
+    private var console: Console { invocation.console }
+    private var flags: ParsedFlags { invocation.flags }
+
+    @Sendable static func run(_ invocation: V3.Invocation) async throws {
+        do {
+            let command = try await RevertCommand(invocation)
+            let connection = command.history.connection
+            switch command.history.space {
+            case .v3:
+                try await command.run {
+                    V3RevertWriter(connection.gateway, restoresExpired: command.pass.options.restoresExpired)
+                }
+            case .v2:
+                let options = try GlobalOptions(
+                    FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
+                let client = ClusterClient(
+                    endpoints: connection.gateway.endpoints.map(\.url), http: connection.gateway.http, options: options,
+                    console: invocation.console, authorization: connection.authorization)
+                try await command.run { V2RevertWriter(client, timeout: connection.queryTimeout, now: now) }
+            }
+        } catch let error as HistoryError {
+            throw CommandError(v3: error.message)
+        }
+    }
+
+    private static func now() -> Int64 { Int64(Date().timeIntervalSince1970 * 1000) * 1_000_000 }
+
+    private init(_ invocation: V3.Invocation) async throws {
+        let flags = invocation.flags
+        func moment(_ name: String) throws(CommandError) -> Moment? {
+            guard flags.given.contains(name) else { return nil }
+            do { return try Moment(parsing: flags.string(name), now: Self.now()) } catch {
+                throw CommandError(v3: "--\(name): \(error)", status: CommandError.badUsage)
+            }
+        }
+        let (keys, until, forceUntil) = (try Self.keys(flags), try moment("until"), try moment("force-until"))
+        guard let to = try moment("to") else {
+            throw CommandError(v3: "revert needs --to, such as --to '10m ago'", status: CommandError.badUsage)
+        }
+        let history = try await HistoryClient(invocation, space: keys.space)
+        (self.invocation, self.history) = (invocation, history)
+        self.to = try await history.position(at: to)
+        self.until = if let until { try await history.position(at: until) } else { history.now }
+        guard self.to.index <= self.until.index else {
+            throw CommandError(v3: "--until is \(self.until.text), before --to at \(self.to.text); name a later --until")
+        }
+        try await history.require(after: self.to.index, upTo: history.now.index)
+        var options = RevertPlanner.Options(
+            lastOverwritableIndex: flags.bool("force") ? history.now.index : self.until.index,
+            isDeletedOnly: flags.bool("deleted-only"), restoresExpired: flags.bool("restore-expired"))
+        if let forceUntil { options.lastOverwritableIndex = try await history.position(at: forceUntil).index }
+        pass = RevertPass(
+            history: history, keys: keys, to: self.to.index, until: self.until.index, options: options, now: Self.now)
+    }
+
+    private static func keys(_ flags: ParsedFlags) throws(CommandError) -> KeySelection {
+        guard flags.arguments.count == 1, !(flags.bool("exact") && flags.bool("prefix")) else {
+            throw CommandError(v3: "revert takes one prefix, or one key with --exact", status: CommandError.badUsage)
+        }
+        let key = KeyFormat.parse(flags.arguments[0])
+        guard flags.bool("v2") else {
+            return flags.bool("exact") ? KeySelection(.v3, KeyRange(key)) : KeySelection(.v3, prefix: key)
+        }
+        let cleaned = GoText.cleaned(path: key)
+        let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
+        return flags.bool("exact") ? KeySelection(.v2, KeyRange(path)) : KeySelection(subtree: path)
+    }
+
+    /// - Parameter makeWriter: Called for each pass, so that the second one checks the leases again.
+    private func run(_ makeWriter: () -> some RevertWriter) async throws {
+        let (isJSON, isDryRun) = (invocation.options.format == .json, flags.bool("dry-run"))
+        var writer = makeWriter()
+        if isJSON, isDryRun { return try await printJSON { try await pass.preview(&writer, report: $0) } }
+        if !isJSON || !flags.bool("yes") {
+            let preview = try await printPreview(&writer) { isJSON ? console.err($0) : console.out($0) }
+            if isDryRun { return }
+            if preview[.planned] == 0, !isJSON { return try requireComplete(preview) }
+            if preview[.planned] > 0, !flags.bool("yes") { try confirm() }
+        }
+        console.errorLine("If this is interrupted, finish it with the same credentials and: \(resumeCommand)")
+        writer = makeWriter()
+        let previewed = history.now.index
+        let report = RevertReport(isJSON ? .json : .result, print: console.out)
+        do {
+            if isJSON {
+                try await printJSON(report) { try await pass.write(&writer, report: $0) }
+            } else {
+                try await pass.write(&writer, report: report)
+                let writes =
+                    history.space == .v3 && writer.writeCount > 0 ? " (\(Self.count(writer.writeCount, "transaction")))" : ""
+                console.line("Done: \(report.summary)\(writes). To undo it, revert with --to \(previewed).")
+            }
+        } catch {
+            throw interruption(error, after: report)
+        }
+        try requireComplete(report)
+    }
+
+    private func printPreview(_ writer: inout some RevertWriter, to print: @escaping (String) -> Void) async throws
+        -> RevertReport
+    {
+        print("Undoing the \(history.space.name) changes after \(to.text), up to \(until.text).\n")
+        let report = RevertReport(.preview, print: print)
+        try await pass.preview(&writer, report: report)
+        print(
+            (report[.planned] == 0 ? "Nothing to write" : "Preview") + (report.summary.isEmpty ? "" : ": ") + report.summary
+                + ".\n")
+        if report[.expired] > 0 {
+            print(
+                "Expired keys were meant to vanish, and may be locks. --restore-expired restores them without a lease or TTL.\n")
+        }
+        if history.isFiltered { print("Keys that you may not read are left out.\n") }
+        return report
+    }
+
+    /// Prints one object, which is complete even if `body` fails.
+    private func printJSON(_ report: RevertReport? = nil, _ body: (RevertReport) async throws -> Void) async throws {
+        let report = report ?? RevertReport(.json, print: console.out)
+        let head = JSONValue(fields: [
+            ("api", JSONValue(history.space.name)), ("to", to.json), ("until", until.json),
+            ("dryRun", .bool(flags.bool("dry-run"))),
+            ("command", JSONValue(resumeCommand)),
+        ])
+        console.out(head.line.dropLast() + #","keys":["#)
+        var isFinished = false
+        defer { console.line(#"],"counts":\#(report.json.line),"filtered":\#(history.isFiltered),"finished":\#(isFinished)}"#) }
+        try await body(report)
+        isFinished = true
+    }
+
+    private func confirm() throws(CommandError) {
+        console.err("Revert? [y/N] ")
+        let answer = Blanks.trimmed(String(decoding: console.readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
+        guard answer == "y" || answer == "yes" else {
+            throw CommandError(lines: "\nNothing was written. To revert, answer y or add --yes.")
+        }
+    }
+
+    private func requireComplete(_ report: RevertReport) throws(CommandError) {
+        if report[.tooLarge] > 0 {
+            throw CommandError(
+                v3: "\(Self.count(report[.tooLarge], "key")) did not fit in a request; raise --max-request-bytes on the members, "
+                    + "then run: \(resumeCommand)")
+        }
+        guard report[.conflict] > 0 else { return }
+        let remedy =
+            flags.bool("deleted-only")
+            ? "run it without --deleted-only and with --force" : "run it with --force in place of any --force-until"
+        throw CommandError(
+            v3:
+                "\(Self.count(report[.conflict], "conflict")) left alone; see the later changes with `etclitectl history`, or, to "
+                + "overwrite them, \(remedy): \(resumeCommand)")
+    }
+
+    private func interruption(_ error: any Error, after report: RevertReport) -> CommandError {
+        let reason =
+            (error as? HistoryError)?.message ?? (error as? CommandError)?.text.replacing("Error: ", with: "") ?? "\(error)"
+        return CommandError(
+            v3: "\(reason.split(separator: "\n").joined(separator: "; "))\nThe revert stopped after "
+                + "\(Self.count(report[.written], "key")); a request that timed out may have been applied too. "
+                + "Remove the cause, then finish it with: \(resumeCommand)")
+    }
+
+    /// The command with log indexes for all moments, so that a later run undoes the same changes and no others.
+    private var resumeCommand: String {
+        var words = [
+            "etclitectl", "revert", "--endpoints", history.connection.gateway.endpoints.map(\.text).joined(separator: ","),
+        ]
+        words += ["v2", "exact", "deleted-only", "restore-expired"].filter(flags.bool).map { "--" + $0 }
+        words += ["--to", "\(to.index)", "--until", "\(until.index)"]
+        if pass.options.lastOverwritableIndex > until.index {
+            words += ["--force-until", "\(pass.options.lastOverwritableIndex)"]
+        }
+        let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
+        return (words + (key.hasPrefix("-") ? ["--", key] : [key])).map(SafeText.shellQuoted).joined(separator: " ")
+    }
+
+    private static func count(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
+}
