@@ -203,7 +203,8 @@ let targets: [Target] = [
     tests(
         "RecoveryTests",
         ["TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Codec"]),
-    tests("CtlTests", ["GoCompat", "TestCertificates", "Ctl", "Discovery", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
+    tests(
+        "CtlTests", ["GoCompat", "TestCertificates", "Ctl", "Discovery", "History", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",
         [
