@@ -1,6 +1,6 @@
 import History
 
-/// What `revert` does, or did, to one key.
+/// The planned or finished action of `revert` for one key.
 struct RevertStep: Equatable, Sendable {
     enum Status: String, Sendable, CaseIterable {
         /// To be written, if the key still is as in `current`.
