@@ -1,3 +1,4 @@
+import ReplicaRuntime
 import ReplicaCore
 
 /// The operator's settings for the client API.
@@ -29,6 +30,10 @@ package struct ClientAPIConfiguration: Sendable {
     package var setLogLevel: @Sendable (String) -> Bool = { _ in false }
     /// Returns the current metrics of the process's certificates.
     package var certificates: @Sendable () -> [CertificateMetrics] = { [] }
+    /// The source of the scrub's metrics.
+    package var scrubber: Scrubber?
+    /// Whether the files that a healing has replaced still exist.
+    package var hasDamagedFiles: @Sendable () -> Bool = { false }
 
     package init() {}
 }

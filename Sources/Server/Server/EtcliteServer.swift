@@ -21,6 +21,7 @@ package enum EtcliteServer {
             // Block the signals before any thread exists, so that all threads inherit the mask and only the main thread receives
             // them.
             Signals.blockForMainThread()
+            HealingRestart.restoreProcessName(environment)
             Allocator.returnLargeBlocks()
             let logError = ProcessLog.open(configuration)
             for notice in notices { Logger(label: notice.label).log(level: notice.level, "\(notice.text)") }

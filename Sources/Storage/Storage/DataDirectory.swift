@@ -12,6 +12,9 @@ import SQLite
 ///         ├── tree.db-checkpoint  the progress of the last checkpoint (`CheckpointMarker`)
 ///         ├── tree.db.incoming    a snapshot that is being installed
 ///         ├── history/            log segments and base snapshots (`HistoryFile`)
+///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`DamageMarker`)
+///         ├── peers               the other members' peer URLs (`PeerAddresses`)
+///         ├── forced              --force-new-cluster has acted (`ForceMarker`)
 ///         ├── reserve             space for starting on a full disk (`BallastFile`)
 ///         └── transfer/           unfinished copies; emptied at start-up
 package final class DataDirectory {
@@ -38,6 +41,7 @@ package final class DataDirectory {
 
     /// Whether the directory already has a member. The bootstrap flags are then ignored.
     package var isInitialised: Bool { FileOperations.exists(log) }
+    package var isLockedByThisProcess: Bool { lockDescriptor >= 0 }
 
     /// Creates missing directories and takes the lock. Returns the names of unexpected files.
     package func openForServing() throws(StorageError) -> [String] {

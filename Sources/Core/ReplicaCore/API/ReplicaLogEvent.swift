@@ -27,6 +27,8 @@ package enum ReplicaLogEvent: Sendable {
     case forcedNewCluster(MemberID, cluster: MemberID, commit: Index, hadOtherMembers: Bool)
     /// `--force-new-cluster` has committed entries whose outcome was unknown. Carries their description.
     case assumedCommitted(String)
+    /// `--force-new-cluster` was already set at the previous start, as the file `marker` records.
+    case forceIgnored(marker: String)
     case memberRemoved(MemberID, cluster: MemberID)
     /// This member was removed from the cluster.
     case removed

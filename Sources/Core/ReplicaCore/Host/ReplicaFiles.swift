@@ -59,7 +59,7 @@ package struct FinishedBackup: Sendable {
 
 /// The reason why a copy could not be made or verified.
 package struct CopyFailure: Error {
-    let reason: String
+    package let reason: String
     let isDiskFull: Bool
 
     package init(_ reason: String, isDiskFull: Bool) {

@@ -10,6 +10,8 @@ final class HealthProbe {
     var replica: (any V2Backend)?
     /// Whether the member serves clients.
     var isReady = false
+    /// Whether the member is replacing its state database, or catching up after that.
+    var isHealing = false
     private(set) var successes: UInt64 = 0
     private(set) var failures: UInt64 = 0
 
@@ -25,10 +27,11 @@ final class HealthProbe {
     private static let corrupt = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"ALARM CORRUPT\"}\n")
 
     private static let starting = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"NOT READY, STARTING\"}\n")
+    private static let healing = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"NOT READY, HEALING\"}\n")
     private static let leaderless = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"NOT READY, NO LEADER\"}\n")
 
     func respond(to request: HTTPRequest, query: Range<Int>?, on exchange: HTTPExchange) {
-        guard let replica else { return finish(false, Self.starting, on: exchange) }
+        guard let replica else { return finish(false, isHealing ? Self.healing : Self.starting, on: exchange) }
         if replica.isQuarantined { return finish(false, Self.corrupt, on: exchange) }
         let status = replica.status
         if !isReady { return finish(false, status.leader == 0 ? Self.leaderless : Self.starting, on: exchange) }
@@ -73,7 +76,9 @@ final class HealthProbe {
         case .dataCorruption:
             let alarms = (replica as? any MaintenanceBackend)?.alarms ?? []
             return replica?.isQuarantined == true || alarms.contains { $0.kind == .corrupt } ? "alarm activated: CORRUPT" : nil
-        case .serializableRead, .linearizableRead: return isReady ? nil : "not ready"
+        // This is the liveness check, and a restart would begin the healing again.
+        case .serializableRead: return isReady || isHealing ? nil : "not ready"
+        case .linearizableRead: return isReady ? nil : "not ready"
         }
     }
 

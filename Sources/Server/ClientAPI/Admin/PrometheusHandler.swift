@@ -83,6 +83,7 @@ final class PrometheusHandler {
         writeCertificates(into: &page)
         writeStore(into: &page)
         writeMVCC(keys: keys, into: &page)
+        writeIntegrity(into: &page)
         writeProcess(into: &page)
         exchange.respond(.ok, .prometheus, body: page)
     }

@@ -52,10 +52,13 @@ package final class ClientRouter: HTTPResponder {
         metrics.replica = replica
     }
 
+    /// Makes the probes report that the member is alive, but not ready.
+    package func beginHealing() { health.isHealing = true }
+
     /// Starts serving clients, including those that are waiting.
     package func startServing(_ replica: any V2Backend) {
         attach(replica)
-        health.isReady = true
+        (health.isReady, health.isHealing) = (true, false)
         let store = replica as? any V3Replica
         let hasher = PasswordHasher(loop: loop, logRounds: configuration.passwordLogRounds)
         let accessPolicy = configuration.accessPolicy

@@ -20,12 +20,14 @@ package struct PeerPortInfo: Sendable {
     }
 }
 
-/// Serves the peer port's unauthenticated HTTP endpoints. Proxies, joining members and some clients read the member list here.
+/// Serves the peer port's HTTP endpoints, which check no users. Proxies, joining members and some clients read the member list here.
 /// Confined to the listener's event loop, on which it calls `info`.
 package final class PeerHandler: HTTPResponder {
     private let info: () -> PeerPortInfo
     private let configuration: ClientAPIConfiguration
     private let clusterID = ClusterIDField()
+    /// Nil until the replica exists.
+    package var snapshots: HealingSnapshotEndpoint?
 
     package init(configuration: ClientAPIConfiguration, info: @escaping () -> PeerPortInfo) {
         self.info = info
@@ -49,6 +51,9 @@ package final class PeerHandler: HTTPResponder {
     }
 
     private func serve(_ path: Span<UInt8>, _ request: HTTPRequest, on exchange: HTTPExchange) {
+        if let snapshots, request.verb == .get, request.target == HealingSnapshotEndpoint.path {
+            return snapshots.respond(to: request, on: exchange)
+        }
         let isMembers = path.equals("/members")
         let isVersion = path.equals("/version")
         guard isMembers || isVersion || path.equals("/raft/probing") else { return HTTPResponses.notFound(exchange) }

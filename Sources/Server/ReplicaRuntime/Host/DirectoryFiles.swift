@@ -11,6 +11,8 @@ final class DirectoryFiles: ReplicaFiles {
     /// The source of the load by which backups are throttled.
     var applyWorker: ApplyWorker?
     var isStopping = false
+    /// Called once a divergence is recorded.
+    var onDiverged: () -> Void = {}
     private let loop: any EventLoop
     private let identity: Identity
     private let configuration: ReplicaConfiguration
@@ -58,7 +60,8 @@ final class DirectoryFiles: ReplicaFiles {
                 stateDatabase: statePath, identity: identity, to: path, lock: fileLock, isDurable: false,
                 cancellation: cancellation)
             return FinishedBackup(path: path, size: UInt64(FileOperations.size(path) ?? 0), stateHash: manifest.stateHash)
-        } completion: { result in
+        } completion: { [self] result in
+            if case .failure(let error) = result, error.isDamage(toStateOf: directory), !isStopping { fail(error) }
             completion(result.mapError(CopyFailure.init))
         }
         return cancellation
@@ -103,7 +106,12 @@ final class DirectoryFiles: ReplicaFiles {
     }
 
     func recordDivergence() {
-        do { try DivergenceMarker.create(in: directory) } catch { logEvent(.divergenceNotRecorded(error.description)) }
+        do {
+            try DivergenceMarker.create(in: directory)
+            onDiverged()
+        } catch {
+            logEvent(.divergenceNotRecorded(error.description))
+        }
     }
 
     func ensureBallastFile() {

@@ -10,6 +10,10 @@ final class PeerConnections: PeerNetwork {
     /// Nil until the replica starts.
     private(set) var links: PeerLinks?
     private weak var replica: Replica?
+    private let member: MemberID
+    private let addresses: PeerAddressRecorder
+
+    init(of member: MemberID, addresses: PeerAddressRecorder) { (self.member, self.addresses) = (member, addresses) }
 
     func start(
         _ replica: Replica, _ identity: PeerIdentity, transferDirectory: String, tls: TLSPolicy, loop: any EventLoop,
@@ -50,7 +54,12 @@ final class PeerConnections: PeerNetwork {
     }
 
     func isConnected(_ member: MemberID) -> Bool { links?.isConnected(member) == true }
-    func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID>) { links?.setPeers(list, removed: removed) }
+    func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID>) {
+        links?.setPeers(list, removed: removed)
+        // A member that has applied nothing yet knows no members, not even itself.
+        if !list.isEmpty { addresses.record(list.filter { $0.0 != member }.flatMap(\.urls)) }
+    }
+
     func send(_ message: PeerMessage) { links?.send(message) }
     func flush() { links?.flush() }
     func broadcastTime() { links?.broadcastTime() }

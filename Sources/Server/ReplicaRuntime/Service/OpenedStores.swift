@@ -13,6 +13,7 @@ struct OpenedStores: @unchecked Sendable {
     let stateReader: StateReader
     let stateMachine: StateMachine
     let stored: StoredReplica
+    var scrubber: Scrubber?
 
     /// Opens and checks the data directory, bootstrapping it if it is empty.
     static func open(
@@ -21,12 +22,16 @@ struct OpenedStores: @unchecked Sendable {
     ) throws(StorageError) -> OpenedStores {
         try FileReplacement.resumeLog(in: directory)
         let isNew = try !LogStore.hasIdentity(directory.log)
+        let isForcing = configuration.forcesNewCluster && !isNew && !ForceMarker.exists(in: directory)
+        if !configuration.forcesNewCluster { try ForceMarker.remove(in: directory) }
         if isNew {
             guard !FileOperations.exists(directory.stateDatabase) else {
                 throw .rejected(
                     "\(directory.stateDatabase) exists but \(directory.log) is missing, and the member cannot start without its log; restore a backup with etcliteutl, "
                         + "or move \(directory.member) away to start an empty cluster")
             }
+            // The flag has nothing to act on now, and must not split the cluster at the next start.
+            if configuration.forcesNewCluster { try ForceMarker.create(in: directory) }
             let origin = configuration.isJoining ? "joined" : "new cluster"
             let identity = Identity(member: configuration.member, cluster: configuration.cluster, origin: origin)
             if configuration.isJoining {
@@ -52,7 +57,7 @@ struct OpenedStores: @unchecked Sendable {
             throw .corrupted(
                 file: directory.stateDatabase, location: "the file",
                 reason:
-                    "it is missing and cannot be rebuilt, because the log no longer reaches back to its first entry; restore a backup"
+                    "it is missing, and the log no longer reaches back to its first entry"
             )
         }
         // An invalid frame followed by valid ones may be a flipped bit, or the normal result of a power loss, because this WAL is
@@ -78,7 +83,7 @@ struct OpenedStores: @unchecked Sendable {
         }
         if let reason = configuration.rejectionReason(ofClusterVersion: stateMachine.clusterVersion) { throw .rejected(reason) }
         if configuration.checksStateAtStart { try Verification.requireStateHash(of: stateReader, at: directory.stateDatabase) }
-        if configuration.forcesNewCluster, !isNew {
+        if isForcing {
             let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)
             let isForced = try log.removeOtherMembers(
                 members: stateMachine.members, applied: stateMachine.applied.index, peerURLs: configuration.peerURLs)
@@ -88,6 +93,10 @@ struct OpenedStores: @unchecked Sendable {
             if isForced, let uncommitted { logEvent(.assumedCommitted(uncommitted.description)) }
             // The operator has chosen this member's state as the cluster's.
             try DivergenceMarker.remove(in: directory)
+            // After a crash before this, forcing again changes nothing.
+            try ForceMarker.create(in: directory)
+        } else if configuration.forcesNewCluster, !isNew {
+            logEvent(.forceIgnored(marker: ForceMarker.path(in: directory)))
         }
         let isDiverged = DivergenceMarker.exists(in: directory)
         if isDiverged { logEvent(.divergedEarlier(marker: DivergenceMarker.path(in: directory))) }

@@ -26,21 +26,24 @@ package final class ReplicaService: @unchecked Sendable {
     ///   - fail: Called on a fatal storage error or corruption. Must end the process.
     ///   - onStart: Called on the loop just before the replica starts, and therefore before `onRemoved` and `onPublished`.
     ///   - onRemoved: Called on the loop when the cluster has removed this member. Must end the process.
+    ///   - onDiverged: Called on the loop when this member has recorded that it has diverged.
     ///   - onPublished: Called on the loop when this member has caught up and its name and URLs are applied, so that it can serve
     ///     clients.
     package static func open(
         _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings = .off,
-        on loop: any EventLoop, peerTLS: TLSPolicy = .system,
+        on loop: any EventLoop, peerTLS: TLSPolicy = .system, scrubber: Scrubber? = nil,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         logPeerEvent: @escaping @Sendable (PeerLogEvent) -> Void = { _ in }, fail: @escaping @Sendable (StorageError) -> Never,
         onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in }, onRemoved: @escaping @Sendable () -> Void = {},
-        onPublished: @escaping @Sendable () -> Void
+        onDiverged: @escaping @Sendable () -> Void = {}, onPublished: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
         let opened = try OpenedStores.open(directory, configuration, history: history, logEvent: logEvent)
+        scrubber?.start()
         let identity = opened.log.identity
         let files = DirectoryFiles(directory, identity, configuration, loop: loop, logEvent: logEvent, fail: fail)
         let queues = WorkerQueues(loop: loop, files: files, requestTimeout: configuration.requestTimeoutNanoseconds)
-        let network = PeerConnections()
+        files.onDiverged = onDiverged
+        let network = PeerConnections(of: identity.member, addresses: PeerAddressRecorder(directory))
         let host = ReplicaHost(
             timers: LoopTimers(loop), log: queues, state: queues, files: files, network: network, logEvent: logEvent,
             fail: { fail(.failed($0)) }, onRemoved: onRemoved)
@@ -52,6 +55,8 @@ package final class ReplicaService: @unchecked Sendable {
         loop.execute { [service] in
             onStart(service)
             let mailbox = LoopMailbox(loop: loop) { [weak service] in service?.onLoop.receive($0) }
+            var opened = opened
+            opened.scrubber = scrubber
             let threads = ReplicaThreads(
                 opened, in: service.files.directory, historyEvents: configuration.historyEvents, fileLock: service.files.fileLock,
                 mailbox: mailbox, logEvent: logEvent, fail: fail)
@@ -74,6 +79,14 @@ package final class ReplicaService: @unchecked Sendable {
     var onLoop: Replica {
         loop.assertInEventLoop()
         return replica
+    }
+
+    /// Makes a snapshot for a member that is healing. The caller makes one at a time, and removes the file.
+    ///
+    /// The log is not compacted past it meanwhile, because the copy's read transaction holds back the checkpoints.
+    package func makeHealingSnapshot(completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
+        // The replica numbers its own copies from 1.
+        files.makeSnapshot(number: 0, completion: completion)
     }
 
     /// Nil until the replica starts.

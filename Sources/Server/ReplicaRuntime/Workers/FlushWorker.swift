@@ -32,6 +32,8 @@ final class FlushWorker: @unchecked Sendable {
     private let directory: String
     private let historyEvents: Int
     let readerGuard: LongReaderGuard
+    /// Set before the thread starts.
+    var scrubber: Scrubber?
     private var files: FilePresence
     private let maxBufferBytes = Atomic<Int>(.max)
     private let needed = Atomic<Int>(0)
@@ -186,6 +188,7 @@ final class FlushWorker: @unchecked Sendable {
             let items = inbox.takeAll(timeoutMilliseconds: slice)
             remaining -= slice
             let hasFiles = try retrying { () throws(StorageError) in try inspectSpace() }
+            if hasFiles { try scrubber?.stepIfDue() }
             if !hasFiles || !items.isEmpty || remaining == 0 { return (items, hasFiles) }
         }
     }

@@ -21,6 +21,7 @@ final class ReplicaThreads: Sendable {
             store: opened.stateWriter, directory: directory.path, historyEvents: historyEvents, fileLock: fileLock,
             mailbox: mailbox, logEvent: logEvent,
             fail: fail)
+        flushWorker.scrubber = opened.scrubber
         let scanWorker = V2ScanWorker(
             statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
             logEvent: logEvent, fail: fail)

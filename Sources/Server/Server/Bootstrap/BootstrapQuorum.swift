@@ -61,7 +61,9 @@ struct BootstrapQuorum: Sendable {
                 "member \(id) was removed from the cluster according to the member at \(url); to rejoin under a new ID, add this member "
                     + "there and use --initial-cluster-state existing")
         }
-        if localMember.isPublished { throw .fatal("member \(id) has already been bootstrapped") }
+        if localMember.isPublished {
+            throw .fatal(NextStep.removeMember(id).appended(to: "member \(id) has already been bootstrapped"))
+        }
     }
 
     /// The responses of the members that reply within one second.

@@ -86,7 +86,7 @@ extension ServerConfiguration {
         let id = MemberIdentity.text(local.id)
         throw .fatal(
             "member \(id) has already been bootstrapped, and its data directory is empty; "
-                + "remove it with 'etcdctl member remove \(id)', add it again, and then start it")
+                + "remove it, add it again, and then start it. To remove it, run: etcdctl member remove \(id)")
     }
 }
 

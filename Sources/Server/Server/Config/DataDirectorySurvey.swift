@@ -34,9 +34,10 @@ struct DataDirectorySurvey {
         if !holdsMember, files.contains("wal") || files.contains("snap") {
             throw .fatal(
                 "data dir \(directory) holds files of etcd (member/wal, member/snap). Choose another --data-dir, or import its "
-                    + "keys. For an etcd of one member: etcliteutl restore \(directory) --data-dir NEW. For a cluster, copy one "
+                    + "keys. For a cluster, copy one "
                     + "member's directory to all members and run on each: ETCDCTL_API=3 etclitectl snapshot restore COPY "
-                    + "--data-dir NEW --name NAME --initial-advertise-peer-urls URL --initial-cluster NAME=URL,...")
+                    + "--data-dir NEW --name NAME --initial-advertise-peer-urls URL --initial-cluster NAME=URL,... "
+                    + "For an etcd of one member, run: etcliteutl restore \(NextStep.quoted(directory)) --data-dir NEW")
         }
     }
 
@@ -60,7 +61,8 @@ struct DataDirectorySurvey {
         switch hostEnvironment.list(directory) {
         case .missing: return []
         case .names(let names): return names
-        case .failed(let reason): throw .fatal("cannot access data directory: open \(directory): \(reason)")
+        case .failed(let reason): 
+ throw .fatal(NextStep.inspect(directory).appended(to: "cannot access data directory: open \(directory): \(reason)"))
         }
     }
 }

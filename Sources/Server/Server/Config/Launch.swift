@@ -157,7 +157,7 @@ private struct LaunchAttempt {
         case .plain(let text):
             stderr += text + "\n"
         case .fatal(let text):
-            stderr += lines([StartupLogEvent(.critical, "etcdmain", text)])
+            stderr += lines([StartupLogEvent(.critical, "etcdmain", NextStep.help.appended(to: text))])
         }
         return .exit(code: failure.exitCode, stdout: "", stderr: stderr)
     }

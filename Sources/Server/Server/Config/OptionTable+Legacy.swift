@@ -3,7 +3,7 @@ extension OptionTable {
     static let experimental: [Option] = [
         Option(
             "force-new-cluster", .boolean, "false", in: .experimental,
-            "Remove all other members from the cluster and treat this member's whole log as committed. Use for one start only, after quorum is permanently lost."
+            "Remove all other members from the cluster and treat this member's whole log as committed. For use after quorum is permanently lost; acts once, and again only after a start without it."
         ),
         Option("unsafe-no-fsync", .boolean, "false", .unsupported, in: .experimental, "Disable fsync."),
         Option(

@@ -41,6 +41,12 @@ enum OptionTable {
         Option(
             "history-events", .unsigned(.uint), "1000", in: .member,
             "Number of past v2 events to retain for watches with waitIndex."),
+        Option(
+            "auto-heal", .boolean, "true", in: .member,
+            "Replace a corrupt, missing or diverged state database from another member, or from the history and the log."),
+        Option(
+            "scrub-interval", .duration, "30s", in: .member,
+            "Minimum pause between two background checks of all stored data; longer for a large store. 0 turns them off."),
         Option("max-snapshots", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of snapshot files to retain."),
         Option("max-wals", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of WAL files to retain."),
         Option(

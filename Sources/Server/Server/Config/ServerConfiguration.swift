@@ -57,6 +57,9 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var checkpointsLeases = false
     /// Removes all other members at startup.
     package var forceNewCluster = false
+    package var healsAutomatically = true
+    /// The minimum pause between two passes of the scrub; 0 turns it off.
+    package var scrubIntervalNanoseconds: Int64 = 30_000_000_000
     package var enableV2 = true
     package var accessPolicy = AccessPolicy()
     package var enableJSON = true
@@ -208,6 +211,8 @@ extension ServerConfiguration {
         func seconds(_ name: String) -> Int { Int((Double(GoLiteral.duration(text(name)) ?? 0) / 1e9).rounded(.up)) }
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")
+        healsAutomatically = settings.boolean("auto-heal")
+        scrubIntervalNanoseconds = GoLiteral.duration(text("scrub-interval")) ?? 0
         enableV2 = settings.boolean("enable-v2")
         if settings.boolean("open-v2-keys") { accessPolicy.openKeys.insert(.v2) }
         if settings.boolean("open-v3-keys") { accessPolicy.openKeys.insert(.v3) }

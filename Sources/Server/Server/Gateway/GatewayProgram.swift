@@ -21,14 +21,15 @@ enum GatewayProgram {
             Signals.blockForMainThread()
             // Logs to standard error, which cannot fail to open.
             _ = ProcessLog.open(ServerConfiguration())
+            let next = NextStep("For the flags and their meaning", run: "etclite gateway start --help")
             do {
                 try serve(options, environment)
             } catch let failure as StartupError {
                 ProcessLog.flush()
-                if case .plain(let text) = failure { FileOutput.write(text + "\n", to: STDERR_FILENO) }
+                if case .plain(let text) = failure { FileOutput.write(next.appended(to: text) + "\n", to: STDERR_FILENO) }
             } catch {
                 ProcessLog.flush()
-                FileOutput.write("\(error)\n", to: STDERR_FILENO)
+                FileOutput.write(next.appended(to: "\(error)") + "\n", to: STDERR_FILENO)
             }
             exit(1)
         }

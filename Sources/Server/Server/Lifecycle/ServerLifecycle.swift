@@ -44,6 +44,10 @@ final class ServerLifecycle: @unchecked Sendable {
     private var discovered: DiscoveredCluster?
     private(set) var certificates: Certificates?
     private var jwtProvider: JWTProvider?
+    private let restart: HealingRestart
+    private let scrubber: Scrubber
+    /// Runs from the start of a healing until the member is ready. Accessed on the event loop.
+    private var healingReports: RepeatedTask?
 
     init(_ configuration: ServerConfiguration, arguments: [String], environment: [String: String]) {
         self.configuration = configuration
@@ -51,6 +55,10 @@ final class ServerLifecycle: @unchecked Sendable {
         self.environment = environment
         loop = group.next()
         directory = DataDirectory(path: configuration.dataDirectory)
+        restart = HealingRestart(configuration, arguments: arguments, environment: environment)
+        scrubber = Scrubber(directory, interval: configuration.scrubIntervalNanoseconds) {
+            Logger(label: "storage").error("\($0); this member stops if it needs that entry before the log is compacted")
+        }
     }
 
     private func notifySystemd(_ text: String) { SystemNotification.send(text, socketPath: environment["NOTIFY_SOCKET"]) }
@@ -84,9 +92,11 @@ final class ServerLifecycle: @unchecked Sendable {
             try openReplica(handlers)
         } catch let failure as StartupError {
             ServerLifecycle.die(
-                message(of: failure), further: discovered?.wasRegistered == true ? configuration.alreadyRegisteredEvents : [])
+                failure.reason, further: discovered?.wasRegistered == true ? configuration.alreadyRegisteredEvents : [])
         } catch let failure as DiscoveryError {
             ServerLifecycle.die(configuration.logEvents(of: failure))
+        } catch let failure as StorageError {
+            ServerLifecycle.die(NextStep.describe(failure, in: directory))
         } catch is CancellationError {
             // A shutdown signal arrived during startup.
         } catch {
@@ -101,11 +111,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     var peerClient: PeerClient { PeerClient(loop: loop, tls: certificates?.peers ?? .system) { Signals.isShutdownPending } }
 
-    private func message(of failure: StartupError) -> String {
-        switch failure {
-        case .usage(let text), .verification(let text, _), .plain(let text), .fatal(let text): text
-        }
-    }
+    
 
     // MARK: Ports
 
@@ -202,7 +208,8 @@ final class ServerLifecycle: @unchecked Sendable {
                 _ = try loop.flatSubmit { listener.value.bind(url.address, security) }.wait()
             } catch {
                 let reason = (error as? IOError).map { FileOperations.errorText($0.errnoCode) } ?? "\(error)"
-                throw StartupError.fatal("listen \(url.scheme.isSocketFile ? "unix" : "tcp") \(url.hostAndPort): bind: \(reason)")
+                let message = "listen \(url.scheme.isSocketFile ? "unix" : "tcp") \(url.hostAndPort): bind: \(reason)"
+                throw StartupError.fatal(NextStep.findListener(port: url.port, socket: url.socketPath).appended(to: message))
             }
             if let logPrefix { embed.info("\(logPrefix) \(url.hostAndPort)") }
         }
@@ -261,20 +268,34 @@ final class ServerLifecycle: @unchecked Sendable {
         settings.retainedEntries = UInt64(
             clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(settings.retainedEntries)))
         let log = ReplicaLog()
-        let service = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
+        func open() throws(StorageError) -> ReplicaService {
+ try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             try ReplicaService.open(
                 directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
-                logEvent: { log.write($0) },
-                logPeerEvent: { log.write($0) }, fail: { ServerLifecycle.die($0.description) },
+                scrubber: scrubber, logEvent: { log.write($0) },
+                logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
                 onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
-                onPublished: { self.serve(handlers.value.clients) })
+                onDiverged: { self.restart.handleDivergence() }, onPublished: { self.serve(handlers.value.clients) })
+        } }
+        let healer = Healer(directory: directory, configuration: configuration, replica: settings, client: peerClient) {
+            try self.loop.submit { self.beginHealing(handlers.value) }.wait()
         }
+        let service = try isMember ? healer.healing(open) : open()
         // Serve peers from here on. Clients are served once the member is published.
         try loop.submit {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
-            handlers.value.peers.open(PeerHandler(replica: service, configuration: self.api))
+            let peers = PeerHandler(replica: service, configuration: self.api)
+            peers.snapshots = HealingSnapshotEndpoint(service)
+            handlers.value.peers.open(peers)
             handlers.value.clients.attach(service)
         }.wait()
+    }
+
+    private func beginHealing(_ handlers: PortHandlers) {
+        handlers.clients.beginHealing()
+        // Another member that heals must not wait for this one.
+        handlers.peers.open(BootstrapHandler())
+        healingReports = healingReports ?? Watchdog.reportHealing(environment, on: loop)
     }
 
     /// Determines the members of the cluster that this member bootstraps or joins.
@@ -308,6 +329,8 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Exits after the cluster has removed this member. The status is 0, so that a supervisor does not restart it.
     private func exitAfterRemoval() {
+        restart.beginShutdown()
+        Logger(label: "etcdserver").error("\(NextStep.moveAside(directory).appended(to: "this member stops"))")
         notifySystemd("STOPPING=1")
         for listener in listeners { listener.drain() }
         let end: @Sendable () -> Void = {
@@ -322,6 +345,7 @@ final class ServerLifecycle: @unchecked Sendable {
     private func serve(_ clients: ClientRouter) {
         guard let replica else { preconditionFailure("the member was published before its replica started") }
         clients.startServing(replica)
+        healingReports?.cancel()
         embed.info("ready to serve client requests")
         for url in configuration.listenClientURLs {
             if url.scheme.isEncrypted {
@@ -375,6 +399,8 @@ final class ServerLifecycle: @unchecked Sendable {
                 }
             }
         }
+        api.scrubber = scrubber
+        api.hasDamagedFiles = { [path = DamageMarker(in: directory).keptPath] in FileOperations.exists(path) }
         api.setLogLevel = { LogThreshold.set(named: $0) }
         api.requestTimeoutMilliseconds = configuration.requestTimeoutMilliseconds
         api.passwordLogRounds = Failpoint.limit("ETCLITE_SCRYPT_LOG_ROUNDS", otherwise: api.passwordLogRounds)
@@ -398,6 +424,7 @@ final class ServerLifecycle: @unchecked Sendable {
     // MARK: Shutdown
 
     func stop(because signal: Int32) {
+        restart.beginShutdown()
         Logger(label: "pkg/osutil").notice(
             "received \(signal == SIGINT ? "interrupt" : signal == SIGHUP ? "hangup" : "terminated") signal, shutting down...")
         notifySystemd("STOPPING=1")
@@ -429,7 +456,10 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     static func die(_ reasons: [StartupLogEvent]) -> Never {
-        for reason in reasons { Logger(label: reason.label).log(level: reason.level, "\(reason.text)") }
+        for (number, reason) in zip(1..., reasons) {
+            let text = number == reasons.count ? NextStep.help.appended(to: reason.text) : reason.text
+            Logger(label: reason.label).log(level: reason.level, "\(text)")
+        }
         ProcessLog.flush()
         _exit(1)
     }

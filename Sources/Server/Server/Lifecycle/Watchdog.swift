@@ -11,6 +11,14 @@ enum Watchdog {
         return number
     }
 
+    /// Keeps systemd from ending a member that heals, whether it is still starting or has been ready before.
+    static func reportHealing(_ environment: [String: String], on loop: any EventLoop) -> RepeatedTask {
+        let delay = TimeAmount.microseconds(max(min(microseconds(environment) ?? .max, 20_000_000) / 2, 1000))
+        return loop.scheduleRepeatedTask(initialDelay: .zero, delay: delay) { _ in
+            SystemNotification.send("WATCHDOG=1\nEXTEND_TIMEOUT_USEC=90000000", socketPath: environment["NOTIFY_SOCKET"])
+        }
+    }
+
     /// Pings at half the timeout, as the systemd manual recommends.
     static func start(_ environment: [String: String], on loop: any EventLoop) {
         guard let interval = microseconds(environment), let socket = environment["NOTIFY_SOCKET"] else { return }

@@ -21,13 +21,13 @@ enum ComparisonLog {
         case .peerStatus(let member, .disputed):
             log.error("member \(member) raises CORRUPT: its state differs from a peer's, and neither has a majority; see its log")
         case .peerStatus(let member, .diverged):
-            log.error("member \(member) raises CORRUPT: its state differs from the majority's; remove it and add a new member")
+            log.error("member \(member) raises CORRUPT: its state differs from the majority's; replace it unless it heals")
         }
     }
 
     static func consequence(marker: String) -> String {
         "it raises CORRUPT and refuses clients as long as \(marker) exists. "
-            + "Remove this member from the cluster, move its data directory aside, and add it again"
+            + "Unless it heals, remove this member from the cluster, move its data directory aside, and add it again"
     }
 
     private static func describe(_ difference: StateDifference, _ others: String) -> String {

@@ -64,7 +64,11 @@ final class ReplicaLog: Sendable {
         case .forcedNewCluster(let member, let cluster, let commit, let isChanged):
             if isChanged { server.notice("forcing restart of member \(member) in cluster \(cluster) at commit index \(commit)") }
             server.warning(
-                "--force-new-cluster made this member the only one in its cluster; remove the flag before the next start, or members added since will be removed again"
+                "--force-new-cluster made this member the only one in its cluster; it is ignored from now on, until a start without it"
+            )
+        case .forceIgnored(let marker):
+            server.warning(
+                "--force-new-cluster is ignored, because it acts only once; remove the flag. To force a new cluster again, stop this member, remove \(marker), and start it with the flag"
             )
         case .assumedCommitted(let tail):
             server.warning("\(tail); --force-new-cluster treats the whole log as committed, unacknowledged writes included")

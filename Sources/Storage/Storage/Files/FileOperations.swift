@@ -22,7 +22,7 @@ package enum FileOperations {
     }
 
     /// Reads up to about 4 MiB of a text file, such as those in `/proc`.
-    static func readSystemFile(_ path: String) -> String? {
+    package static func readSystemFile(_ path: String) -> String? {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard descriptor >= 0 else { return nil }
         defer { close(descriptor) }

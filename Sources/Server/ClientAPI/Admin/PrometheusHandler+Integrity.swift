@@ -1,0 +1,22 @@
+import NIOCore
+
+/// The metrics of the scrub and of healing.
+extension PrometheusHandler {
+    func writeIntegrity(into page: inout ByteBuffer) {
+        page.writeMetric(
+            "etclite_healing", .gauge, health.isHealing ? 1 : 0,
+            help: "Whether this member is replacing its state database (1) or not (0).")
+        page.writeMetric(
+            "etclite_damaged_files_kept", .gauge, configuration.hasDamagedFiles() ? 1 : 0,
+            help: "Whether this member has healed and still keeps the damaged files (1) or not (0).")
+        guard let scrub = configuration.scrubber?.metrics else { return }
+        page.writeMetric("etclite_scrub_passes_total", .counter, scrub.passes, help: "Number of complete passes of the scrub.")
+        page.writeMetric("etclite_scrub_bytes_total", .counter, scrub.bytes, help: "Bytes of rows that the scrub has read.")
+        page.writeMetric(
+            "etclite_scrub_last_pass_timestamp_seconds", .gauge, scrub.lastPassTime,
+            help: "End of the last complete pass of the scrub, in seconds since 1970-01-01 UTC; 0 before the first.")
+        page.writeMetric(
+            "etclite_scrub_log_damaged", .gauge, scrub.isLogDamaged ? 1 : 0,
+            help: "Whether the last pass of the scrub has found a damaged log entry (1) or not (0).")
+    }
+}

@@ -1,0 +1,78 @@
+import ReplicaCore
+import Storage
+
+/// Looks for a good state: on the leader, on any other member, in this member's own files, and then on the members again.
+struct ReplacementSearch {
+    typealias Found = (replacement: StateRepair.Replacement, source: String)
+
+    private let repair: StateRepair
+    private let client: PeerClient
+    private let replica: ReplicaConfiguration
+    /// The peer URLs that are still worth asking.
+    private var peers: [String]
+    private var failures: [String: String] = [:]
+    /// The start of the search, or the last time that a peer was serving another member.
+    private var waitingSince = ContinuousClock.now
+
+    init(_ repair: StateRepair, peers: [String], client: PeerClient, replica: ReplicaConfiguration) {
+        (self.repair, self.peers, self.client, self.replica) = (repair, peers, client, replica)
+    }
+
+    /// The last failure of each source.
+    var obstacles: String {
+        let list = failures.sorted { $0.key < $1.key }.map { "from \($0.key): \($0.value)" }
+        return list.isEmpty ? "a diverged member heals only from another member" : list.joined(separator: "; ")
+    }
+
+    /// - Throws: `CancellationError` when a shutdown signal arrives.
+    mutating func run(mayRebuild: Bool, patience: Duration) throws -> Found? {
+        if let found = try askPeers() { return found }
+        if mayRebuild, let found = try rebuild() { return found }
+        while !peers.isEmpty, .now < waitingSince + patience {
+            try client.pause(milliseconds: 500)
+            if let found = try askPeers() { return found }
+        }
+        try? repair.makeRoom()
+        return nil
+    }
+
+    /// There may be no leader until this member is back, as in a cluster of two.
+    private mutating func askPeers() throws -> Found? {
+        var requests = peers.map { (url: $0, isLeaderOnly: true) }[...]
+        while let (url, isLeaderOnly) = requests.popFirst() {
+            do {
+                return try fetch(from: url, isLeaderOnly: isLeaderOnly)
+            } catch let refusal as SnapshotDownload.Refusal {
+                failures[url] = refusal.description
+                if refusal.isNotLeader, isLeaderOnly { requests.append((url, false)) }
+                if refusal.isBusy { waitingSince = .now }
+                if refusal.isFinal { peers.removeAll { $0 == url } }
+            } catch {
+                if error is CancellationError { throw error }
+                failures[url] = "\(error)"
+            }
+        }
+        return nil
+    }
+
+    private func fetch(from url: String, isLeaderOnly: Bool) throws -> Found {
+        try repair.makeRoom()
+        let (identity, path, download) = (repair.identity, repair.replacementPath, SnapshotDownload(from: url, client: client))
+        try client.wait { try await download.run(as: identity, isLeaderOnly: isLeaderOnly, to: path) }
+        let manifest = try SnapshotFile.verify(path, cluster: identity.cluster) { replica.rejectionReason(ofClusterVersion: $0) }
+        let source = "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.position.index)"
+        return (try repair.accept(manifest), source)
+    }
+
+    private mutating func rebuild() throws -> Found? {
+        do {
+            try repair.makeRoom()
+            let replacement = try repair.rebuild(isCancelled: client.isCancelled)
+            return (replacement, replacement == .emptyState ? "its log" : "its history and its log")
+        } catch {
+            if client.isCancelled() { throw CancellationError() }
+            failures["its own files"] = error.description
+            return nil
+        }
+    }
+}

@@ -1,0 +1,81 @@
+import ClientAPI
+import Glibc
+import HTTPTransport
+import Storage
+import Synchronization
+
+/// One request to a peer's `HealingSnapshotEndpoint`.
+final class SnapshotDownload: Sendable {
+    /// A response without a snapshot.
+    struct Refusal: Error, CustomStringConvertible {
+        let status: Int
+        let reason: String
+
+        var isBusy: Bool { status == Int(HealingSnapshotEndpoint.busy.code) }
+        var isNotLeader: Bool { status == Int(HealingSnapshotEndpoint.notLeader.code) }
+        /// The peer runs an earlier version, or does not count this member as one of its cluster.
+        var isFinal: Bool { status == 404 || status == 403 }
+        var description: String {
+            status == 404 ? "its version cannot send a snapshot on request" : reason.isEmpty ? "status \(status)" : reason
+        }
+    }
+
+    private let url: String
+    private let client: PeerClient
+    private let bytesReceived = Atomic<Int>(0)
+
+    private static let probeSeconds = 3
+    /// The peer sends nothing while it copies its state.
+    private static let maxSilentSeconds = 1800
+
+    init(from url: String, client: PeerClient) { (self.url, self.client) = (url, client) }
+
+    /// Writes the snapshot, unverified, to a new file.
+    func run(as identity: Identity, isLeaderOnly: Bool, to path: String) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await self.download(identity, isLeaderOnly, path) }
+            group.addTask { try await self.failWhenPeerHangs() }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
+    }
+
+    private func download(_ identity: Identity, _ isLeaderOnly: Bool, _ path: String) async throws {
+        var request = HTTPClientRequest(
+            method: "GET", url: try HTTPURL(parsing: url).with(target: HealingSnapshotEndpoint.path),
+            deadlines: HTTPClientDeadlines(connect: .seconds(Self.probeSeconds)))
+        request.headers.append(
+            HealingSnapshotEndpoint.callerField, HealingSnapshotEndpoint.caller(identity.cluster.value, identity.member.value))
+        if isLeaderOnly { request.headers.append(HealingSnapshotEndpoint.leaderField, "true") }
+        try await HTTPClient(eventLoop: client.loop, tls: client.tls).withResponse(to: request) { head, body in
+            guard head.status == 200, let size = head.headers["Content-Length"].flatMap({ Int($0) }) else {
+                var chunks = body.makeAsyncIterator()
+                let reason = (try? await chunks.next()) ?? []
+                throw Refusal(status: head.status, reason: String(decoding: reason.prefix(300), as: UTF8.self))
+            }
+            let directory = FileOperations.directoryOf(path)
+            if let free = FileOperations.freeBytes(directory), size > free - SpaceBudget.headroomBytes {
+                throw StorageError.diskFull("the snapshot needs \(size >> 20) MiB in \(directory)")
+            }
+            let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+            guard file >= 0 else { throw StorageError.failed("cannot create \(path): \(FileOperations.errorText(errno))") }
+            defer { close(file) }
+            for try await chunk in body {
+                try FileOperations.writeAll(chunk[...], to: file, name: path)
+                bytesReceived.add(chunk.count, ordering: .relaxed)
+            }
+        }
+    }
+
+    /// A fixed deadline would be too short for a large store, or too long for a frozen peer.
+    private func failWhenPeerHangs() async throws {
+        var (before, silentSeconds) = (0, 0)
+        while silentSeconds < Self.maxSilentSeconds {
+            try await Task.sleep(for: .seconds(Self.probeSeconds))
+            let now = bytesReceived.load(ordering: .relaxed)
+            (before, silentSeconds) = (now, now == before ? silentSeconds + Self.probeSeconds : 0)
+            if silentSeconds > 0 { _ = try await client.get("/version", at: url, Self.probeSeconds) }
+        }
+        throw StorageError.failed("it has sent nothing for \(silentSeconds) s")
+    }
+}

@@ -1,0 +1,71 @@
+import Storage
+
+/// The command with which a fatal message ends.
+struct NextStep {
+    private let purpose: String
+    private let command: String
+
+    /// - Parameter purpose: The start of the sentence, such as "To see the free space".
+    init(_ purpose: String, run command: String) { (self.purpose, self.command) = (purpose, command) }
+
+    /// Leaves a message alone that ends with a more specific command already.
+    func appended(to message: String) -> String {
+        if message.contains(", run: ") { return message }
+        return message + (message.hasSuffix(".") ? " " : ". ") + "\(purpose), run: \(command)"
+    }
+
+    static let help = NextStep("For the flags and their meaning", run: "etclite --help")
+
+    static func salvage(_ directory: DataDirectory) -> NextStep {
+        NextStep(
+            "To save what is readable",
+            run: "etcliteutl salvage \(quoted(directory.path)) --into \(quoted(directory.path + ".salvaged"))")
+    }
+
+    static func inspect(_ path: String) -> NextStep { NextStep("To see its owner and permissions", run: "namei -l \(quoted(path))") }
+
+    static func findListener(port: UInt16?, socket: String?) -> NextStep {
+        NextStep("To see what listens there", run: socket.map { "ss -lxp src \(quoted($0))" } ?? "ss -ltnp sport = :\(port ?? 0)")
+    }
+
+    static func removeMember(_ id: String) -> NextStep {
+        NextStep("To make room for a new member", run: "etclitectl member remove \(id)")
+    }
+
+    static func moveAside(_ directory: DataDirectory) -> NextStep {
+        NextStep(
+            "Before adding this member again", run: "mv \(quoted(directory.path)) \(quoted(directory.path + ".removed"))")
+    }
+
+    /// The message for a storage error that ends the server.
+    static func describe(_ error: StorageError, in directory: DataDirectory) -> String {
+        after(error, in: directory).appended(to: error.description)
+    }
+
+    private static func after(_ error: StorageError, in directory: DataDirectory) -> NextStep {
+        let path = quoted(directory.path)
+        switch error {
+        case .corrupted(let file, _, _) where file.hasPrefix(directory.log):
+            return NextStep(
+                "Replace this member if the others have a majority. Otherwise, to save its keys",
+                run: "etcliteutl backup --tree-only \(path) \(quoted(directory.path + ".saved.db"))")
+        case .corrupted: return salvage(directory)
+        case .diskFull: return NextStep("Free some space and start again. To see how much is left", run: "df -h \(path)")
+        case .locked(let file): return NextStep("To find that program", run: "fuser -v \(quoted(file))")
+        case .removed, .failed: return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl check \(path)")
+        case .rejected:
+            if case .process(let pid?) = directory.lockHolder, !directory.isLockedByThisProcess {
+                return NextStep("To see that process", run: "ps -fp \(pid)")
+            }
+            guard directory.isLockedByThisProcess else { return inspect(directory.member) }
+            guard directory.isInitialised else { return salvage(directory) }
+            return NextStep("To see what the directory holds", run: "etcliteutl status \(path)")
+        }
+    }
+
+    /// Quotes a word for a shell, if necessary.
+    static func quoted(_ word: String) -> String {
+        if word.allSatisfy({ $0.isLetter || $0.isNumber || "/._-+:@=,".contains($0) }) { return word }
+        return "'" + word.replacing("'", with: "'\\''") + "'"
+    }
+}

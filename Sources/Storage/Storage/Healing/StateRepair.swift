@@ -1,0 +1,118 @@
+import History
+import Raft
+import SQLite
+
+/// Replaces the state database of a member that is not running, and keeps its term, its vote and the entries that it acknowledged.
+///
+/// Any state at a committed entry will do, provided that the log has no gap after it: the member then applies the rest as after
+/// a crash. See docs/architecture/history.md#healing.
+package final class StateRepair {
+    package enum Replacement: Equatable {
+        /// The log is complete, so start-up can apply it to a new database.
+        case emptyState
+        /// The file at `replacementPath`, whose last entry the log has too. The log stays as it is.
+        case stateWithinLog
+        /// The snapshot at `replacementPath`, after which the log starts anew.
+        case stateBeyondLog(SnapshotManifest)
+    }
+
+    private let directory: DataDirectory
+    private let marker: DamageMarker
+    private let log: LogStore
+
+    /// Opens the log, and throws unless it is intact. The caller holds the directory's lock.
+    package init(_ directory: DataDirectory) throws(StorageError) {
+        self.directory = directory
+        marker = DamageMarker(in: directory)
+        try FileReplacement.resumeLog(in: directory)
+        log = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore(directory.log) }
+        try log.startMarkingEnd()
+        // A state that is ahead of the log shows that the log has lost entries, and may be their only copy.
+        if let state = try? StateReader(path: directory.stateDatabase, as: .reader).state(),
+            state.applied.index >= log.compactionPoint.position.index
+        {
+            try LogContents(log.connection).requireCoverage(of: state, file: directory.stateDatabase)
+        }
+    }
+
+    package var identity: Identity { log.identity }
+    /// Where to put a replacement. The directory is emptied at start-up.
+    package var replacementPath: String { directory.transfer + "/replacement" }
+
+    /// Removes the leftovers of an attempt and, if space is short, the files that an earlier healing has kept.
+    package func makeRoom() throws(StorageError) {
+        for suffix in SnapshotFile.suffixes { try FileOperations.remove(replacementPath + suffix) }
+        guard let bytes = FileOperations.size(directory.stateDatabase), let free = FileOperations.freeBytes(directory.member),
+            free < 2 * bytes + SpaceBudget.headroomBytes
+        else { return }
+        try FileOperations.removeTree(marker.keptPath)
+    }
+
+    /// Checks that the verified snapshot at `replacementPath` fits the log.
+    package func accept(_ manifest: SnapshotManifest) throws(StorageError) -> Replacement {
+        let index = manifest.position.index
+        guard index >= log.compactionPoint.position.index else {
+            throw .rejected("its state ends at entry \(index), before the start of this member's log")
+        }
+        let own = index <= log.tail.position.index ? try LogContents(log.connection).link(at: index) : nil
+        if let own, own == manifest.link {
+            // The later entries must stay, because they may have been acknowledged.
+            try requireChain(after: own)
+            return .stateWithinLog
+        }
+        // As in Raft, a log that lacks a committed entry has nothing after it that could be committed.
+        guard index > log.committed, own?.position != manifest.position else {
+            throw .rejected("its entry \(index) differs from the one in this member's log")
+        }
+        return .stateBeyondLog(manifest)
+    }
+
+    /// Builds a replacement from this member's own log and history.
+    package func rebuild(isCancelled: @escaping @Sendable () -> Bool) throws(StorageError) -> Replacement {
+        if log.compactionPoint == .origin {
+            try requireChain(after: .origin)
+            return .emptyState
+        }
+        let history = try HistoryDirectory(of: directory, cluster: identity.cluster)
+        guard let recorded = history.restorable.last?.end.index else {
+            throw .rejected("the log was compacted, and \(directory.history) has no base snapshot")
+        }
+        let (contents, cancellation) = (try LogContents(log.connection), CancellationToken())
+        var replay = HistoryReplay(history: history, log: contents) { _, _, _ in if isCancelled() { cancellation.cancel() } }
+        replay.cancellation = cancellation
+        // The server applies the later entries itself, so that the history has no gap.
+        let state = try replay.run(upTo: max(recorded, log.compactionPoint.position.index.value), into: replacementPath).state
+        try contents.requireCoverage(of: state, file: directory.history)
+        try requireChain(after: contents.link(at: state.applied.index))
+        return .stateWithinLog
+    }
+
+    /// Sets the damaged files aside and puts the replacement in their place. The process must end after an error.
+    ///
+    /// The marker keeps the member from starting until the last step, and all steps can be repeated with another replacement.
+    package func install(_ replacement: Replacement, reason: String) throws(StorageError) {
+        try marker.create(reason: reason)
+        Failpoint.hit("heal.obtained")
+        if replacement != .emptyState { try SnapshotInstall.stage(replacementPath, in: directory) }
+        try marker.setAside()
+        if case .stateBeyondLog(let manifest) = replacement { try log.beginInstall(manifest) }
+        if replacement != .emptyState { try SnapshotInstall.swap(in: directory) }
+        if try log.pendingInstallation() != nil { try log.finishInstall() }
+        try marker.retire()
+        Failpoint.hit("heal.finished")
+    }
+
+    package func close() { log.closeWithoutWriting() }
+
+    private func requireChain(after link: ChainLink) throws(StorageError) {
+        try LogContents(log.connection).visit(from: link) { _, _ in true }
+    }
+}
+
+extension StorageError {
+    /// Whether this is corruption in the state database of `directory`, or in its WAL.
+    package func isDamage(toStateOf directory: DataDirectory) -> Bool {
+        guard case .corrupted(let file, _, _) = self else { return false }
+        return file == directory.stateDatabase || file == directory.stateDatabase + "-wal"
+    }
+}
