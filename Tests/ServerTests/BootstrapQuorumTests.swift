@@ -52,7 +52,7 @@ struct BootstrapQuorumTests {
         let text = failure {
             _ = try quorum(3).hasQuorum([("x", running(3)), ("y", running(3, published: [1, 2]))], isFirst: true)
         }
-        #expect(text == "member 1 has already been bootstrapped")
+        #expect(text == "member 1 has already been bootstrapped. To make room for a new member, run: etclitectl member remove 1")
         // The others have published and this member has not, so it is only late.
         #expect(failure { _ = try quorum(3).hasQuorum([("y", running(3, published: [2, 3]))], isFirst: true) } == nil)
     }

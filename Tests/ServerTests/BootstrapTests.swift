@@ -62,7 +62,7 @@ struct BootstrapTests {
     func invalidInitialClusterIsRejected(arguments: [String], text: String) {
         let outcome = LaunchResult(arguments)
         #expect(outcome.code == 1)
-        #expect(outcome.lines.last == "C | etcdmain: \(text)")
+        #expect(outcome.lines.last == LaunchResult.fatal(text))
     }
 
     @Test("Initial members get etcd's IDs and are sorted by them")
@@ -193,7 +193,8 @@ struct BootstrapTests {
         }
         for files in [["log.db"], ["snap", "wal"]] {
             #expect(
-                last(["member", "proxy"], files) == "C | etcdmain: invalid datadir. Both member and proxy directories exist.")
+                last(["member", "proxy"], files)
+                    == LaunchResult.fatal("invalid datadir. Both member and proxy directories exist."))
         }
         #expect(last(["member"], ["snap", "wal"])?.contains("holds files of etcd") == true)
         let stray = LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": ["stray"]]))

@@ -47,7 +47,8 @@ struct ClusterDiscoveryTests {
     @Test("Flags are validated in combination with discovery and proxy mode")
     func flagsAreValidatedWithDiscoveryAndProxy() {
         let existing = LaunchResult(["--discovery=\(Self.url)", "--initial-cluster-state=existing"])
-        #expect(existing.lines.last == "C | etcdmain: discovery URL should not be set when joining existing initial cluster")
+        #expect(
+            existing.lines.last == LaunchResult.fatal("discovery URL should not be set when joining existing initial cluster"))
         // A process that may become a proxy need not advertise client URLs.
         let listening = ["--listen-client-urls=http://127.0.0.1:1", "--discovery=\(Self.url)"]
         #expect(LaunchResult(listening).code == nil)

@@ -49,6 +49,11 @@ struct LaunchResult {
         }
     }
 
+    /// The log line for a fatal configuration error.
+    static func fatal(_ reason: String) -> String {
+        "C | etcdmain: \(reason)\(reason.hasSuffix(".") ? "" : ".") For the flags and their meaning, run: etclite --help"
+    }
+
     /// etcd's log line for a flag verification error.
     static func verifying(_ reason: String) -> String {
         "E | etcdmain: error verifying flags, \(reason). See 'etcd --help'."

@@ -156,7 +156,7 @@ struct StartupChecksTests {
     func laterChecksFailWithCriticalLine(arguments: [String], text: String) {
         let outcome = LaunchResult(arguments)
         #expect(outcome.code == 1)
-        #expect(outcome.lines.last == "C | etcdmain: \(text)")
+        #expect(outcome.lines.last == LaunchResult.fatal(text))
     }
 
     @Test("A file descriptor limit that is too low is rejected")
@@ -164,7 +164,7 @@ struct StartupChecksTests {
         let outcome = LaunchResult([], hostEnvironment: .memory(descriptors: 150))
         #expect(
             outcome.lines.last
-                == "C | etcdmain: file descriptor limit[150] of etcd process is too low, and should be set higher than 150 to ensure internal usage"
+                == "C | etcdmain: file descriptor limit[150] of etcd process is too low, and should be set higher than 150 to ensure internal usage. To raise it in this shell, run: ulimit -n 65536"
         )
     }
 

@@ -33,7 +33,7 @@ struct TLSOptionTests {
     func inconsistentTLSOptionsAreRejected(flags: [String], message: String) {
         let outcome = LaunchResult(flags)
         #expect(outcome.code == 1)
-        #expect(outcome.lines.last == "C | etcdmain: " + message)
+        #expect(outcome.lines.last == LaunchResult.fatal(message))
     }
 
     @Test("The ca-file flags of etcd 0.4 and 2.x also require certificates")

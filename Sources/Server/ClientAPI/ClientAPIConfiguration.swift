@@ -1,5 +1,5 @@
-import ReplicaRuntime
 import ReplicaCore
+import ReplicaRuntime
 
 /// The operator's settings for the client API.
 package struct ClientAPIConfiguration: Sendable {

@@ -49,6 +49,7 @@ package enum Compaction {
                     to: target.log, origin: source.log.identity.origin, progress: progress)
                 try LogCopy.shrink(target.log)
                 try DivergenceMarker.carryOver(from: directory, to: target)
+                try ForceMarker.carryOver(from: directory, to: target)
                 return state
             }, beforeRename: { Failpoint.hit("compact.before-rename") })
         return Report(

@@ -7,7 +7,7 @@ struct DirectoryBuilder {
     let path: String
     let partial: DataDirectory
     private static let memberFiles =
-        ["log.db.end", "diverged"]
+        ["log.db.end", "diverged", "forced", "forced.partial"]
         + ["log.db", "tree.db"].flatMap { name in ["", "-wal", "-shm", "-journal", "-checkpoint"].map { name + $0 } }
 
     /// Builds the directory with `body`. Removes the partial directory on failure.

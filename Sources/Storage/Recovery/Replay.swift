@@ -55,6 +55,7 @@ package struct Replay: Sendable {
                 try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)
                 try ReadOnlyOpen.requireStopped(directory)
                 try DivergenceMarker.carryOver(from: directory, to: target)
+                try ForceMarker.carryOver(from: directory, to: target)
                 return Report(
                     directory: new, start: rebuilt.start, replayed: rebuilt.replayed, state: rebuilt.state,
                     isSameAsSource: rebuilt.isSame,

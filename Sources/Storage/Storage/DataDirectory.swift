@@ -41,7 +41,6 @@ package final class DataDirectory {
 
     /// Whether the directory already has a member. The bootstrap flags are then ignored.
     package var isInitialised: Bool { FileOperations.exists(log) }
-    package var isLockedByThisProcess: Bool { lockDescriptor >= 0 }
 
     /// Creates missing directories and takes the lock. Returns the names of unexpected files.
     package func openForServing() throws(StorageError) -> [String] {

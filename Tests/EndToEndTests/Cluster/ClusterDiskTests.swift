@@ -100,6 +100,7 @@ struct ClusterDiskTests {
         #expect(eventually(within: 30) { ledger.acknowledged > 500 })
         try load.stop()
         let corrupted = try cluster["c"]
+        corrupted.flags.append("--auto-heal=false")
         corrupted.kill()
         try Files.copy(corrupted.directory, to: testDir("kept"))
         let path = corrupted.directory + "/member/" + file

@@ -95,6 +95,7 @@ struct ClusterMemberTests {
         #expect(member.child?.wait(seconds: 20) == .exit(0), "\(member.log.suffix(1000))")
         #expect(member.log.contains(Self.removalMessage), "\(member.log.suffix(1000))")
         #expect(eventually { member.log.contains("the data-dir used by this member must be removed.") })
+        #expect(eventually { member.log.contains(", run: mv \(member.directory) \(member.directory).removed") })
     }
 
     private func names(_ member: LocalCluster.Member) throws -> [String] {

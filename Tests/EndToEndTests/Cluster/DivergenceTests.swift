@@ -1,5 +1,4 @@
 import Foundation
-import Storage
 import Testing
 
 @Suite("Members with diverged state", .blocking)
@@ -7,13 +6,7 @@ struct DivergenceTests {
     /// Stops the member and raises its revision in a way that no check of its own files can detect.
     private func injectDivergence(in member: LocalCluster.Member) throws {
         try member.stop()
-        let store = try StateWriter(DataDirectory(path: member.directory).stateDatabase, historyEvents: 1000)
-        var buffer = WriteBuffer()
-        buffer.state = store.state
-        buffer.state.revisions.current += 1000
-        buffer.state.revisions.change += 1000
-        try store.write(buffer)
-        try store.close()
+        try Damage.divergedState.apply(to: member.directory)
     }
 
     private func expectRejections(from member: LocalCluster.Member) throws {
@@ -45,7 +38,7 @@ struct DivergenceTests {
         let id = try diverged.id()
         try #require(try V3JSONClient(port: diverged.port).put("k", "1") != nil)
         try injectDivergence(in: diverged)
-        diverged.flags += ["--experimental-initial-corrupt-check"]
+        diverged.flags += ["--experimental-initial-corrupt-check", "--auto-heal=false"]
         try diverged.start()
         try diverged.awaitLog("differs from that of the majority")
         #expect(diverged.log.contains("in revision; the difference arose in the index range"))

@@ -110,5 +110,30 @@ struct ForceNewClusterTests {
         try cluster.start()
         #expect(try Self.memberIDs(cluster.members[0].client()).count == 2)
         #expect(try cluster.members[1].client().put("/k", "1").isSuccess)
+        try cluster.members[0].stop()
+        try cluster.members[0].start()
+        #expect(try Self.memberIDs(cluster.members[0].client()).count == 2)
+    }
+
+    @Test func flagActsOnceUntilAStartWithoutIt() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b"], in: testDir, flags: ["--strict-reconfig-check=false"])
+        try cluster.start()
+        let survivor = cluster.members[0]
+        func restart(_ flags: [String]) throws -> Int {
+            survivor.kill()
+            survivor.flags = ["--strict-reconfig-check=false"] + flags
+            try survivor.start()
+            return try Self.memberIDs(survivor.client()).count
+        }
+        cluster.forget(cluster.members[1])
+        #expect(try restart(["--force-new-cluster"]) == 1)
+        let new = try cluster.add("c", by: survivor)
+        try new.start()
+        #expect(try restart(["--force-new-cluster"]) == 2)
+        #expect(survivor.log.contains("--force-new-cluster is ignored") && survivor.log.contains("/member/forced"))
+        #expect(try restart([]) == 2)
+        cluster.forget(new)
+        #expect(try restart(["--force-new-cluster"]) == 1)
     }
 }

@@ -20,7 +20,7 @@ struct FileCorruptionTests {
     /// Starts a server and reads everything. It must either serve exactly the acknowledged writes as the same member, or exit
     /// with code 1 and an error that names the file.
     private func start(_ directory: String, naming file: String, _ ledger: Ledger, _ context: String) throws -> Outcome {
-        let server = try Server(spawning: directory)
+        let server = try Server(spawning: directory, flags: ["--auto-heal=false"])
         do {
             try server.waitUntilReady()
             let violations = try ledger.violations(on: server)

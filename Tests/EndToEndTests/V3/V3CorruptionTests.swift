@@ -66,7 +66,7 @@ struct V3CorruptionTests {
     /// code 1 and name the file.
     private func isRejected(_ directory: String, naming file: String, _ baseline: [String?], _ context: String) throws -> Bool {
         let check = try Program.etcliteutl("check", directory)
-        let server = try Server(spawning: directory)
+        let server = try Server(spawning: directory, flags: ["--auto-heal=false"])
         defer { server.kill() }
         if (try? server.waitUntilReady()) != nil {
             let found = responses(of: server)

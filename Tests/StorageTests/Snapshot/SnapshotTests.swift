@@ -98,6 +98,35 @@ struct SnapshotTests {
         }
     }
 
+    /// Heals a member that has written `entries` in `term`, committed those up to `commit`, voted, and lost its state database.
+    private func heal(_ entries: ClosedRange<UInt64>, term: Term, commit: Index = 10, compacted: Index = 10) throws -> LogStore {
+        let directory = DataDirectory(path: temporary.file("damaged"))
+        try FileOperations.makeDirectories(directory.transfer)
+        try Logs.createSmall(directory.log)
+        let log = try LogStore(directory.log)
+        try log.write(HardState(term: 5, vote: MemberID(3), commit: commit), Logs.entries(entries, term: term))
+        _ = try log.compactStep(upTo: compacted)
+        try log.close()
+        let repair = try StateRepair(directory)
+        try repair.install(repair.accept(sender.snapshot(to: repair.replacementPath)), reason: "lost")
+        repair.close()
+        #expect(try dump(directory.stateDatabase) == dump(sender.directory.stateDatabase))
+        return try LogStore(directory.log)
+    }
+
+    @Test(arguments: [(120, 2, 120), (90, 2, 90), (40, 2, 90), (120, 1, 90)] as [(UInt64, UInt64, UInt64)])
+    func healingKeepsTermVoteAndMatchingEntries(last: UInt64, term: UInt64, lastAfterwards: UInt64) throws {
+        let log = try heal(1...last, term: Term(term))
+        #expect(log.hardState.term == 5 && log.hardState.vote == MemberID(3))
+        #expect(try log.tail.position.index.value == lastAfterwards && log.pendingInstallation() == nil)
+    }
+
+    @Test(arguments: [(1, 10), (2, 95)] as [(UInt64, UInt64)])
+    func healingRejectsSnapshotThatContradictsOrPrecedesTheLog(term: UInt64, compacted: UInt64) throws {
+        #expect(throws: StorageError.self) { try heal(1...120, term: Term(term), commit: 100, compacted: Index(compacted)) }
+        #expect(try LogStore(temporary.file("damaged/member/log.db")).tail.position.index == 120)
+    }
+
     @Test("A crash at any point of an installation leaves the old or the new state, and the next start finishes it")
     func crashDuringInstallLeavesOldOrNewState() throws {
         let receiver = try MemberDatabases(temporary.file("receiver"))

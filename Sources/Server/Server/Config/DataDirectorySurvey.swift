@@ -61,8 +61,8 @@ struct DataDirectorySurvey {
         switch hostEnvironment.list(directory) {
         case .missing: return []
         case .names(let names): return names
-        case .failed(let reason): 
- throw .fatal(NextStep.inspect(directory).appended(to: "cannot access data directory: open \(directory): \(reason)"))
+        case .failed(let reason):
+            throw .fatal(NextStep.inspect(directory).appended(to: "cannot access data directory: open \(directory): \(reason)"))
         }
     }
 }

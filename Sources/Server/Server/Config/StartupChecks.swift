@@ -190,7 +190,8 @@ enum StartupChecks {
         guard descriptors > 150 else {
             throw .fatal(
                 "file descriptor limit[\(descriptors)] of etcd process is too low, "
-                    + "and should be set higher than 150 to ensure internal usage. To raise it in this shell, run: ulimit -n 65536")
+                    + "and should be set higher than 150 to ensure internal usage. To raise it in this shell, run: ulimit -n 65536"
+            )
         }
         return notices
     }

@@ -45,11 +45,13 @@ struct Healer {
     }
 
     private func heal(_ reason: String) throws {
-        let obstacles = configuration.healsAutomatically ? try replaceState(because: reason, isDamaged: true) : "--auto-heal is off"
+        let obstacles =
+            configuration.healsAutomatically ? try replaceState(because: reason, isDamaged: true) : "--auto-heal is off"
         guard let obstacles else { return }
         let advice = peerURLs.isEmpty ? "" : " Start it again when another member is running, or replace it."
         throw StartupError.fatal(
-            NextStep.salvage(directory).appended(to: "\(reason). This member cannot heal, and stays down: \(obstacles).\(advice)"))
+            NextStep.salvage(directory).appended(to: "\(reason). This member cannot heal, and stays down: \(obstacles).\(advice)")
+        )
     }
 
     /// - Returns: Nil on success; otherwise what prevented it.

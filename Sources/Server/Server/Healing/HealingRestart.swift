@@ -66,7 +66,8 @@ final class HealingRestart: Sendable {
     /// - Returns: Only if there is no restart, with the reason.
     private func restart(because reason: String) -> String {
         guard configuration.healsAutomatically else { return "--auto-heal is off" }
-        let count = WallClock.monotonic - start > Self.quietNanoseconds ? 0 : environment[Self.countVariable].flatMap { Int($0) } ?? 0
+        let count =
+            WallClock.monotonic - start > Self.quietNanoseconds ? 0 : environment[Self.countVariable].flatMap { Int($0) } ?? 0
         guard count < Self.maxRestarts else { return "it has healed \(count) times in a row; check its disk and memory" }
         Logger(label: "healing").error("\(reason); restarting to heal")
         ProcessLog.flush()

@@ -1,3 +1,4 @@
+import Glibc
 import Storage
 
 /// The command with which a fatal message ends.
@@ -22,7 +23,9 @@ struct NextStep {
             run: "etcliteutl salvage \(quoted(directory.path)) --into \(quoted(directory.path + ".salvaged"))")
     }
 
-    static func inspect(_ path: String) -> NextStep { NextStep("To see its owner and permissions", run: "namei -l \(quoted(path))") }
+    static func inspect(_ path: String) -> NextStep {
+        NextStep("To see its owner and permissions", run: "namei -l \(quoted(path))")
+    }
 
     static func findListener(port: UInt16?, socket: String?) -> NextStep {
         NextStep("To see what listens there", run: socket.map { "ss -lxp src \(quoted($0))" } ?? "ss -ltnp sport = :\(port ?? 0)")
@@ -54,10 +57,9 @@ struct NextStep {
         case .locked(let file): return NextStep("To find that program", run: "fuser -v \(quoted(file))")
         case .removed, .failed: return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl check \(path)")
         case .rejected:
-            if case .process(let pid?) = directory.lockHolder, !directory.isLockedByThisProcess {
-                return NextStep("To see that process", run: "ps -fp \(pid)")
-            }
-            guard directory.isLockedByThisProcess else { return inspect(directory.member) }
+            // An error before the lock is taken concerns the permissions.
+            guard case .process(let pid?) = directory.lockHolder else { return inspect(directory.member) }
+            guard pid == getpid() else { return NextStep("To see that process", run: "ps -fp \(pid)") }
             guard directory.isInitialised else { return salvage(directory) }
             return NextStep("To see what the directory holds", run: "etcliteutl status \(path)")
         }

@@ -30,7 +30,8 @@ struct ProxyClusterFile: Sendable {
                 return try JSONDecoder().decode(Content.self, from: Data(text.utf8)).PeerURLs
             } catch {
                 throw .fatal(
-                    "cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags. To do so, run: rm \(NextStep.quoted(path))")
+                    "cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags. To do so, run: rm \(NextStep.quoted(path))"
+                )
             }
         case .failed(let reason):
             guard FileOperations.exists(path) else { return nil }

@@ -111,8 +111,6 @@ final class ServerLifecycle: @unchecked Sendable {
 
     var peerClient: PeerClient { PeerClient(loop: loop, tls: certificates?.peers ?? .system) { Signals.isShutdownPending } }
 
-    
-
     // MARK: Ports
 
     /// The request handlers of the client and peer ports. They exist before the replica does.
@@ -269,14 +267,15 @@ final class ServerLifecycle: @unchecked Sendable {
             clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(settings.retainedEntries)))
         let log = ReplicaLog()
         func open() throws(StorageError) -> ReplicaService {
- try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
-            try ReplicaService.open(
-                directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
-                scrubber: scrubber, logEvent: { log.write($0) },
-                logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
-                onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
-                onDiverged: { self.restart.handleDivergence() }, onPublished: { self.serve(handlers.value.clients) })
-        } }
+            try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
+                try ReplicaService.open(
+                    directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
+                    scrubber: scrubber, logEvent: { log.write($0) },
+                    logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
+                    onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
+                    onDiverged: { self.restart.handleDivergence() }, onPublished: { self.serve(handlers.value.clients) })
+            }
+        }
         let healer = Healer(directory: directory, configuration: configuration, replica: settings, client: peerClient) {
             try self.loop.submit { self.beginHealing(handlers.value) }.wait()
         }

@@ -10,6 +10,11 @@ package enum ForceMarker {
         if !exists(in: directory) { try FileOperations.replace(path(in: directory), with: "") }
     }
 
+    /// Marks a copy that keeps the member's identity, if its source is marked.
+    package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
+        if exists(in: source) { try create(in: copy) }
+    }
+
     /// Lets the flag act again.
     package static func remove(in directory: DataDirectory) throws(StorageError) {
         guard exists(in: directory) else { return }

@@ -64,8 +64,13 @@ package final class FullVerification {
         if DivergenceMarker.exists(in: directory) {
             report(
                 DivergenceMarker.path(in: directory), "the file",
-                "this member's state differs from the majority's; remove it from the cluster and add it again with an empty directory"
+                "this member's state differs from the majority's; start it, so that it heals from another member, or replace it"
             )
+        }
+        let damage = DamageMarker(in: directory)
+        if damage.exists {
+            report(
+                damage.path, "the directory", "the server must heal before it serves: \(damage.reason ?? "tree.db is damaged")")
         }
         let canOpenLog = inspectWALs()
         let endMarker = directory.logEndMarker

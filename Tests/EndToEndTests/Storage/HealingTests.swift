@@ -1,0 +1,143 @@
+import Foundation
+import Testing
+
+@Suite("A single member heals", .blocking)
+struct HealingTests {
+    /// The failpoints that only healing passes.
+    static let failpoints = ["heal.marked", "heal.obtained", "heal.moved", "heal.before-finish", "heal.finished"]
+
+    private let testDir: TestDirectory
+    private let ledger = Ledger()
+
+    init() throws { testDir = try TestDirectory() }
+
+    /// A stopped member that has `Damage.value`, and has compacted its log.
+    private func makeMember(_ flags: [String] = []) throws -> Server {
+        let server = try Server(
+            testDir("data"), flags: ["--snapshot-count", "20"] + flags, environment: ["ETCLITE_RETAINED_ENTRIES": "20"])
+        try #require(try server.client().put("/precious", Damage.value).isSuccess)
+        try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)
+        let load = Load(on: server.port, ledger, .init(writers: 3, round: 1))
+        let isCompacted = eventually { server.log.contains("cutting the log") }
+        try load.stop()
+        try #require(isCompacted)
+        try server.stop()
+        return server
+    }
+
+    private func expectHealed(_ server: Server, sourceLocation: SourceLocation = #_sourceLocation) throws {
+        let isHealed = eventually {
+            server.log.components(separatedBy: "healed from").dropFirst().last?.contains("ready to serve") == true
+        }
+        try #require(isHealed, "\(server.log)", sourceLocation: sourceLocation)
+        try expectData(on: server)
+    }
+
+    private func expectData(on server: Server) throws {
+        try ledger.expectNoViolations(on: server)
+        #expect(try server.client().get("/precious").decodeBody().node?.value == Damage.value)
+        #expect(try V3JSONClient(port: server.port).range("k").states.count == 1)
+        #expect(try server.client().put("/after", "1").isSuccess)
+        #expect(try server.stop() == .signal(SIGTERM))
+        let check = try Program.etcliteutl("check", server.directory)
+        #expect(check.succeeded, "\(check.text)")
+    }
+
+    private func metrics(_ server: Server) -> String { (try? server.client().request("GET", "/metrics").text) ?? "" }
+
+    @Test func scrubFindsBadPageOfIdleMemberWhichHealsInTheSameProcess() throws {
+        let server = try makeMember(["--scrub-interval", "1s"])
+        try server.restart()
+        #expect(eventually { metrics(server).contains(/\netclite_scrub_passes_total [1-9]/) })
+        try #require(try Damage.flipBit(in: server.directory))
+        #expect(eventually { metrics(server).contains("etclite_damaged_files_kept 1") }, "\(server.log)")
+        #expect(try String(contentsOfFile: "/proc/\(server.child.pid)/comm", encoding: .utf8) == "etclite\n")
+        try expectHealed(server)
+        #expect(server.log.contains("healed from its history and its log"))
+        let reason = try String(contentsOfFile: server.directory + "/member/damaged/reason", encoding: .utf8)
+        #expect(reason.contains("the checksum of page") && Files.exists(server.directory + "/member/damaged/tree.db"))
+    }
+
+    @Test(arguments: [Damage.missingFile, .emptyFile])
+    func lostStateIsRebuiltAfterLogCompaction(damage: Damage) throws {
+        let server = try makeMember()
+        try damage.apply(to: server.directory)
+        try server.restart()
+        try expectHealed(server)
+    }
+
+    @Test func readOfBadPageHealsFromCompleteLogWithoutHistory() throws {
+        let server = try Server(testDir("data"), flags: ["--history-retention", "0", "--scrub-interval", "0"])
+        try #require(try server.client().put("/precious", Damage.value).isSuccess)
+        try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)
+        try server.stop()
+        try Damage.flippedBit.apply(to: server.directory)
+        try server.restart()
+        if let response = try? server.client().get("/precious") {
+            #expect(try response.decodeBody().node?.value == Damage.value)
+        }
+        try expectHealed(server)
+        #expect(server.log.contains("healed from its log"))
+    }
+
+    @Test func killAtEachStepOfHealingIsHarmless() throws {
+        let server = try makeMember()
+        try Damage.flippedBit.apply(to: server.directory)
+        let damaged = try Files.read(server.directory + "/member/tree.db")
+        let steps = ["heal.marked", "heal.obtained", "install.staged", "heal.moved", "install.old-removed", "install.swapped"]
+        for failpoint in steps + ["heal.before-finish", "heal.finished"] {
+            try server.respawn(environment: ["ETCLITE_FAILPOINT": failpoint])
+            try #require(server.child.wait(seconds: 60) == .signal(SIGKILL), "\(failpoint): \(server.log)")
+            #expect(failpoint == "heal.marked" || !server.log.contains("ready to serve"))
+        }
+        try server.restart()
+        try expectData(on: server)
+        let flipped = try #require(Data(damaged).range(of: Data(Damage.value.utf8.prefix(400)))).lowerBound
+        let kept = try Files.read(server.directory + "/member/damaged/tree.db")
+        #expect(kept.dropFirst(flipped).prefix(12_000) == damaged.dropFirst(flipped).prefix(12_000))
+    }
+
+    @Test(arguments: [["--history-retention", "0"], ["--auto-heal=false"]])
+    func memberThatCannotHealStaysDownAndNamesSalvage(flags: [String]) throws {
+        let server = try makeMember(flags)
+        try Damage.flippedBit.apply(to: server.directory)
+        for start in 1...2 {
+            try server.respawn()
+            #expect(server.child.wait(seconds: 60) == .exit(1))
+            let last = server.messages.last ?? ""
+            #expect(last.contains("/member/tree.db is damaged"), "\(server.log)")
+            #expect(last.hasSuffix("run: etcliteutl salvage \(server.directory) --into \(server.directory).salvaged"))
+            #expect(start == 1 || !server.log.contains("ready to serve"))
+        }
+        #expect(Files.exists(server.directory + "/member/tree.db"))
+    }
+
+    @Test func stateThatIsAheadOfTheLogIsNeverReplaced() throws {
+        let server = try Server(testDir("data"))
+        try server.stop()
+        try Files.copy(server.directory, to: testDir("old"))
+        try server.restart()
+        try #require(try server.client().put("/only-in-the-state", "1").isSuccess)
+        try server.stop()
+        for name in Files.names(server.directory + "/member") where name.hasPrefix("log.db") {
+            Files.remove(server.directory + "/member/" + name)
+            if Files.exists(testDir("old/member/" + name)) {
+                try Files.copy(testDir("old/member/" + name), to: server.directory + "/member/" + name)
+            }
+        }
+        try server.respawn()
+        #expect(server.child.wait(seconds: 60) == .exit(1))
+        #expect(server.messages.last?.contains("the log has lost entries") == true, "\(server.log)")
+        #expect(!Files.names(server.directory + "/member").contains { ["needs-healing", "damaged"].contains($0) })
+    }
+
+    @Test func recurringDamageEndsTheRestarts() throws {
+        let server = try makeMember()
+        try Damage.flippedBit.apply(to: server.directory)
+        try server.respawn(environment: ["ETCLITE_RESTARTS": "3"])
+        #expect(server.child.wait(seconds: 60) == .exit(1))
+        #expect(server.messages.last?.contains("it has healed 3 times in a row") == true, "\(server.log)")
+        try server.restart()
+        try expectHealed(server)
+    }
+}
