@@ -50,10 +50,7 @@ struct FailpointTests {
             let text = try String(contentsOf: file, encoding: .utf8)
             for match in text.matches(of: /Failpoint\.hit\("([^"]*)"\)/) { found.insert(String(match.1)) }
         }
-        let offline = [
-            Self.backupFailpoints, Self.restoreFailpoints, Self.replayFailpoints,
-            Self.compactionFailpoints,
-        ].flatMap {
+        let offline = [Self.backupFailpoints, Self.restoreFailpoints, Self.replayFailpoints, Self.compactionFailpoints].flatMap {
             $0
         }
         let others =
