@@ -140,7 +140,7 @@ let targets: [Target] = [
         name: "Utl",
         dependencies: [
             "GoCompat", "Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", "History", "Presentation",
-            argumentParser,
+            "Discovery", argumentParser,
         ]
             + nio,
         path: "tools/etcliteutl", swiftSettings: settings),

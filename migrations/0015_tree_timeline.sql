@@ -3,3 +3,8 @@
 ALTER TABLE state ADD COLUMN timeline INTEGER NOT NULL DEFAULT 0;
 
 UPDATE state SET timeline = 1 WHERE applied_index > 0;
+
+-- The revisions that a restore skipped: from the first number up to, but not including, the second. Clients of the old cluster may
+-- have seen them, so they are rejected like compacted ones. Both are 0 if there are none.
+ALTER TABLE state ADD COLUMN skipped_from INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE state ADD COLUMN skipped_until INTEGER NOT NULL DEFAULT 0;

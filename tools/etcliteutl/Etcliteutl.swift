@@ -39,6 +39,7 @@ struct Etcliteutl: ParsableCommand {
             """,
         subcommands: [
             StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, CheckCommand.self, BackupCommand.self,
+            VerifyCommand.self,
             RestoreCommand.self, ExportCommand.self, ReplayCommand.self, CompactCommand.self, CompletionCommand.self,
         ])
 }

@@ -50,6 +50,7 @@ extension MVCCStore {
         case .put, .delete: return nil
         case .range(let request):
             if request.revision <= 0 { return nil }
+            if skipped.contains(request.revision) { return .compacted }
             return request.revision > current
                 ? .futureRevision : request.revision < compacted && !request.isInProgress ? .compacted : nil
         case .txn(let txn):

@@ -9,11 +9,14 @@ package struct MVCCStore<Table: MVCCTable> {
     package private(set) var current: Int64
     /// The compaction revision: reads at earlier revisions are rejected. 0 before the first compaction.
     package private(set) var compacted: Int64
+    /// The revisions that a restore skipped. They had other contents in the old cluster, so reads at them are rejected too.
+    package let skipped: Range<Int64>
 
-    package init(table: Table, current: Int64 = 1, compacted: Int64 = 0) {
+    package init(table: Table, current: Int64 = 1, compacted: Int64 = 0, skipped: Range<Int64> = 0..<0) {
         self.table = table
         self.current = current
         self.compacted = compacted
+        self.skipped = skipped
     }
 
     package struct Applied: Equatable, Sendable {

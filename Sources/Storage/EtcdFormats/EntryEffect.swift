@@ -99,7 +99,7 @@ package enum EntryEffect: Equatable {
         return isKey ? .v2(command, at: request.time) : .v2System([command])
     }
 
-    /// Returns nil for a request that changes no key or lease. Compactions are ignored, because history is not imported.
+    /// Returns nil for a request that changes no key or lease. Compactions are ignored, which only keeps more history.
     private static func command(_ request: Etcdfiles_InternalRaftRequest) -> MVCCCommand? {
         if request.hasPut { return .operation(.put(put(request.put))) }
         if request.hasDeleteRange {

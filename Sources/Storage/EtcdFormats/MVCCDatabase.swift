@@ -31,31 +31,30 @@ package struct MVCCDatabase {
     /// Returns true if the file is in bbolt format.
     package static func isDatabaseFile(_ path: String) -> Bool { BoltFile.isBoltFile(path) }
 
-    /// Returns the current state of each key. The file holds every change since the last compaction in revision order, so this
-    /// takes two passes.
+    /// Returns the history. Finding the last change of each key takes a first pass over the file.
     package func keys() throws(EtcdFormatError) -> KeyIterator { try KeyIterator(file, leases: Set(leases.map(\.id))) }
 
-    /// Iterates over the live keys in revision order, ending with every change of the latest revision. A deletion has version 0.
-    ///
-    /// An imported store is compacted at its latest revision, and a watch that starts there must still receive all events of that
-    /// revision.
+    /// Iterates over the changes that no compaction has removed, in revision order. A deletion has version 0.
     package struct KeyIterator {
         /// The latest revision, even if it was a deletion.
         package private(set) var revision: Int64
+        /// The compaction revision; 0 if the store was never compacted.
+        package let compacted: Int64
         private var changes: ChangeIterator
         private var latestChanges: [[UInt8]: ChangeIterator.ChangeKey] = [:]
         private let leases: Set<Int64>
 
         fileprivate init(_ file: BoltFile, leases: Set<Int64>) throws(EtcdFormatError) {
+            compacted = try file.value(of: "scheduledCompactRev", in: "meta")?.bigEndian(at: 0) ?? 0
             // Compaction may have removed the latest change.
-            revision = try file.value(of: "scheduledCompactRev", in: "meta")?.bigEndian(at: 0) ?? 0
+            revision = compacted
             self.leases = leases
             changes = try ChangeIterator(file)
             while let (changeKey, change) = try changes.next() {
                 latestChanges[Array(change.key)] = changeKey.isDeletion ? nil : changeKey
                 revision = max(revision, changeKey.revision)
             }
-            guard 0...Int64.max / 2 ~= revision else {
+            guard 0...Int64.max / 2 ~= revision, compacted >= 0 else {
                 throw .corrupt(file: file.path, location: "bucket key", reason: "revision \(revision) is out of range")
             }
             changes = try ChangeIterator(file)
@@ -64,14 +63,14 @@ package struct MVCCDatabase {
         package mutating func next() throws(EtcdFormatError) -> KeyValue? {
             while let (changeKey, change) = try changes.next() {
                 let key = Array(change.key)
-                guard latestChanges[key] == changeKey || changeKey.revision == revision else { continue }
                 // The marker of a revision bump is not an event.
                 if changeKey.isDeletion, key.isEmpty { continue }
-                if changeKey.isDeletion { return KeyValue(key: key, modified: revision) }
+                if changeKey.isDeletion { return KeyValue(key: key, modified: changeKey.revision) }
+                // A live key must not refer to a lease that is gone, but an earlier state may.
+                let hasLostLease = latestChanges[key] == changeKey && !leases.contains(change.lease)
                 return KeyValue(
                     key: key, value: Array(change.value), created: change.createRevision, modified: change.modRevision,
-                    version: change.version,
-                    lease: leases.contains(change.lease) ? change.lease : 0)
+                    version: change.version, lease: hasLostLease ? 0 : change.lease)
             }
             return nil
         }

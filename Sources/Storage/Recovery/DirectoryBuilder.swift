@@ -77,7 +77,11 @@ struct DirectoryBuilder {
         default: throw .rejected("\(partial.path) exists and is not a directory; remove it and retry")
         }
         for file in DirectoryBuilder.memberFiles { try FileOperations.remove(partial.member + "/" + file) }
-        for directory in [partial.member, partial.path] where rmdir(directory) != 0 && errno != ENOENT {
+        for name in FileOperations.names(in: partial.history)
+        where HistoryFile(name: name.hasSuffix("-journal") ? String(name.dropLast(8)) : name) != nil {
+            try FileOperations.remove(partial.history + "/" + name)
+        }
+        for directory in [partial.history, partial.member, partial.path] where rmdir(directory) != 0 && errno != ENOENT {
             throw .rejected("\(partial.path) exists and contains unrelated files; remove it and retry")
         }
     }

@@ -3,11 +3,11 @@ import Raft
 import Storage
 import V2Store
 
-/// Converts etcd's data into an etclite backup: v2 keys with their indexes, and v3 keys with their revisions, versions and
-/// leases.
+/// Converts etcd's data into an etclite backup: v2 keys with their indexes, and v3 keys with their revisions, versions,
+/// leases and uncompacted history.
 ///
-/// A data directory provides both stores; a snapshot provides only the v3 store. History is not imported. Users and roles are not
-/// imported either, because etclite does not support etcd's password hash.
+/// A data directory provides both stores; a snapshot provides only the v3 store. Users and roles are not imported,
+/// because etclite does not support etcd's password hash.
 struct EtcdImport {
     private let database: MVCCDatabase?
     private let snapshot: LatestSnapshot?
@@ -80,7 +80,7 @@ struct EtcdImport {
                 for lease in database.leases { new.grant(lease: lease.id, seconds: lease.seconds) }
                 var keys = try mappingFormatErrors { () throws(EtcdFormatError) in try database.keys() }
                 while let key = try mappingFormatErrors({ () throws(EtcdFormatError) in try keys.next() }) { try new.add(key) }
-                new.advance(toRevision: keys.revision)
+                new.advance(toRevision: keys.revision, compacted: keys.compacted)
             }
             if let log { try applyCommitted(log, to: new, &systemKeys, &applied) }
             try new.finish(at: applied)

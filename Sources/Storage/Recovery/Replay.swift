@@ -1,91 +1,95 @@
 import Codec
+import History
 import Raft
 import Storage
 import V2Store
 
-/// Rebuilds the state database of a data directory from the committed entries of its log, in a new directory.
+/// Rebuilds the state database of a data directory from its history and the committed entries of its log, in a new directory.
 ///
-/// Without `to`, the result is the same member: it keeps the identity, the term, the vote and the whole log. With `to`, history
-/// forks, so the result is the only member of a new cluster, like a restored backup.
+/// Without `to`, the result is the same member: it keeps the identity, the term, the vote, the whole log and the history. With `to`,
+/// history forks, so the result is the only member of a new cluster, like a restored backup.
 package struct Replay: Sendable {
-    /// The state from which the replay starts.
-    package enum Start: Equatable, Sendable {
-        /// The log is complete, so the replay starts from an empty state.
-        case empty
-        /// The log was compacted, so the replay verifies the stored state, which has this applied index, and applies only later
-        /// entries.
-        case storedState(Index)
-    }
-
     package struct Report: Sendable {
         package let directory: String
-        package let start: Start
-        /// The number of entries applied.
-        package let replayed: UInt64
-        package let state: StateMetadata
-        /// True if the replay had the source's state hash and counters at the source's applied index; nil if they were not
-        /// compared.
-        package let isSameAsSource: Bool?
+        package let replay: HistoryReplay.Report
         /// The identity of the new directory.
         package let identity: Identity
         /// Entries that the new log retains without applying them.
         package let uncommittedTail: UncommittedTail?
+        /// The errors of the source's files that were not used.
+        package let skipped: [StorageError]
+
+        package var start: HistoryReplay.Start { replay.start }
+        package var replayed: UInt64 { replay.replayed }
+        package var state: StateMetadata { replay.state }
+        /// True if the replay had the source's state hash and counters at the source's applied index; nil if they were not
+        /// compared.
+        package var isSameAsSource: Bool? { replay.comparisons.includesStoredState ? true : nil }
     }
 
-    /// The last index to apply; nil applies all entries that are known to be committed.
-    package var to: UInt64?
+    /// The last state to build; nil applies all entries that are known to be committed.
+    package var to: Moment?
+    /// The store whose counter `Moment.revision` means.
+    package var space = KeySpace.v3
+    /// `Restore.indexBump`, used only with `to`.
+    package var indexBump: UInt64 = 0
 
-    package init(to: UInt64? = nil) { self.to = to }
+    package init(to: Moment? = nil) { self.to = to }
+
+    package init(to index: UInt64) { self.init(to: .index(index)) }
 
     package func run(
         _ path: String, into new: String, progress: ProgressReport? = nil
     ) throws(RecoveryError) -> Report {
         let directory = try ReadOnlyOpen.directory(path)
-        if let to { return try fork(directory, at: Index(to), into: new, progress) }
         return try DirectoryBuilder.build(
             new,
             { (target: DataDirectory) throws(StorageError) -> Report in
-                try ReadOnlyOpen.requireStopped(directory)
-                let source = try ReplaySource(directory, progress: progress)
-                let rebuilt = try source.rebuildState(at: target.stateDatabase, upTo: source.committed)
-                Failpoint.hit("replay.tree-made")
-                var identity = source.log.identity
-                identity.origin += "; replayed up to \(source.committed)"
-                let last = try source.log.last()
-                try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)
-                try ReadOnlyOpen.requireStopped(directory)
-                try DivergenceMarker.carryOver(from: directory, to: target)
-                try ForceMarker.carryOver(from: directory, to: target)
-                return Report(
-                    directory: new, start: rebuilt.start, replayed: rebuilt.replayed, state: rebuilt.state,
-                    isSameAsSource: rebuilt.isSame,
-                    identity: identity, uncommittedTail: UncommittedTail(committed: source.committed, last: last))
+                guard let to else { return try rebuild(directory, in: target, named: new, progress) }
+                return try fork(ReplaySource(directory, progress: progress), at: to, in: target, named: new)
             }, beforeRename: { Failpoint.hit("replay.before-rename") })
     }
 
-    /// Creates a backup of the state at `end`, and restores it with the member's name and peer URLs.
-    private func fork(
-        _ directory: DataDirectory, at end: Index, into new: String, _ progress: ProgressReport?
-    ) throws(RecoveryError) -> Report {
-        try DirectoryBuilder.requireAvailable(new)
-        return try PrivateDirectory.with(nextTo: new) { (workDirectory) throws(RecoveryError) -> Report in
-            let (file, backup) = (workDirectory + "/tree.db", workDirectory + "/backup.db")
-            let (rebuilt, member) = try mappingStorageErrors { () throws(StorageError) -> (ReplaySource.RebuiltState, Member?) in
-                let source = try ReplaySource(directory, progress: progress)
-                try source.requireReachable(end)
-                let rebuilt = try source.rebuildState(at: file, upTo: end)
-                _ = try BackupFile.write(to: backup, identity: source.log.identity) { (partial: String) throws(StorageError) in
-                    try FileOperations.rename(file, to: partial)
-                }
-                let members = try StateReader(path: backup, as: .immutable).members()
-                return (rebuilt, members.first { $0.id == source.log.identity.member })
-            }
-            let restore = Restore(name: member?.name, peerURLs: member?.peerURLs, token: Restore.randomToken())
-            let identity = try restore.run(backup, into: new).identity
-            return Report(
-                directory: new, start: rebuilt.start, replayed: rebuilt.replayed, state: rebuilt.state,
-                isSameAsSource: rebuilt.isSame,
-                identity: identity, uncommittedTail: nil)
-        }
+    private func rebuild(_ directory: DataDirectory, in target: DataDirectory, named name: String, _ progress: ProgressReport?)
+        throws(StorageError) -> Report
+    {
+        try ReadOnlyOpen.requireStopped(directory)
+        let source = try ReplaySource(directory, progress: progress)
+        let replayed = try source.rebuild(in: target)
+        Failpoint.hit("replay.tree-made")
+        let (applied, last) = (replayed.state.applied.index, try source.log.last())
+        var identity = source.log.identity
+        identity.origin += "; replayed up to \(applied)"
+        try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)
+        try ReadOnlyOpen.requireStopped(directory)
+        try DivergenceMarker.carryOver(from: directory, to: target)
+        try ForceMarker.carryOver(from: directory, to: target)
+        return Report(
+            directory: name, replay: replayed, identity: identity,
+            uncommittedTail: UncommittedTail(committed: applied, last: last),
+            skipped: source.unreadable + replayed.skipped)
+    }
+
+    /// Starts a new cluster from the state at `moment`, with the member's name and peer URLs.
+    private func fork(_ source: ReplaySource, at moment: Moment, in target: DataDirectory, named name: String)
+        throws(StorageError) -> Report
+    {
+        let replayed = try source.buildState(at: moment, in: space, path: target.stateDatabase)
+        Failpoint.hit("replay.tree-made")
+        let reader = try StateReader(path: target.stateDatabase, as: .immutable)
+        let old = source.log.identity
+        let member = try reader.members().first { $0.id == old.member }
+        let timeline = Timeline(cluster: old.cluster, number: try reader.timeline())
+        reader.close()
+        let description =
+            "replayed from member \(old.member) of cluster \(old.cluster) up to index \(replayed.state.applied.index)"
+        let options = try Restore(
+            name: member?.name, peerURLs: member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump
+        )
+        .options(for: Restore.Origin(replayed.state, of: timeline, description: description))
+        _ = try BackupFile.startCluster(in: target, from: source.directory.path, as: options)
+        return Report(
+            directory: name, replay: replayed, identity: options.identity, uncommittedTail: nil,
+            skipped: source.unreadable + replayed.skipped)
     }
 }

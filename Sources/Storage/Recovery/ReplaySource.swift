@@ -1,92 +1,124 @@
+import Codec
+import History
 import Raft
 import Storage
 import V2Store
 
-/// The input of a replay: the log of a data directory and, if readable, its state database.
+/// The input of a replay: the log and the history of a data directory and, if readable, its state database.
 struct ReplaySource {
-    struct RebuiltState {
-        let start: Replay.Start
-        let replayed: UInt64
-        let state: StateMetadata
-        /// See `Replay.Report.isSameAsSource`.
-        let isSame: Bool?
-    }
-
+    let directory: DataDirectory
     let log: LogContents
-    /// The last index that is known to be committed.
-    let committed: Index
-    private let directory: DataDirectory
-    private let stored: StoredState?
-    private let progress: ProgressReport?
+    private let history: HistoryDirectory
+    private let replay: HistoryReplay
+
+    var unreadable: [StorageError] { history.unreadable.map(\.error) }
 
     init(_ directory: DataDirectory, progress: ProgressReport?) throws(StorageError) {
         self.directory = directory
-        self.progress = progress
         // An unreadable state database is not an error, because replay is the way to rebuild it.
-        let stored = try? DirectoryReader.storedState(directory)
-        self.stored = stored
-        log = try DirectoryReader.logOnly(directory)
+        var stored = try? DirectoryReader.storedState(directory)
+        let hasHistory = !HistoryFile.all(in: directory.history).isEmpty
+        do { log = try DirectoryReader.logOnly(directory) } catch {
+            guard hasHistory else { throw error }
+            throw .rejected(
+                "\(error). To start a new cluster from the history alone, run: "
+                    + "etcliteutl restore --archive \(directory.history) --data-dir NEW")
+        }
+        // The history may bridge the distance between an outdated state database and the log.
+        if hasHistory, let applied = stored?.state.applied, applied.index < log.compactionPoint.position.index { stored = nil }
         // If the log ends before the applied index, the rebuilt state would silently lose entries.
         if let stored { try log.requireCoverage(of: stored.state, file: directory.stateDatabase) }
-        committed = try log.knownCommitIndex(stored: stored)
+        history = try HistoryDirectory(
+            of: directory, cluster: log.identity.cluster, current: stored.map { StateMark($0.state).position })
+        var replay = HistoryReplay(history: history, log: log, progress: progress)
+        replay.stored = stored.map { (directory, $0) }
+        self.replay = replay
     }
 
-    /// Throws unless `end` is committed and within the range of the log.
-    func requireReachable(_ end: Index) throws(StorageError) {
-        let (compactedIndex, last) = (log.compactionPoint.position.index, try log.last())
-        guard end > 0 else { throw .rejected("--to 0: the first entry has index 1") }
-        guard end <= last else { throw .rejected("--to \(end): the last log index is \(last)") }
-        guard end <= committed else {
-            throw .rejected("--to \(end): that entry is not known to be committed; choose an index up to \(committed)")
-        }
-        guard end >= compactedIndex else {
+    /// Builds the latest committed state and the history that leads to it.
+    func rebuild(in target: DataDirectory) throws(StorageError) -> HistoryReplay.Report {
+        let last = try log.last().value
+        guard replay.recordedEnd <= last else {
             throw .rejected(
-                "--to \(end): the log was compacted up to index \(compactedIndex); restore a backup from that time instead")
+                "the history reaches index \(replay.recordedEnd), but \(directory.log) ends at \(last): the log has lost entries, so "
+                    + "the member cannot keep its identity. To start a new cluster, add --to \(replay.recordedEnd)")
         }
+        var replay = replay
+        try requireStart(replay, upTo: .max)
+        try history.copy(to: target.history)
+        if !history.segments.isEmpty { replay.recorder = HistoryWriter(directory: target.history, identity: log.identity) }
+        defer { replay.recorder?.endSegment() }
+        return try replay.run(into: target.stateDatabase)
     }
 
-    /// Builds the state database as of index `end`, as a single file without a WAL.
-    func rebuildState(at path: String, upTo end: Index) throws(StorageError) -> RebuiltState {
-        if log.compactionPoint == .origin { return try buildFromEmpty(at: path, upTo: end) }
-        return try buildFromStoredState(at: path, upTo: end)
+    /// Builds the state database as of a moment, as a single file without a WAL.
+    func buildState(at moment: Moment, in space: KeySpace, path: String) throws(StorageError) -> HistoryReplay.Report {
+        var replay = replay
+        let (limit, isExact) = try limit(for: moment, in: space)
+        guard limit > 0 else { throw .rejected("--to: the first entry has index 1; choose a later moment") }
+        if case .revision(let revision) = moment, !isExact { replay.isComplete = { $0.revision(of: space) >= revision } }
+        try requireStart(replay, upTo: limit)
+        let report = try replay.run(upTo: limit, into: path)
+        let reached = StateMark(report.state).position
+        if case .revision(let revision) = moment, reached.revision(of: space) < revision {
+            throw .rejected(
+                "--to @\(revision): the committed entries end at @\(reached.revision(of: space)); choose that or an earlier one")
+        }
+        if case .time = moment, reached.time == 0 { throw .rejected("--to: the cluster did not exist then; choose a later time") }
+        guard !isExact || reached.index == limit else {
+            throw .rejected("--to \(limit): that entry is not known to be committed; choose an index up to \(reached.index)")
+        }
+        return report
     }
 
-    private func buildFromEmpty(at path: String, upTo end: Index) throws(StorageError) -> RebuiltState {
-        let historyEvents = stored?.historyEvents ?? StateReader.defaultHistoryEvents
-        let store = try StateWriter(path, historyEvents: historyEvents)
-        let applier = try StateMachine(reader: store.reader(), historyEvents: historyEvents)
-        var isSame: Bool?
-        if let expected = stored?.state, expected.applied.index > 0, expected.applied.index <= end {
-            try LogReplay.run(log, applier, into: store, upTo: expected.applied.index, progress: progress)
-            guard store.state == expected else {
-                throw .corrupted(
-                    file: directory.stateDatabase, location: "table state",
-                    reason:
-                        "the state hash is \(expected.hash.hex) at index \(expected.applied.index), but replaying the log gives "
-                        + "\(store.state.hash.hex) at index \(store.state.applied.index); move the file away to replay without it"
-                )
+    /// The index of a moment, or else an upper bound, because the log tells neither revisions nor how far it is committed.
+    private func limit(for moment: Moment, in space: KeySpace) throws(StorageError) -> (index: UInt64, isExact: Bool) {
+        if case .index(let index) = moment {
+            let last = max(try log.last().value, replay.recordedEnd)
+            guard index <= last else { throw .rejected("--to \(index): the last log index is \(last); choose an earlier one") }
+            return (index, true)
+        }
+        var searched = log.compactionPoint.position.index
+        if log.compactionPoint != .origin {
+            do throws(HistoryError) {
+                let index = try history.history.index(at: moment, in: space)
+                guard case .time = moment, index == history.windows.last?.end.index else { return (index, true) }
+                searched = max(searched, Index(index))
+            } catch {
+                switch error {
+                case .notYet: break
+                case .notRetained: throw unreachable("that moment")
+                case .unreadable(let reason): throw .rejected("\(reason); give --to as a log index, or move that file away")
+                }
             }
-            isSame = true
         }
-        try LogReplay.run(log, applier, into: store, upTo: end, progress: progress)
-        let summary = try StateSummary(store.reader()) { progress?("verifying the state database", UInt64($0), nil) }
-        try summary.require(store.state, file: path)
-        let state = store.state
-        try store.closeAsFile()
-        return RebuiltState(start: .empty, replayed: end.value, state: state, isSame: isSame)
+        guard case .time(let time) = moment else { return (.max, false) }
+        var limit = searched.value
+        guard searched < (try log.last()) else { return (limit, false) }
+        try log.visit(from: log.link(at: searched)) { (entry: LogEntry, _: UInt32) in
+            if entry.payload.time <= time { limit = entry.index.value }
+            return entry.payload.time <= time
+        }
+        return (limit, false)
     }
 
-    private func buildFromStoredState(at path: String, upTo end: Index) throws(StorageError) -> RebuiltState {
-        try StateCopy.make(of: directory, to: path)
-        let copy = try StoredState(StateReader(path: path, as: .reader))
-        let start = copy.state.applied.index
-        guard start <= end else {
-            throw .rejected(
-                "the log was compacted up to index \(log.compactionPoint.position.index), so replay must start from the state database "
-                    + "at index \(start), which is after index \(end); restore a backup from that time instead")
+    private func requireStart(_ replay: HistoryReplay, upTo limit: UInt64) throws(StorageError) {
+        guard try !replay.hasStart(upTo: limit) else { return }
+        throw unreachable(limit == .max ? "the latest state" : "index \(limit)")
+    }
+
+    private func unreachable(_ goal: String) -> StorageError {
+        let stored = replay.stored.map { "is at index \($0.state.state.applied.index)" } ?? "is missing or unreadable"
+        var facts = ["the log was compacted up to index \(log.compactionPoint.position.index)", "the state database \(stored)"]
+        if history.segments.isEmpty && history.bases.isEmpty && history.unreadable.isEmpty {
+            facts.append("the member has no history (--history-retention)")
+        } else {
+            facts +=
+                history.gaps.map(\.text) + unreadable.map(\.description) + ["the history can rebuild \(history.restorableText)"]
         }
-        try log.requireCoverage(of: copy.state, file: directory.stateDatabase)
-        let state = try StateCopy.catchUp(path, with: log, upTo: end, historyEvents: copy.historyEvents, progress: progress)
-        return RebuiltState(start: .storedState(start), replayed: end.value - start.value, state: state, isSame: nil)
+        let remedy = history.restorable.isEmpty ? "Restore" : "Choose one of those states with --to, or restore"
+        return .rejected(
+            "\(goal) cannot be rebuilt from \(directory.path):\n" + facts.map { "  \($0)\n" }.joined()
+                + "\(remedy) a backup or an archive with etcliteutl restore")
     }
 }

@@ -17,6 +17,8 @@ package struct Restore: Sendable {
     package var token: String
     /// Added to the v2 index and the v3 revision, for a backup that is older than what clients of the lost cluster have seen.
     package var indexBump: UInt64
+    /// Compacts the v3 history, as etcd's `--mark-compacted` does. Otherwise only the revisions that the bump skips are rejected.
+    package var marksCompacted = false
     /// Accepts an etcd snapshot without verifying its SHA-256 digest.
     package var skipsDigest = false
     /// True if the operator specified the members of the new cluster. Required to import the directory of a multi-member etcd
@@ -77,55 +79,73 @@ package struct Restore: Sendable {
 
     private func restore(_ file: String, into path: String) throws(RecoveryError) -> Report {
         try ReadOnlyOpen.validateBackupFile(file)
-        let (name, peerURLs) = (name ?? "default", peerURLs ?? ["http://localhost:2380"])
         let source = try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
-        let members = otherMembers.merging([name: peerURLs]) { $1 }.map { name, peerURLs in
-            Member(id: MemberID(digest(of: source, peerURLs).high), name: name, peerURLs: peerURLs.sorted())
-        }
-        let identity = try identity(from: source, members, peerURLs)
-        let manifest = try DirectoryBuilder.build(
+        let options = try mappingStorageErrors { () throws(StorageError) in try self.options(for: Origin(source)) }
+        try DirectoryBuilder.build(
             path,
             { (directory: DataDirectory) throws(StorageError) in
-                let manifest = try BackupFile.restore(
-                    file, into: directory,
-                    as: BackupFile.RestoreOptions(identity: identity, members: members, indexesSkipped: indexBump))
+                let manifest = try BackupFile.restore(file, into: directory, as: options)
                 guard manifest == source else { throw .rejected("\(file) changed during the restore") }
-                return manifest
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
-        return Report(
-            directory: path, backup: manifest, identity: identity, keysIndex: manifest.keysIndex + indexBump)
+        return Report(directory: path, backup: source, identity: options.identity, keysIndex: source.keysIndex + indexBump)
     }
 
-    private func identity(from source: BackupManifest, _ members: [Member], _ peerURLs: [String]) throws(RecoveryError)
-        -> Identity
-    {
-        let origin =
-            "restored from a backup of member \(source.member) of cluster \(source.cluster) at index \(source.applied.index)"
-        let memberID = MemberID(digest(of: source, peerURLs).high)
-        let cluster = MemberID(digest(of: source, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
+    /// The state from which a new cluster starts.
+    struct Origin {
+        /// For `Identity.origin`.
+        let description: String
+        /// Differs between any two states that are not interchangeable.
+        let fingerprint: String
+        let usedIDs: [MemberID]
+
+        init(_ backup: BackupManifest) {
+            description =
+                "restored from a backup of member \(backup.member) of cluster \(backup.cluster) at index \(backup.applied.index)"
+            fingerprint =
+                "\(backup.cluster)/\(backup.member)/\(backup.stateHash)/\(backup.stateChecksum)/\(backup.applied.index)/"
+                + "\(backup.applied.term)/\(backup.revision)/\(backup.keysIndex)"
+            usedIDs = [backup.member, backup.cluster]
+        }
+
+        /// A replayed state. Its fingerprint does not depend on which member's files were used.
+        init(_ state: StateMetadata, of timeline: Timeline, description: String) {
+            self.description = description
+            fingerprint =
+                "\(timeline)/\(state.hash.hex)/\(state.applied.index)/\(state.applied.term)/\(state.time)/"
+                + "\(state.revisions.current)/\(state.revisions.compacted)/\(state.keysIndex)"
+            usedIDs = [timeline.cluster]
+        }
+    }
+
+    /// Derives the members and IDs of the new cluster.
+    func options(for origin: Origin) throws(StorageError) -> BackupFile.RestoreOptions {
+        let (name, peerURLs) = (name ?? "default", peerURLs ?? ["http://localhost:2380"])
+        let members = otherMembers.merging([name: peerURLs]) { $1 }.map { name, peerURLs in
+            Member(id: MemberID(digest(of: origin, peerURLs).high), name: name, peerURLs: peerURLs.sorted())
+        }
+        let cluster = MemberID(digest(of: origin, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
         let newIDs = members.map(\.id) + [cluster]
-        guard Set(newIDs).count == newIDs.count, Set(newIDs).isDisjoint(with: [source.member, source.cluster, .none]) else {
+        guard Set(newIDs).count == newIDs.count, Set(newIDs).isDisjoint(with: origin.usedIDs + [.none]) else {
             throw .rejected(
                 "this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token")
         }
-        return Identity(member: memberID, cluster: cluster, origin: origin)
+        let identity = Identity(member: MemberID(digest(of: origin, peerURLs).high), cluster: cluster, origin: origin.description)
+        var options = BackupFile.RestoreOptions(identity: identity, members: members, indexesSkipped: indexBump)
+        options.marksCompacted = marksCompacted
+        return options
     }
 
-    /// Returns a digest of everything that determines the initial state: the source, its contents, the index bump and the token.
+    /// Returns a digest of everything that determines the initial state: the source, its contents, the options and the token.
     ///
     /// Restored members start with an empty log at the same index, so Raft assumes that their states are equal. Members whose
     /// states differ must therefore get different cluster IDs, so that they reject each other.
-    private func digest(of source: BackupManifest, _ members: [String]) -> StateHash {
-        let state = [
-            "\(source.cluster)", "\(source.member)", source.stateHash, "\(source.stateChecksum)", "\(source.applied.term)",
-            "\(source.revision)", "\(indexBump)",
-        ]
+    private func digest(of origin: Origin, _ members: [String]) -> StateHash {
         var digest = StateHash()
         digest.add(
-            TreePath(clean: Array(state.joined(separator: "/").utf8)),
+            TreePath(clean: Array("\(origin.fingerprint)/\(indexBump)/\(marksCompacted)".utf8)),
             TreeNode(
-                isDirectory: false, value: Array((members.sorted() + [token]).joined(separator: "\n").utf8),
-                created: source.applied.index.value, modified: source.keysIndex))
+                isDirectory: false, value: Array((members.sorted() + [token]).joined(separator: "\n").utf8), created: 0,
+                modified: 0))
         return digest
     }
 }

@@ -11,6 +11,8 @@ struct BackupCommand: AsyncParsableCommand {
         discussion: """
             Reads a data directory, on which a server may be running, or downloads the backup from --endpoint. Log entries \
             that are not known to be committed are omitted, and a note reports them.
+            With - as the file, the backup is made and verified in TMPDIR and then written to standard output, and all messages \
+            go to standard error.
             """)
 
     @OptionGroup var common: CommonOptions
@@ -60,30 +62,38 @@ struct BackupCommand: AsyncParsableCommand {
         [username, ProcessInfo.processInfo.environment["ETCDCTL_USERNAME"]].compactMap { $0 }.first { !$0.isEmpty }
     }
 
-    func run() async throws {
-        let manifest: BackupManifest
-        var omittedTail: UncommittedTail?
+    /// Makes the backup, and returns the entries of a directory's log that it omits.
+    private func make(_ file: String) async throws -> (BackupManifest, UncommittedTail?) {
         if let endpoint {
             var tls = TLSSettings()
             (tls.trustedCAFile, tls.certificateFile, tls.keyFile) = (caFile, certificateFile, keyFile)
-            manifest = try await BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials).run(
-                to: paths[0], progress: common.progressReporter())
-        } else if treeOnly {
-            manifest = try Backup.make(ofStateIn: paths[0], to: paths[1], progress: common.progressReporter())
-            Output.standardError("note: the log was not read; writes after index \(manifest.applied.index) are omitted")
-        } else {
-            manifest = try Backup.make(
-                of: paths[0], to: paths[1], progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
+            let download = BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials)
+            return (try await download.run(to: file, progress: common.progressReporter()), nil)
         }
-        if let omittedTail { Output.standardError("note: \(omittedTail.omissionNotice)") }
+        if treeOnly {
+            let manifest = try Backup.make(ofStateIn: paths[0], to: file, progress: common.progressReporter())
+            Output.standardError("note: the log was not read; writes after index \(manifest.applied.index) are omitted")
+            return (manifest, nil)
+        }
+        var omittedTail: UncommittedTail?
+        let manifest = try Backup.make(
+            of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
+        return (manifest, omittedTail)
+    }
+
+    func run() async throws {
         let file = paths[paths.count - 1]
-        if common.json { return Output.print(json: BackupJSON(manifest, file: file, omittedTail: omittedTail)) }
+        let ((manifest, omittedTail), bytes) =
+            file == StandardStreams.name
+            ? try await StandardStreams.send(make) : (try await make(file), FileOperations.size(file) ?? 0)
+        if let omittedTail { Output.standardError("note: \(omittedTail.omissionNotice)") }
+        if common.json { return Output.print(json: BackupJSON(manifest, file: file, bytes: bytes, omittedTail: omittedTail)) }
         Output.print(table: [
             ("backup", file), ("source member", "\(manifest.member) of cluster \(manifest.cluster)"),
             ("applied", "\(manifest.applied.index), term \(manifest.applied.term)"), ("v2 index", "\(manifest.keysIndex)"),
             ("last entry", manifest.time == 0 ? "unknown" : TimestampFormat.format(manifest.time)),
             ("v2 keys", "\(manifest.nodes) nodes"), ("v3 keys", "\(manifest.keys)"), ("state hash", manifest.stateHash),
-            ("size", "\(FileOperations.size(file) ?? 0) bytes"),
+            ("size", "\(bytes) bytes"),
         ])
     }
 }
@@ -94,7 +104,7 @@ struct BackupJSON: Encodable {
     let lastEntryTime: String?
     let schema, nodes, keys, bytes: Int
 
-    init(_ manifest: BackupManifest, file: String, omittedTail: UncommittedTail?) {
+    init(_ manifest: BackupManifest, file: String, bytes: Int, omittedTail: UncommittedTail?) {
         self.file = file
         uncommittedEntries = omittedTail?.count ?? 0
         memberID = manifest.member.description
@@ -108,6 +118,6 @@ struct BackupJSON: Encodable {
         schema = manifest.schema
         nodes = manifest.nodes
         keys = manifest.keys
-        bytes = FileOperations.size(file) ?? 0
+        self.bytes = bytes
     }
 }

@@ -4,13 +4,14 @@ import Storage
 
 struct ReplayCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "replay", abstract: "Rebuild the state database (tree.db) from the Raft log, in a new directory.",
+        commandName: "replay",
+        abstract: "Rebuild the state database (tree.db) from the history and the Raft log, in a new directory.",
         discussion: """
-            A complete log is replayed from its first entry, even if tree.db is missing or corrupt. If tree.db is readable, \
-            the replay must reproduce its state hash. If the log has been compacted, replay verifies tree.db and applies only \
-            the entries after it; earlier states cannot be recovered.
-            Only entries that are known to be committed are applied. The new directory keeps the member's identity and the \
-            whole log, so the server must be stopped. With --to, it becomes the only member of a new cluster, with new IDs.
+            Replay starts from the newest base snapshot in member/history, or from the first entry, and works even if tree.db is \
+            missing or corrupt. It must reproduce every recorded state hash on its way, and that of tree.db if that is readable. \
+            A member without a history whose log has been compacted can be replayed only from tree.db onwards.
+            Only entries that are known to be committed are applied. The new directory keeps the member's identity, log and \
+            history, so the server must be stopped. With --to, it becomes the only member of a new cluster, with new IDs.
             """)
 
     @OptionGroup var target: DirectoryArgument
@@ -19,30 +20,32 @@ struct ReplayCommand: ParsableCommand {
     @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
-    @Option(
-        help: "The last log index to apply. Later entries are dropped, and the new directory gets new member and cluster IDs.")
-    var to: UInt64?
+    @OptionGroup var until: TargetOptions
+
+    @Option(help: ArgumentHelp("With --to, add this to the v3 revision and the v2 index, as restore does.", valueName: "amount"))
+    var bumpRevision: UInt64 = 0
+
+    func validate() throws {
+        guard try until.moment() != nil || bumpRevision == 0 else { throw ValidationError("--bump-revision requires --to") }
+    }
 
     func run() throws {
-        let report = try Replay(to: to).run(target.directory, into: into, progress: common.progressReporter())
-        if common.json { return Output.print(json: ReplayJSON(report)) }
-        let start =
-            switch report.start {
-            case .empty: "the first entry"
-            case .storedState(let index): "the state database at index \(index), because the log was compacted"
-            }
-        let verification =
-            switch (report.isSameAsSource, report.start) {
-            case (true?, _): "the state hash and counters match the source's state database at its applied index"
-            case (_, .storedState): "not compared: the replay started from the state database, whose keys match its state hash"
-            case (_, .empty): "not compared: the source's state database is missing, empty, unreadable or ahead of the replay"
-            }
-        let ids = to == nil ? "" : " (new)"
+        var replay = Replay(to: try until.moment())
+        (replay.space, replay.indexBump) = (until.space, bumpRevision)
+        let report = try replay.run(target.directory, into: into, progress: common.progressReporter())
+        for error in report.skipped { Output.standardError("note: not used: \(error)") }
+        if common.json {
+            return Output.print(json: MergedJSON(first: ReplayJSON(report), second: ReplayResultJSON(report.replay)))
+        }
+        let (ids, bump) = (replay.to == nil ? "" : " (new)", bumpRevision == 0 ? "" : ", plus \(bumpRevision)")
+        let state = report.state
         Output.print(table: [
             ("replayed", report.directory), ("member", "\(report.identity.member)\(ids)"),
-            ("cluster", "\(report.identity.cluster)\(ids)"), ("from", start), ("entries applied", "\(report.replayed)"),
-            ("applied", "\(report.state.applied.index)"), ("v2 index", "\(report.state.keysIndex)"),
-            ("state hash", report.state.hash.hex), ("verification", verification),
+            ("cluster", "\(report.identity.cluster)\(ids)"), ("from", report.replay.startText),
+            ("entries applied", "\(report.replayed)"), ("applied", "\(state.applied.index)"),
+            ("last entry", state.time == 0 ? "unknown" : TimestampFormat.format(state.time)),
+            ("revision", "\(state.revisions.current)\(bump)"), ("v2 index", "\(state.keysIndex)\(bump)"),
+            ("state hash", state.hash.hex), ("verification", report.replay.verificationText),
         ])
         printRetainedTail(report.uncommittedTail)
     }
@@ -78,20 +81,15 @@ struct CompactCommand: ParsableCommand {
 }
 
 private struct ReplayJSON: Encodable {
-    let directory, start, stateHash, memberID, clusterID: String
-    let startIndex, replayed, appliedIndex, keysIndex, uncommittedEntries: UInt64
+    let directory, memberID, clusterID: String
+    let keysIndex, uncommittedEntries: UInt64
+    let revision: Int64
     let sameAsSource: Bool?
 
     init(_ report: Replay.Report) {
         directory = report.directory
-        switch report.start {
-        case .empty: (start, startIndex) = ("empty", 0)
-        case .storedState(let index): (start, startIndex) = ("storedTree", index.value)
-        }
-        stateHash = report.state.hash.hex
-        replayed = report.replayed
-        appliedIndex = report.state.applied.index.value
         keysIndex = report.state.keysIndex
+        revision = report.state.revisions.current
         sameAsSource = report.isSameAsSource
         memberID = report.identity.member.description
         clusterID = report.identity.cluster.description

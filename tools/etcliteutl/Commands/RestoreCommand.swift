@@ -1,34 +1,65 @@
 import ArgumentParser
+import Discovery
 import Recovery
+import Storage
 
 struct RestoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Create a data directory for a new single-member cluster from a backup or from etcd's data.",
+        abstract: "Create a data directory for a new cluster from a backup, an archive or etcd's data.",
+        usage: """
+            etcliteutl restore <source> --data-dir <dir> [<options>]
+                   etcliteutl restore --archive <dir> [--to <when>] --data-dir <dir> [<options>]
+            """,
         discussion: """
             The source is an etclite backup, an etcd snapshot, or the data directory of a stopped etcd. From an etcd data \
             directory, both v2 and v3 keys are imported with their indexes, revisions, leases and TTLs. etcd's users and roles \
             are not imported.
-            Keys, indexes and terms continue from the backup. The event history is dropped, so v2 watchers of the old cluster \
-            get error 401 (event index cleared).
+            With --archive, the state at any moment is rebuilt from a server's --archive-dir. The command first prints what \
+            clients will see. Without --to it restores the last archived entry, or fails if a gap or a damaged file prevents that.
+            Keys, indexes, terms and the v3 history continue from the source. The v2 event history is dropped, so v2 watchers of \
+            the old cluster get error 401 (event index cleared). A bump makes v3 clients that have seen later revisions get \
+            "compacted" and list again, instead of missing changes.
+            For several members, run the command on each, with the same source, --to, --initial-cluster and token.
             """)
 
-    @Argument(help: ArgumentHelp("The etclite backup, etcd snapshot or etcd data directory.", valueName: "source"))
-    var file: String
+    @Argument(
+        help: ArgumentHelp("The etclite backup, etcd snapshot or etcd data directory; - for standard input.", valueName: "source")
+    )
+    var file: String?
 
     @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
-    var dataDir: String
+    var dataDir: String?
+
+    @Option(help: ArgumentHelp("Restore from this archive, or from one of its timeline directories.", valueName: "dir"))
+    var archive: String?
+
+    @OptionGroup var until: TargetOptions
+
+    @Option(help: ArgumentHelp("The timeline to restore, if the archive has several.", valueName: "id"))
+    var timeline: String?
+
+    @Flag(help: "With --archive, only print what clients would see.")
+    var dryRun = false
 
     @Option(help: "The member name. Defaults to the name in the etcd data directory, or else \"default\".")
     var name: String?
 
-    @Option(help: "Token from which the member and cluster IDs are derived, to make a restore repeatable. Random by default.")
+    @Option(help: "All members of the new cluster, as name=URL,name=URL. Defaults to this member alone.")
+    var initialCluster: String?
+
+    @Option(
+        help: """
+            Token from which the member and cluster IDs are derived; use a new one for each restore. Defaults to "etcd-cluster" \
+            with --initial-cluster, and is random otherwise.
+            """)
     var initialClusterToken: String?
 
     @Option(
-        help:
-            "Comma-separated peer URLs of the member. Defaults to those in the etcd data directory, or else http://localhost:2380."
-    )
+        help: """
+            Comma-separated peer URLs of the member. Defaults to those in --initial-cluster or in the etcd data directory, or \
+            else http://localhost:2380.
+            """)
     var initialAdvertisePeerUrls: String?
 
     @Flag(help: "Do not verify the SHA-256 digest of an etcd snapshot.")
@@ -38,27 +69,58 @@ struct RestoreCommand: ParsableCommand {
     var singleMember = false
 
     @Option(
-        help: "Add this amount to the v2 index and the v3 revision, for when clients have seen higher values than the backup has."
-    )
-    var bumpIndex: UInt64 = 0
+        name: [.customLong("bump-revision"), .customLong("bump-index")],
+        help: ArgumentHelp(
+            """
+            Add this to the v3 revision and the v2 index, for when clients have seen higher values than the source has. Defaults \
+            to 0, and with --archive to a multiple of 1000000000 that leads well past the whole archive.
+            """, valueName: "amount"))
+    var bump: UInt64?
+
+    @Flag(help: "Compact the v3 history, so that all v3 watchers of the old cluster must list again.")
+    var markCompacted = false
 
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
-        guard let peerURLs else { return }
-        guard !peerURLs.isEmpty, peerURLs.allSatisfy({ $0.hasPrefix("http://") || $0.hasPrefix("https://") }) else {
-            throw ValidationError("--initial-advertise-peer-urls: URLs must begin with http:// or https://")
+        guard (file == nil) != (archive == nil) else { throw ValidationError("expected either a source or --archive") }
+        guard try archive != nil || until.moment() == nil && timeline == nil && !dryRun else {
+            throw ValidationError("--to, --timeline and --dry-run require --archive")
         }
+        guard dataDir != nil || dryRun else { throw ValidationError("Missing expected argument '--data-dir <dir>'") }
+        _ = try member()
     }
 
-    private var peerURLs: [String]? { initialAdvertisePeerUrls?.split(separator: ",").map(String.init) }
+    private func member() throws -> Restore {
+        let peerURLs = initialAdvertisePeerUrls?.split(separator: ",").map(String.init)
+        if let peerURLs, peerURLs.isEmpty || !peerURLs.allSatisfy({ $0.hasPrefix("http://") || $0.hasPrefix("https://") }) {
+            throw ValidationError("--initial-advertise-peer-urls: URLs must begin with http:// or https://")
+        }
+        let token = initialClusterToken ?? (initialCluster == nil ? Restore.randomToken() : "etcd-cluster")
+        var member = Restore(name: name, peerURLs: peerURLs, token: token, indexBump: bump ?? 0)
+        (member.skipsDigest, member.marksCompacted) = (skipHashCheck, markCompacted)
+        member.isMembershipExplicit = singleMember || initialCluster != nil
+        guard let initialCluster else { return member }
+        let name = name ?? "default"
+        do {
+            let cluster = try InitialCluster(parsing: initialCluster)
+            try cluster.verify(name: name, advertised: initialAdvertisePeerUrls.map { try EndpointURL.list($0) }) { _ in nil }
+            member.otherMembers = Dictionary(cluster.members.map { ($0.name, $0.peerURLs.map(\.text)) }) { first, _ in first }
+        } catch let problem as InitialCluster.InitialClusterError {
+            throw ValidationError(problem.text)
+        } catch {
+            throw ValidationError("--initial-advertise-peer-urls: \(error)")
+        }
+        (member.name, member.peerURLs) = (name, member.otherMembers.removeValue(forKey: name))
+        return member
+    }
 
     func run() throws {
-        let token = initialClusterToken ?? Restore.randomToken()
-        var restore = Restore(name: name, peerURLs: peerURLs, token: token, indexBump: bumpIndex)
-        restore.skipsDigest = skipHashCheck
-        restore.isMembershipExplicit = singleMember
-        let report = try restore.run(file, into: dataDir)
+        if let archive { return try restore(archive: archive) }
+        guard let file, let dataDir else { return }
+        let report = try StandardStreams.withInput(file, in: FileOperations.directoryOf(DataDirectory(path: dataDir).path)) {
+            try member().run($0, into: dataDir)
+        }
         for notice in report.notices { Output.standardError("note: \(notice)") }
         if common.json { return Output.print(json: RestoreJSON(report)) }
         Output.print(table: [
@@ -68,6 +130,45 @@ struct RestoreCommand: ParsableCommand {
             ("v2 keys", "\(report.backup.nodes) nodes"), ("v3 keys", "\(report.backup.keys)"),
             ("state hash", report.backup.stateHash),
         ])
+    }
+
+    private func restore(archive: String) throws {
+        if let dataDir { try ArchiveRestore.requireAvailable(dataDir) }
+        let member = try member()
+        let plan = try ArchiveRestore(archive, timeline: timeline, to: until.moment(), in: until.space, bump: bump)
+        let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
+        if !common.json { Output.print(table: preview.table) }
+        for notice in plan.notices { Output.standardError("note: \(notice)") }
+        if !member.otherMembers.isEmpty {
+            Output.standardError(
+                "note: a relative time, or the end of an archive that grows, is another state in each run, and such members reject "
+                    + "each other. Restore the other members with: \(preview.flagsForOtherMembers)")
+        }
+        guard let dataDir, !dryRun else {
+            return common.json ? Output.print(json: preview.json(isDryRun: true)) : Output.print("dry run: nothing was written")
+        }
+        let report = try plan.run(as: member, into: dataDir, progress: common.progressReporter())
+        for error in report.replay.skipped { Output.standardError("note: not used: \(error)") }
+        let identity = report.identity
+        if common.json {
+            let result = MergedJSON(first: ReplayResultJSON(report.replay), second: NewMemberJSON(report))
+            return Output.print(json: MergedJSON(first: preview.json(isDryRun: false), second: result))
+        }
+        Output.print("")
+        Output.print(table: [
+            ("restored", report.directory), ("member", "\(identity.member)"), ("cluster", "\(identity.cluster)"),
+            ("from", report.replay.startText), ("entries applied", "\(report.replay.replayed)"),
+            ("state hash", report.replay.state.hash.hex), ("verification", report.replay.verificationText),
+        ])
+    }
+}
+
+private struct NewMemberJSON: Encodable {
+    let directory, memberID, clusterID, origin: String
+
+    init(_ report: ArchiveRestore.Report) {
+        (directory, origin) = (report.directory, report.identity.origin)
+        (memberID, clusterID) = (report.identity.member.description, report.identity.cluster.description)
     }
 }
 

@@ -14,6 +14,8 @@ package struct AppliedState: Sendable {
     package var clusterVersion: String
     package var authStore: V2AuthStore
     package var revisions: (current: Int64, compacted: Int64)
+    /// `MVCCStore.skipped`.
+    package var skippedRevisions: Range<Int64> = 0..<0
     package var leases: [(id: Int64, seconds: Int64)]
     package var leaseCheckpoint: LeaseCheckpoint
 

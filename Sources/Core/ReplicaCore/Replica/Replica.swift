@@ -44,7 +44,7 @@ package final class Replica: ReplicaComponent {
         proposals = Proposals(context, pipeline)
         reads = Reads(context, stored.state, pipeline)
         v2Watches = V2Watches(context)
-        v3Watches = V3Watches(context, revisions: stored.state.revisions)
+        v3Watches = V3Watches(context, state: stored.state)
         leases = Leases(context, stored.state, membership, proposals, reads)
         expiry = KeyExpiry(context, proposals, earliest: stored.state.earliestExpiration)
         accounts = Accounts(context, stored.state.authStore, membership, proposals)
@@ -241,7 +241,7 @@ package final class Replica: ReplicaComponent {
         accounts.update(state.authStore)
         v2Watches.resync(since: firstSkipped)
         leases.handleInstalled(state)
-        v3Watches.resync(state.revisions)
+        v3Watches.resync(state)
         startup.publishIfReady()
     }
 }

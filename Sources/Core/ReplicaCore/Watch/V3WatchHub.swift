@@ -24,6 +24,8 @@ struct V3WatchHub {
     private var previousValueWatchers = 0
     /// The latest applied revision and the compaction revision.
     private(set) var revisions: (current: Int64, compacted: Int64)
+    /// `MVCCStore.skipped`.
+    var skippedRevisions: Range<Int64> = 0..<0
     private let progressInterval: Int64
 
     struct WatcherKey: Comparable {
@@ -159,7 +161,10 @@ struct V3WatchHub {
         guard let stream = streams[number], stream.queried.isEmpty else { return nil }
         var unsynced: [V3Watcher] = []
         for watch in stream.unsynced.values.sorted(by: { $0.id < $1.id }) {
-            if watch.next < revisions.compacted {
+            if skippedRevisions.contains(watch.next), watch.next > skippedRevisions.lowerBound {
+                // The client has seen a revision of the old cluster that the restore discarded.
+                end(watch, compacted: max(revisions.compacted, skippedRevisions.upperBound), into: &callbacks)
+            } else if watch.next < revisions.compacted {
                 end(watch, compacted: revisions.compacted, into: &callbacks)
             } else {
                 unsynced.append(watch)

@@ -6,9 +6,10 @@ package final class V3Watches: ReplicaComponent {
     let context: ReplicaContext
     private var hub: V3WatchHub
 
-    init(_ context: ReplicaContext, revisions: (current: Int64, compacted: Int64)) {
+    init(_ context: ReplicaContext, state: AppliedState) {
         self.context = context
-        hub = V3WatchHub(revisions, progressInterval: context.configuration.watchProgressNanoseconds)
+        hub = V3WatchHub(state.revisions, progressInterval: context.configuration.watchProgressNanoseconds)
+        hub.skippedRevisions = state.skippedRevisions
         work.v3Watches = self
     }
 
@@ -57,7 +58,9 @@ package final class V3Watches: ReplicaComponent {
     }
 
     /// Makes all watchers read the events that a snapshot has skipped.
-    func resync(_ revisions: (current: Int64, compacted: Int64)) {
+    func resync(_ state: AppliedState) {
+        let revisions = state.revisions
+        hub.skippedRevisions = state.skippedRevisions
         for stream in hub.resync(current: revisions.current, compacted: revisions.compacted) { requestHistory(stream) }
     }
 

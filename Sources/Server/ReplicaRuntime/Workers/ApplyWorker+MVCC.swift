@@ -20,7 +20,9 @@ extension ApplyWorker {
         // Requeue the read so that other work runs first.
         case nil where stateMachine.isCountInProgress: return submit(.readMVCC(number, resumed(operation)))
         case nil:
-            if v3ScanWorker.submit(.init(number: number, operation: operation, revisions: revisions), to: self) { return }
+            let read = V3ScanWorker.Read(
+                number: number, operation: operation, revisions: revisions, skippedRevisions: stateMachine.skippedRevisions)
+            if v3ScanWorker.submit(read, to: self) { return }
             result = .unavailable(.overloaded)
         }
         messages.append(.v3Read(number: number, result))

@@ -14,6 +14,7 @@ final class V3ScanWorker: Sendable {
         let operation: Operation
         /// The store's revisions when the apply thread handed the read over.
         let revisions: (current: Int64, compacted: Int64)
+        let skippedRevisions: Range<Int64>
     }
 
     /// A request for one chunk. The apply thread replies with nil if the revision has been compacted.
@@ -77,7 +78,8 @@ final class V3ScanWorker: Sendable {
             guard let chunk = answer else { throw .compacted }
             return chunk
         }
-        let store = MVCCStore(table: snapshot, current: read.revisions.current, compacted: read.revisions.compacted)
+        let store = MVCCStore(
+            table: snapshot, current: read.revisions.current, compacted: read.revisions.compacted, skipped: read.skippedRevisions)
         var result = try store.read(read.operation, maxBytes: Self.maxOrdinaryBytes)
         if result == nil {
             result = try largeResponse.withLock { _ throws(Interruption) in

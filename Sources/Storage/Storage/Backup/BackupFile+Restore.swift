@@ -10,6 +10,8 @@ extension BackupFile {
         package var members: [Member]
         /// Added to the v2 index and the revision, to put them above any value that clients of the old cluster may have seen.
         package var indexesSkipped: UInt64
+        /// Compacts the v3 history up to the new revision.
+        package var marksCompacted = false
 
         package init(identity: Identity, members: [Member], indexesSkipped: UInt64 = 0) {
             self.identity = identity
@@ -19,56 +21,61 @@ extension BackupFile {
     }
 
     /// Creates a member's two databases from a verified backup, in a directory that has none yet.
-    ///
-    /// The keys, the v2 index, and the log's index and term continue from the backup. The event history is dropped, so that a
-    /// watcher of the old cluster gets an "index cleared" error instead of waiting forever.
     package static func restore(
         _ file: String, into directory: DataDirectory, as options: RestoreOptions
     ) throws(StorageError) -> BackupManifest {
         let manifest = try unpack(file, to: directory.stateDatabase)
         Failpoint.hit("restore.copied")
-        let (keysIndex, isTooHigh) = manifest.keysIndex.addingReportingOverflow(options.indexesSkipped)
+        _ = try startCluster(in: directory, from: file, as: options)
+        return manifest
+    }
+
+    /// Makes a directory that has only a state database, as one file without a WAL, a member of a new cluster.
+    ///
+    /// The keys, the v3 history, the v2 index, and the log's index and term continue. The v2 event history is dropped, so that a
+    /// watcher of the old cluster gets an "index cleared" error instead of waiting forever.
+    ///
+    /// - Parameter source: Names the origin of the state in errors.
+    /// - Returns: The state from which the new cluster starts.
+    package static func startCluster(in directory: DataDirectory, from source: String, as options: RestoreOptions)
+        throws(StorageError) -> StateMetadata
+    {
+        let reader = try StateReader(path: directory.stateDatabase, as: .immutable)
+        let (old, schema) = (try reader.state(), reader.schema)
+        reader.close()
+        let (keysIndex, isTooHigh) = old.keysIndex.addingReportingOverflow(options.indexesSkipped)
         // The index is stored in 63 bits and needs headroom to grow.
-        guard !isTooHigh, keysIndex < UInt64(Int64.max) / 2, manifest.applied.index.value < UInt64(Int64.max) / 2,
-            manifest.applied.term.value < UInt64(Int64.max) / 2
-        else { throw .rejected("\(file): the index would be too high to continue from (\(manifest.keysIndex))") }
-        guard (1..<Int64.max / 2).contains(manifest.revision) else {
-            throw .rejected("\(file): revision \(manifest.revision) is out of range; restore another backup")
+        guard !isTooHigh, keysIndex < UInt64(Int64.max) / 2, old.applied.index.value < UInt64(Int64.max) / 2,
+            old.applied.term.value < UInt64(Int64.max) / 2
+        else { throw .rejected("\(source): the index would be too high to continue from (\(old.keysIndex))") }
+        guard (1..<Int64.max / 2).contains(old.revisions.current) else {
+            throw .rejected("\(source): revision \(old.revisions.current) is out of range; restore another backup")
         }
         // The data that the checksum covers changes here; the first flush recomputes it.
-        let checksum = manifest.schema < StateReader.checksumSchema ? "" : ", checksum = NULL"
+        let checksum = schema < StateReader.checksumSchema ? "" : ", checksum = NULL"
         try mapErrors { () throws(SQLiteError) in
             let database = try Connection(directory.stateDatabase, as: .scratch)
             defer { database.close() }
             try database.transaction { () throws(SQLiteError) in
                 for table in ["events", "members"] { try database.execute("DELETE FROM \(table)") }
-                if manifest.schema >= ValueLog.schema { try ValueLog.deleteEventValues(database) }
+                if schema >= ValueLog.schema { try ValueLog.deleteEventValues(database) }
                 try database.execute("UPDATE state SET keys_index = \(keysIndex)\(checksum)")
-                guard manifest.schema >= MVCCReader.schema else { return }
-                // As with the events, a request for earlier history is rejected as compacted.
-                let skipped = options.indexesSkipped
-                try database.execute(
-                    """
-                    UPDATE state SET revision = revision + \(skipped), change = change + \(skipped),
-                        compacted = revision + \(skipped)
-                    WHERE revision + \(skipped) > 1
-                    """)
             }
         }
-        try requireConsistentValues(in: directory.stateDatabase, from: file)
+        try requireConsistentValues(in: directory.stateDatabase, from: source)
         let store = try StateWriter(directory.stateDatabase, historyEvents: StateReader.defaultHistoryEvents)
         var buffer = WriteBuffer()
         buffer.members = options.members.sorted { $0.id < $1.id }
         buffer.state = store.state
+        buffer.state.revisions.skip(Int64(options.indexesSkipped))
+        if options.marksCompacted { buffer.state.revisions.compacted = buffer.state.revisions.current }
         buffer.timeline = Timeline.unassigned
         try store.write(buffer)
         try store.close()
-        let start = ChainLink(position: manifest.applied, checksum: 0)
         try LogStore.create(
-            directory.log, identity: options.identity,
-            hardState: HardState(term: manifest.applied.term, commit: manifest.applied.index),
-            start: manifest.applied == .origin ? .origin : start)
-        return manifest
+            directory.log, identity: options.identity, hardState: HardState(term: old.applied.term, commit: old.applied.index),
+            start: old.applied == .origin ? .origin : ChainLink(position: old.applied, checksum: 0))
+        return buffer.state
     }
 
     /// Copies a backup to `path`, verifies it, and makes the copy a state database.

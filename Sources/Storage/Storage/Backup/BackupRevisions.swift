@@ -17,7 +17,8 @@ package struct BackupRevisions {
         }
         self.rows = rows
         let revisions = try reader.state().revisions
-        (latestRevision, compacted) = (revisions.current, revisions.compacted)
+        // etcd can represent skipped revisions only as compacted ones.
+        (latestRevision, compacted) = (revisions.current, max(revisions.compacted, revisions.skipped.upperBound))
         leases = try mapErrors { () throws(SQLiteError) in try rows.leases() }.map { ($0.key, $0.value) }
     }
 

@@ -44,9 +44,9 @@ package final class StateImport {
 
     package func grant(lease id: Int64, seconds: Int64) { keys.table.grant(lease: id, seconds: seconds) }
 
-    /// Sets the current revision. Earlier revisions cannot be read in the imported store.
-    package func advance(toRevision revision: Int64) {
-        keys = MVCCStore(table: keys.table, current: max(revision, 1), compacted: keys.compacted)
+    /// Sets the current revision and the compaction revision.
+    package func advance(toRevision revision: Int64, compacted: Int64 = 0) {
+        keys = MVCCStore(table: keys.table, current: max(revision, 1), compacted: compacted)
     }
 
     // MARK: Entries that the source had not applied yet
@@ -86,7 +86,7 @@ package final class StateImport {
         hash.add(keys.table.hash)
         var state = StateMetadata(applied: position, time: 0, keysIndex: tree.index, hash: hash)
         let revision = max(keys.current, keys.table.latestRevision)
-        state.revisions = MVCCCounters(current: revision, compacted: revision > 1 ? revision : 0, change: keys.table.change)
+        state.revisions = MVCCCounters(current: revision, compacted: keys.compacted, change: keys.table.change)
         guard var buffer = tree.table.freeze(state) else { return }
         buffer.revisions = keys.table.freeze()
         try reader.endRead()

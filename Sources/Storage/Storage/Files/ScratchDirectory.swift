@@ -17,14 +17,5 @@ package final class ScratchDirectory: Sendable {
         path = created
     }
 
-    deinit { ScratchDirectory.remove(path) }
-
-    private static func remove(_ path: String) {
-        guard FileOperations.kind(path) == .directory else {
-            unlink(path)
-            return
-        }
-        for name in FileOperations.names(in: path) { remove(path + "/" + name) }
-        rmdir(path)
-    }
+    deinit { try? FileOperations.removeTree(path) }
 }

@@ -1,3 +1,4 @@
+import Glibc
 import History
 import Raft
 import SQLite
@@ -85,6 +86,20 @@ package final class HistoryDirectory {
 
     /// The unreadable files whose names show that the history continues after the last window.
     package var unreadableAfterEnd: [UnreadableFile] { unreadable.filter { $0.end > windows.last?.end.index ?? 0 } }
+
+    /// Puts the readable files into a new directory, durably. Closed files never change, so they are linked where that is possible.
+    package func copy(to directory: String) throws(StorageError) {
+        let files = segments.map { ($0.path, $0.header.file) } + bases.map { ($0.path, $0.file) }
+        guard !files.isEmpty else { return }
+        try FileOperations.makeDirectories(directory)
+        for (source, file) in files {
+            let target = directory + "/" + file.name
+            if FileOperations.exists(target) { continue }
+            let isLinked = !file.isOpen && FileOperations.kind(source) == .file && link(source, target) == 0
+            if !isLinked { try FileOperations.copy(source, to: target) }
+            try FileOperations.synchronize(target)
+        }
+    }
 }
 
 /// The files of a directory, divided into readable and unreadable ones.

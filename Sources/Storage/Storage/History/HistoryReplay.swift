@@ -56,6 +56,8 @@ package struct HistoryReplay {
     package var isComplete: ((HistoryPosition) -> Bool)?
     /// Chooses the oldest start instead of the newest, so that all entries are checked.
     package var startsAtOldest = false
+    /// Records the entries that come from the log after the end of the history, so that a copy of the history has no gap there.
+    package var recorder: HistoryWriter?
     package var cancellation = CancellationToken()
 
     package init(history: HistoryDirectory?, log: LogContents? = nil, progress: ProgressReport? = nil) {
@@ -63,8 +65,15 @@ package struct HistoryReplay {
     }
 
     /// The last index that the history has. Only applied entries are recorded, so it is committed.
-    private var recordedEnd: UInt64 {
+    package var recordedEnd: UInt64 {
         max(history?.segments.map(\.header.end.index).max() ?? 0, history?.bases.last?.mark.index ?? 0)
+    }
+
+    /// Whether any state is followed by all entries that `run` would apply.
+    package func hasStart(upTo limit: UInt64) throws(StorageError) -> Bool { !starts(upTo: try end(limit)).isEmpty }
+
+    private func end(_ limit: UInt64) throws(StorageError) -> UInt64 {
+        min(limit, max(recordedEnd, try log?.knownCommitIndex(stored: stored?.state).value ?? 0))
     }
 
     /// Creates the state database as a single file without a WAL. The caller syncs it; after an error it does not exist.
@@ -73,7 +82,7 @@ package struct HistoryReplay {
     ///   never because a file is missing or damaged.
     package func run(upTo limit: UInt64 = .max, into path: String) throws(StorageError) -> Report {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) exists; choose another name") }
-        let end = min(limit, max(recordedEnd, try log?.knownCommitIndex(stored: stored?.state).value ?? 0))
+        let end = try end(limit)
         var (remaining, skipped) = (starts(upTo: end), [StorageError]())
         while !remaining.isEmpty {
             let start = remaining.removeFirst()
@@ -116,7 +125,9 @@ package struct HistoryReplay {
             starts.append(.empty)
         }
         if startsAtOldest { starts.sort { $0.index < $1.index } }
-        if let stored { starts.append(.storedState(stored.state.state.applied.index)) }
+        if let state = stored?.state.state, isComplete?(StateMark(state).position) != true {
+            starts.append(.storedState(state.applied.index))
+        }
         return starts.filter { earliest <= $0.index && $0.index <= end }
     }
 

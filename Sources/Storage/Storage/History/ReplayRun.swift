@@ -151,6 +151,10 @@ final class ReplayRun {
 
     private func apply(_ log: LogContents, upTo end: UInt64) throws(StorageError) {
         try requireStateBelongs(to: log)
+        if let recorder = replay.recorder, pending.isEmpty, !machine.isRecording {
+            try flush()
+            (machine.isRecording, store.history) = (true, recorder)
+        }
         var failure: StorageError?
         do throws(StorageError) {
             try log.visit(from: log.link(at: Index(index))) { (entry: LogEntry, _: UInt32) throws(StorageError) in
@@ -194,6 +198,7 @@ final class ReplayRun {
 
     private func flush() throws(StorageError) {
         try machine.flush(to: store)
+        Failpoint.hit("replay.flushed")
         try reader.endRead()
         while try store.compactStep(maxChanges: 50_000) {}
         try reader.beginRead()

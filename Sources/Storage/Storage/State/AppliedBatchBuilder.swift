@@ -44,5 +44,6 @@ extension AppliedState {
             earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
             authStore: machine.access, revisions: machine.revisions, leases: machine.leases,
             leaseCheckpoint: machine.leaseCheckpoint)
+        skippedRevisions = machine.skippedRevisions
     }
 }

@@ -76,6 +76,8 @@ struct StateChecksum {
                 StateChecksum.add("\(number)", to: &sum)
             }
             StateChecksum.add("\(leases)", to: &sum)
+            let skipped = state.revisions.skipped
+            if !skipped.isEmpty { StateChecksum.add("\(skipped.lowerBound)-\(skipped.upperBound)", to: &sum) }
         }
         for text in [
             "\(state.applied.index)", "\(state.applied.term)", "\(state.time)", "\(state.keysIndex)", state.hash.hex,

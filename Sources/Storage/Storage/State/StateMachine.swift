@@ -53,7 +53,7 @@ package final class StateMachine {
         let table = BufferedNodeTable(reader: reader, hash: state.hash, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
         mvccStore = MVCCStore(
             table: try BufferedMVCCTable(reader: reader, state.revisions), current: state.revisions.current,
-            compacted: state.revisions.compacted)
+            compacted: state.revisions.compacted, skipped: state.revisions.skipped)
         tree = KeyTree(table: table, index: state.keysIndex)
         applied = state.applied
         frozenUpTo = state.applied
@@ -73,6 +73,7 @@ package final class StateMachine {
         hash.add(mvccStore.table.hash)
         var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
         state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
+        state.revisions.skipped = mvccStore.skipped
         return state
     }
 
@@ -299,6 +300,7 @@ package final class StateMachine {
 
     /// The current revision and the compaction revision.
     package var revisions: (current: Int64, compacted: Int64) { (mvccStore.current, mvccStore.compacted) }
+    package var skippedRevisions: Range<Int64> { mvccStore.skipped }
 
     /// Evaluates a range or a read-only transaction.
     ///

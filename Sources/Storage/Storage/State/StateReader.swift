@@ -276,14 +276,16 @@ package final class StateReader {
         let row = try mapErrors { () throws(SQLiteError) in
             let checksum = schema < StateReader.checksumSchema ? "NULL" : "checksum"
             let counters = mvcc == nil ? "1, 0, 0" : "revision, compacted, change"
+            let skipped = schema < StateReader.timelineSchema ? "0, 0" : "skipped_from, skipped_until"
             return try connection.prepare(
                 """
                 SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, \(checksum),
-                    ends.*, \(counters) FROM state, (\(StateReader.eventRangeSQL)) AS ends
+                    ends.*, \(counters), \(skipped) FROM state, (\(StateReader.eventRangeSQL)) AS ends
                 """)
         }
         guard try mapErrors({ () throws(SQLiteError) in try row.step() }), row.integer(0) >= 0, row.integer(1) >= 0,
-            row.integer(3) >= 0, let hash = StateHash(hex: row.text(4))
+            row.integer(3) >= 0, let hash = StateHash(hex: row.text(4)), row.integer(12) >= 0, row.integer(12) <= row.integer(13),
+            row.integer(13) <= max(0, row.integer(9))
         else {
             throw .corrupted(file: connection.path, location: "table state", reason: "it is empty, or a value is out of range")
         }
@@ -293,6 +295,7 @@ package final class StateReader {
             applied: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))),
             time: row.integer(2), keysIndex: UInt64(row.integer(3)), hash: hash, clusterVersion: row.text(5))
         state.revisions = MVCCCounters(current: row.integer(9), compacted: row.integer(10), change: row.integer(11))
+        state.revisions.skipped = row.integer(12)..<row.integer(13)
         guard let stored = row.optionalInteger(6) else { return state }
         let leases = try mapErrors { () throws(SQLiteError) in try mvcc?.leases() ?? [:] }
         let checkpointSum = try mapErrors { () throws(SQLiteError) in
@@ -316,14 +319,17 @@ package final class StateReader {
     /// The number of the migration that adds `members.alarms`.
     static let alarmSchema = 12
 
-    /// Ordered by id.
+    /// The number of the migration that adds the timeline and the skipped revisions.
+    private static let timelineSchema = 15
+
     /// `Timeline.number`; 1 in a file that is older than timelines, as after its migration.
     package func timeline() throws(StorageError) -> UInt32 {
-        let column = schema >= 15 ? "timeline" : "applied_index > 0"
+        let column = schema >= StateReader.timelineSchema ? "timeline" : "applied_index > 0"
         return UInt32(
             clamping: try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT \(column) FROM state") } ?? 0)
     }
 
+    /// Ordered by id.
     package func members() throws(StorageError) -> [Member] {
         let rows = try mapErrors { () throws(SQLiteError) in
             let alarms = schema >= StateReader.alarmSchema ? "alarms" : "''"

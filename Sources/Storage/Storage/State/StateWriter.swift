@@ -118,7 +118,7 @@ package final class StateWriter {
             """
             UPDATE state SET applied_index = ?, applied_term = ?, applied_time = ?, keys_index = ?, state_hash = ?,
                 cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?,
-                timeline = coalesce(?, timeline)
+                timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?
             """)
         let reader = try StateReader(connection)
         stored = reader
@@ -430,6 +430,8 @@ package final class StateWriter {
         try saveState.bind(9, state.revisions.current)
         try saveState.bind(10, state.revisions.compacted)
         try saveState.bind(11, state.revisions.change)
+        try saveState.bind(13, state.revisions.skipped.lowerBound)
+        try saveState.bind(14, state.revisions.skipped.upperBound)
         try saveState.run()
     }
 }

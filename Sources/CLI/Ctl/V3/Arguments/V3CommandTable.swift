@@ -191,7 +191,7 @@ extension V3 {
                         text("bump-revision", "How much to increase the latest revision after restore", default: "0"),
                         bool(
                             "mark-compacted",
-                            "Mark the latest revision after restore as the point of scheduled compaction (etclite always does this)"
+                            "Mark the latest revision after restore as the point of scheduled compaction"
                         ),
                     ], action: .v3(SnapshotCommands.restore)),
                 Command(

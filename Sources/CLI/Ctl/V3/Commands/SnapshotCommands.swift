@@ -177,6 +177,7 @@ extension V3 {
             var plan = Restore(
                 name: name, peerURLs: urls, otherMembers: others, token: flags.string("initial-cluster-token"),
                 indexBump: revisionBump)
+            plan.marksCompacted = flags.bool("mark-compacted")
             plan.skipsDigest = flags.bool("skip-hash-check")
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")

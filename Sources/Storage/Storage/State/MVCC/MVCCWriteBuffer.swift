@@ -33,6 +33,8 @@ package struct MVCCCounters: Equatable, Sendable {
     package var compacted: Int64 = 0
     /// The number of the last change to any key.
     package var change: Int64 = 0
+    /// `MVCCStore.skipped`.
+    package var skipped: Range<Int64> = 0..<0
 
     package init() {}
 
@@ -40,6 +42,15 @@ package struct MVCCCounters: Equatable, Sendable {
         self.current = current
         self.compacted = compacted
         self.change = change
+    }
+
+    /// Raises the revision without changing a key.
+    mutating func skip(_ count: Int64) {
+        guard count > 0 else { return }
+        // Only one range is stored, so the history up to the end of an earlier one is given up.
+        compacted = max(compacted, skipped.upperBound)
+        skipped = count > 1 ? current + 1..<current + count : 0..<0
+        current += count
     }
 
     /// Whether the store has never been used.

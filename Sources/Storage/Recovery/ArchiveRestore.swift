@@ -1,0 +1,127 @@
+import History
+import Storage
+
+/// A point-in-time restore from an archive. Creating it only chooses the state, so that the operator can see that first.
+package struct ArchiveRestore {
+    package struct Report: Sendable {
+        package let directory: String
+        package let identity: Identity
+        package let replay: HistoryReplay.Report
+    }
+
+    package let timeline: Timeline
+    /// The state to restore.
+    package let target: HistoryPosition
+    /// The last state of the timeline.
+    package let newest: HistoryPosition
+    /// Added to the revision and the v2 index.
+    package let bump: UInt64
+    private let history: HistoryDirectory
+
+    /// The bump that etcd's documentation recommends for Kubernetes.
+    private static let bumpStep: UInt64 = 1_000_000_000
+
+    /// - Parameters:
+    ///   - moment: Nil chooses the end of the archive.
+    ///   - bump: Nil chooses one that leads well past every revision in the archive.
+    package init(_ path: String, timeline: String? = nil, to moment: Moment? = nil, in space: KeySpace = .v3, bump: UInt64? = nil)
+        throws(RecoveryError)
+    {
+        let archive = try Archive.require(path)
+        let history = try archive.open(timeline: timeline)
+        guard let newest = history.windows.last?.end, let timeline = history.timeline else {
+            throw history.refusal("no file of the archive is readable")
+        }
+        let target = try history.position(at: moment ?? .time(.max), in: space)
+        (self.history, self.timeline, self.target, self.newest) = (history, timeline, target, newest)
+        self.bump = bump ?? ArchiveRestore.defaultBump(from: target, past: archive.ends(besides: history) + [newest])
+    }
+
+    /// A round number, so that members get the same one from copies of the archive that end at different entries.
+    private static func defaultBump(from target: HistoryPosition, past ends: [HistoryPosition]) -> UInt64 {
+        let distances = KeySpace.allCases.flatMap { space in
+            ends.map { max(0, $0.revision(of: space)) - max(0, target.revision(of: space)) }
+        }
+        return ((UInt64(clamping: distances.max() ?? 0) + bumpStep / 2) / bumpStep + 1) * bumpStep
+    }
+
+    /// Defects of the archive that do not prevent this restore.
+    package var notices: [String] {
+        history.unreadable.map { "not used: \($0.error)" } + history.gaps.map { "the archive has a gap: \($0.text)" }
+            + history.ignoredFileNotices
+    }
+
+    /// Throws unless a data directory can be created at this path.
+    package static func requireAvailable(_ path: String) throws(RecoveryError) { try DirectoryBuilder.requireAvailable(path) }
+
+    /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
+    package func run(as member: Restore, into path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
+        var member = member
+        member.indexBump = bump
+        return try DirectoryBuilder.build(
+            path,
+            { (directory: DataDirectory) throws(StorageError) in
+                let replayed = try HistoryReplay(history: history, progress: progress)
+                    .run(upTo: target.index, into: directory.stateDatabase)
+                Failpoint.hit("restore.replayed")
+                guard StateMark(replayed.state).position == target else {
+                    throw .rejected("\(history.path) changed during the restore; run etcliteutl verify on it, and try again")
+                }
+                let description = "restored from the archive of timeline \(timeline) at index \(target.index)"
+                let options = try member.options(for: Restore.Origin(replayed.state, of: timeline, description: description))
+                _ = try BackupFile.startCluster(in: directory, from: history.path, as: options)
+                return Report(directory: path, identity: options.identity, replay: replayed)
+            }, beforeRename: { Failpoint.hit("restore.before-rename") })
+    }
+}
+
+extension Archive {
+    /// The last states of the other timelines. Clients may have seen their revisions too.
+    fileprivate func ends(besides chosen: HistoryDirectory) -> [HistoryPosition] {
+        directories.filter { $0 != chosen.path }.compactMap { try? HistoryDirectory(archived: $0).windows.last?.end }
+    }
+}
+
+extension HistoryDirectory {
+    /// Resolves a moment to a state that can be restored.
+    fileprivate func position(at moment: Moment, in space: KeySpace) throws(RecoveryError) -> HistoryPosition {
+        let position: HistoryPosition
+        do throws(HistoryError) { position = try history.position(at: history.index(at: moment, in: space)) } catch {
+            switch error {
+            case .notRetained: throw refusal("the archive does not have the state at that moment")
+            case .notYet(let last):
+                throw refusal("the archive ends before that moment, at \(last.label) and revision \(last.revision)")
+            case .unreadable(let reason): throw refusal(reason)
+            }
+        }
+        if case .time = moment, position.index == windows.last?.end.index, !unreadableAfterEnd.isEmpty {
+            throw refusal("the archive continues after \(position.label), but those entries cannot be read")
+        }
+        guard restorable.contains(where: { $0.contains(position.index) }) else {
+            throw refusal("\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
+        }
+        if case .time(let time) = moment, time < .max, position.time == 0 {
+            throw refusal("the cluster did not exist at that time")
+        }
+        guard position.index > 0 else { throw refusal("the first entry has index 1") }
+        return position
+    }
+
+    /// An error that says what the archive lacks, and what it can restore.
+    fileprivate func refusal(_ problem: String) -> RecoveryError {
+        let facts = gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
+        let fetch = "fetch the missing files from another copy of the archive, or from a member's history directory"
+        let remedy =
+            restorable.last.map { "Choose a restorable state, such as --to \($0.end.index), or \(fetch)" }
+            ?? "To restore, \(fetch)"
+        return .rejected("\(path): \(problem)\n" + facts.map { "  \($0)\n" }.joined() + remedy)
+    }
+
+    /// Names the files that look like renamed segments or base snapshots, since one of them may be the end of the archive.
+    var ignoredFileNotices: [String] {
+        FileOperations.names(in: path).filter { name in
+            !name.hasPrefix(".") && name.contains(".db") && HistoryFile(name: name) == nil
+                && !["-journal", ".partial"].contains(where: name.hasSuffix)
+        }.map { "\(path)/\($0) is ignored, because it does not have the name of a segment or a base snapshot" }
+    }
+}

@@ -1,0 +1,108 @@
+import Glibc
+import History
+import Storage
+
+/// Proves that an archive or a backup can be restored, by restoring it into a scratch directory.
+package struct RestoreVerification: Sendable {
+    /// The result for one timeline of an archive.
+    package struct TimelineResult: Sendable {
+        package let path: String
+        package var timeline: Timeline?
+        package var segments = 0
+        package var bases = 0
+        package var gaps: [HistoryDirectory.Gap] = []
+        /// One for each window without gaps that could be replayed to its end.
+        package var replays: [HistoryReplay.Report] = []
+    }
+
+    /// Nil for an archive, and for a backup that could not be restored.
+    package private(set) var backup: BackupManifest?
+    package private(set) var timelines: [TimelineResult] = []
+    package private(set) var problems: [String] = []
+    package private(set) var notices: [String] = []
+
+    /// - Parameters:
+    ///   - timeline: The timeline of an archive to test; nil tests all.
+    ///   - scratchParent: The directory in which to restore; nil uses `TMPDIR`.
+    /// - Throws: If the test could not be made. Defects of the input are `problems`.
+    package init(_ path: String, timeline: String? = nil, scratchParent: String? = nil, progress: ProgressReport? = nil)
+        throws(RecoveryError)
+    {
+        guard access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
+        let scratch = try mappingStorageErrors { () throws(StorageError) in
+            try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
+        }
+        defer { withExtendedLifetime(scratch) {} }
+        guard FileOperations.isDirectory(path) else {
+            do {
+                backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data").backup
+            } catch {
+                problems.append(error.description)
+            }
+            return
+        }
+        guard !FileOperations.exists(DataDirectory(path: path).member) else {
+            throw .rejected(
+                "\(path) is a data directory; run etcliteutl check \(path), or etcliteutl verify \(path)/member/history")
+        }
+        let archive = try Archive.require(path)
+        for directory in try timeline.map({ (id) throws(RecoveryError) in [try archive.open(timeline: id).path] })
+            ?? archive.directories
+        {
+            var result = TimelineResult(path: directory, timeline: Archive.timeline(of: directory))
+            do throws(StorageError) { try test(&result, in: scratch.path, progress) } catch .diskFull(let text) {
+                throw .inaccessible("no space left on the device: \(text); choose another place with --scratch-dir")
+            } catch { report(error) }
+            timelines.append(result)
+        }
+    }
+
+    private mutating func test(_ result: inout TimelineResult, in scratch: String, _ progress: ProgressReport?)
+        throws(StorageError)
+    {
+        let history = try HistoryDirectory(archived: result.path)
+        (result.timeline, result.gaps) = (history.timeline, history.gaps)
+        (result.segments, result.bases) = (history.segments.count, history.bases.count)
+        for file in history.unreadable { report(file.error) }
+        problems += history.gaps.map { "\(history.path) has a gap: \($0.text)" }
+        notices += history.ignoredFileNotices
+        checkFiles(of: history, progress)
+        var replay = HistoryReplay(history: history, progress: progress)
+        replay.startsAtOldest = true
+        for window in history.windows {
+            guard let restorable = history.restorable.first(where: { $0.end == window.end }) else {
+                problems.append(
+                    "\(history.path): \(window.start.label) to \(window.end.label) cannot be restored: no base snapshot is among them"
+                )
+                continue
+            }
+            if restorable.start != window.start {
+                notices.append("\(history.path): the states before \(restorable.start.label) have no base snapshot")
+            }
+            do throws(StorageError) {
+                let replayed = try replay.run(upTo: window.end.index, into: scratch + "/state.db")
+                try FileOperations.remove(scratch + "/state.db")
+                for error in replayed.skipped { report(error) }
+                result.replays.append(replayed)
+            } catch .diskFull(let text) { throw .diskFull(text) } catch { report(error) }
+        }
+        if history.windows.isEmpty { problems.append("\(history.path) has nothing that can be restored") }
+    }
+
+    /// Reads every page of every file, including the copies that a replay does not need.
+    private mutating func checkFiles(of history: HistoryDirectory, _ progress: ProgressReport?) {
+        let total = UInt64(history.segments.count + history.bases.count)
+        for (number, segment) in history.segments.enumerated() {
+            progress?("checking the files", UInt64(number), total)
+            do { try segment.open().verify() } catch { report(error) }
+        }
+        for (number, base) in history.bases.enumerated() {
+            progress?("checking the files", UInt64(history.segments.count + number), total)
+            do { _ = try BackupFile.verify(base.path) } catch { report(error) }
+        }
+    }
+
+    private mutating func report(_ error: StorageError) {
+        if !problems.contains(error.description) { problems.append(error.description) }
+    }
+}
