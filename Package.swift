@@ -143,7 +143,8 @@ let targets: [Target] = [
             "Discovery", argumentParser,
         ]
             + nio,
-        path: "tools/etcliteutl", swiftSettings: settings),
+        path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
+        swiftSettings: settings),
     program("etclite", ["Server", "Ctl", "Utl", "ProcessStart"], path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
     // One test target for each module; EndToEndTests runs the built programs.

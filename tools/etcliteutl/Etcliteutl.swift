@@ -41,5 +41,6 @@ struct Etcliteutl: ParsableCommand {
             StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, CheckCommand.self, BackupCommand.self,
             VerifyCommand.self,
             RestoreCommand.self, ExportCommand.self, ReplayCommand.self, CompactCommand.self, CompletionCommand.self,
+            UICommand.self,
         ])
 }

@@ -12,13 +12,12 @@ package final class StoreView {
         case directory, backup, archive
     }
 
-    /// The changes that fall into one interval of time.
+    /// The numbers of changes that the entries after `start` and up to `end` made.
     package struct Activity: Equatable, Sendable {
-        /// The start of the interval, in nanoseconds since 1970 UTC.
-        package var time: Int64
-        package var changes: Int
-        /// The last entry that made one of the changes; nil if there are none.
-        package var lastIndex: UInt64?
+        package let start: UInt64
+        package let end: UInt64
+        package var written = 0
+        package var removed = 0
     }
 
     package let path: String
@@ -115,35 +114,30 @@ package final class StoreView {
         }
     }
 
-    /// Counts the selected changes in at most `intervals` equal intervals, from the earliest of their times to the latest.
+    /// Counts the selected changes in at most `intervals` equal ranges of indexes.
     package func activity(of keys: KeySelection, after start: UInt64, upTo end: UInt64, intervals: Int) throws(HistoryError)
         -> [Activity]
     {
-        var entries: [Activity] = []
-        func add(_ index: UInt64, _ time: Int64) {
-            if entries.last?.lastIndex != index { entries.append(Activity(time: max(0, time), changes: 0, lastIndex: index)) }
-            entries[entries.count - 1].changes += 1
+        guard start < end else { return [] }
+        let width = (end - start - 1) / UInt64(max(1, intervals)) + 1
+        var result = (0...(end - start - 1) / width).map { start + $0 * width }.map {
+            Activity(start: $0, end: $0 + min(width, end - $0))
+        }
+        func add(_ index: UInt64, _ isRemoval: Bool) {
+            guard index > start, index <= end else { return }
+            let offset = Int((index - start - 1) / width)
+            if isRemoval { result[offset].removed += 1 } else { result[offset].written += 1 }
         }
         if let recorded {
             try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
-                for (index, time) in try segment.changeTimes(of: keys, after: start, upTo: end) { add(index, time) }
+                try segment.visitChangeIndexes(of: keys, after: start, upTo: end, add)
                 return true
             }
         } else {
             try changes(in: keys.space).visitChanges(of: keys, after: start, upTo: end) {
-                add($0.index, $0.time)
+                add($0.index, $0.after == nil)
                 return true
             }
-        }
-        // Imported changes have no time, and count as the earliest.
-        guard let latest = entries.lazy.map(\.time).max() else { return [] }
-        let earliest = entries.lazy.map(\.time).filter { $0 > 0 }.min() ?? 0
-        let width = Int64(clamping: Int128(latest - earliest) / Int128(max(1, intervals)) + 1)
-        var result = (0...(latest - earliest) / width).map { Activity(time: earliest + $0 * width, changes: 0) }
-        for entry in entries {
-            let offset = Int(max(0, entry.time - earliest) / width)
-            result[offset].changes += entry.changes
-            result[offset].lastIndex = entry.lastIndex
         }
         return result
     }

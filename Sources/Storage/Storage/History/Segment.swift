@@ -209,19 +209,14 @@ package final class Segment {
         return numbers.sorted()
     }
 
-    /// The log indexes and times of the same changes, in order.
-    package func changeTimes(of keys: KeySelection, after start: UInt64, upTo end: UInt64) throws(StorageError)
-        -> [(index: UInt64, time: Int64)]
-    {
-        var found: [(index: UInt64, time: Int64)] = []
-        let columns = #"key, "index", (SELECT time FROM log WHERE log."index" = changes."index")"#
-        try select(columns, keys, start, end, "") { row in
-            if keys.subtree == nil || keys.contains(row.bytes(0)) {
-                found.append((UInt64(clamping: row.integer(1)), row.integer(2)))
-            }
+    /// Visits the log index of each of the same changes, in any order, without reading values.
+    package func visitChangeIndexes(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (UInt64, _ isRemoval: Bool) -> Void
+    ) throws(StorageError) {
+        try select(#"key, "index", created IS NULL"#, keys, start, end, "") { row in
+            if keys.subtree == nil || keys.contains(row.bytes(0)) { body(UInt64(clamping: row.integer(1)), row.integer(2) != 0) }
             return true
         }
-        return found.sorted { $0.index < $1.index }
     }
 
     /// The first `count` selected keys that those entries changed, with the numbers of their first and last changes.

@@ -1,0 +1,44 @@
+import ArgumentParser
+import Glibc
+import HTTPTransport
+import NIOCore
+import NIOPosix
+import Recovery
+
+struct UICommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "ui", abstract: "Browse the keys and their history in a web browser.",
+        discussion: """
+            Serves one read-only page on 127.0.0.1 until it is interrupted, and prints its address. The address contains a random \
+            token. Anyone who has it and can connect to this machine's loopback interface can read every key and value.
+            """)
+
+    @Argument(help: "A data directory, a backup file or an archive.")
+    var source: String
+
+    @Option(help: "The timeline to read, if the archive has several.")
+    var timeline: String?
+
+    @Option(help: "The port to listen on (default: any free one).")
+    var port: UInt16?
+
+    func run() throws {
+        let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
+        let token = UIResponder.makeToken()
+        let listener = try loop.submit { [source, timeline] in
+            let responder = try UIResponder(source: source, timeline: timeline, token: token)
+            var limits = HTTPServerLimits()
+            (limits.maxConnections, limits.maxBodyBytes) = (256, 0)
+            return NIOLoopBound(Listener(responder: responder, limits: limits, loop: loop), eventLoop: loop)
+        }.wait()
+        let requested = Int(port ?? 0)
+        do {
+            let bound = try loop.flatSubmit { listener.value.bind(.tcp(host: "127.0.0.1", port: requested)) }.wait()
+            Output.print("http://127.0.0.1:\(bound ?? requested)/\(token)/")
+        } catch {
+            Output.fail(.inaccessible("cannot listen on 127.0.0.1:\(requested): \(error); choose another --port"))
+        }
+        Output.standardError("Open this address in a browser. Press Ctrl-C to stop.")
+        withExtendedLifetime(listener) { while true { pause() } }
+    }
+}

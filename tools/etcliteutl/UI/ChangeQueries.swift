@@ -1,0 +1,103 @@
+import GoCompat
+import History
+import Presentation
+
+/// The page's queries for lists of changes.
+struct ChangeQueries {
+    /// A change, and the number of selected changes that its entry made before it.
+    typealias Numbered = (change: KeyChange, offset: Int)
+
+    private static let limit = PageLimit(items: 50, bytes: 8 << 20)
+    /// A filtered list returns after this many pages of differences, and the page offers to continue it.
+    private static let maxPages = 20
+
+    let scope: UIScope
+
+    /// The changes of a prefix up to the moment, or all of those of a key, newest first.
+    ///
+    /// - Parameter cursor: `INDEX.OFFSET` of the oldest change that the page has.
+    func history(from cursor: String?) throws(HistoryError) -> JSONValue {
+        let numbers = cursor?.split(separator: ".").compactMap { UInt64($0) } ?? []
+        let end = numbers.first ?? (scope.isPrefix ? scope.index : scope.window.upperBound)
+        // One more than a page shows whether there is another.
+        var found = try newestChanges(upTo: end, offset: Int(clamping: numbers.last ?? .max), limit: Self.limit.items + 1)
+        let isComplete = found.count <= Self.limit.items && found.reduce(0) { $0 + $1.change.bytes } < Self.limit.bytes
+        found = Array(found.prefix(Self.limit.items))
+        let next = isComplete ? nil : found.last.map { JSONValue("\($0.change.index).\($0.offset)") }
+        return UIScope.page(
+            found.map { row(KeyDifference(before: $0.change.before, last: $0.change), $0.change.action.name) }, next: next)
+    }
+
+    /// Returns the last changes before the one at `end` and `offset`, newest first. It returns fewer than `limit` only if there are
+    /// no more, or if they fill a page.
+    ///
+    /// Changes can only be read forwards, so this reads ever longer ranges of indexes.
+    func newestChanges(upTo end: UInt64, offset: Int = .max, limit: Int) throws(HistoryError) -> [Numbered] {
+        var (found, bytes, upper, span) = ([Numbered](), 0, end, UInt64(limit))
+        while upper > scope.window.lowerBound, found.count < limit, bytes < Self.limit.bytes {
+            let lower = upper - min(span, upper - scope.window.lowerBound)
+            var kept: ArraySlice<Numbered> = []
+            try scope.changes.visitChanges(of: scope.keys, after: lower, upTo: upper) { change in
+                let number = kept.last.map { $0.change.index == change.index ? $0.offset + 1 : 0 } ?? 0
+                guard change.index < end || number < offset else { return false }
+                kept.append((change, number))
+                bytes += change.bytes
+                while kept.count > 1,
+                    found.count + kept.count > limit || bytes - kept[kept.startIndex].change.bytes >= Self.limit.bytes
+                {
+                    bytes -= kept.removeFirst().change.bytes
+                }
+                return true
+            }
+            found += kept.reversed()
+            (upper, span) = (lower, min(span, .max / 4) * 4)
+        }
+        return found
+    }
+
+    /// The differences between the moment and the end of its window.
+    func differences(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
+        try page(after: scope.index, upTo: scope.window.upperBound, from: start) { $0.isUnchanged ? nil : row($0, $0.kind) }
+    }
+
+    /// The keys whose last change up to the moment removed them.
+    func deletedKeys(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
+        try page(after: scope.window.lowerBound, upTo: scope.index, from: start) {
+            $0.after == nil ? row(KeyDifference(before: $0.last.before, last: $0.last), $0.last.action.name) : nil
+        }
+    }
+
+    private func page(after first: UInt64, upTo last: UInt64, from start: [UInt8]?, _ makeRow: (KeyDifference) -> JSONValue?)
+        throws(HistoryError) -> JSONValue
+    {
+        var (rows, bytes, next) = ([JSONValue](), 0, start ?? [] as [UInt8]?)
+        for _ in 0..<Self.maxPages {
+            guard let key = next else { break }
+            let page = try scope.changes.differences(
+                of: scope.keys.resuming(at: key), after: first, upTo: last, limit: PageLimit())
+            for difference in page.differences {
+                if rows.count == Self.limit.items || bytes >= Self.limit.bytes {
+                    return UIScope.page(rows, next: UIQuery.encode(difference.key))
+                }
+                guard let row = makeRow(difference) else { continue }
+                rows.append(row)
+                bytes += difference.bytes
+            }
+            next = page.next
+        }
+        return UIScope.page(rows, next: next.map(UIQuery.encode))
+    }
+
+    private func row(_ difference: KeyDifference, _ label: String) -> JSONValue {
+        let (change, transition) = (difference.last, Transition(from: difference.before, to: difference.after))
+        let isDirectory = (change.after ?? change.before)?.isDirectory == true
+        return JSONValue(fields: [
+            ("key", JSONValue(fields: UIScope.item(change.key + (isDirectory ? [UIScope.slash] : []), isPrefix: isDirectory))),
+            ("kind", JSONValue(difference.kind)), ("label", JSONValue(label)), ("index", JSONValue(change.index)),
+            ("position", JSONValue(scope.describe(index: change.index, revision: change.revision))),
+            ("time", TimeText.json(change.time)), ("author", JSONValue(change.author)),
+            ("summary", JSONValue(transition.summary)),
+            ("diff", .array(transition.diff.map { JSONValue($0) })),
+        ])
+    }
+}

@@ -1,0 +1,105 @@
+import GoCompat
+import History
+import Presentation
+import Recovery
+import Storage
+
+/// The page's queries about the keys that exist at one moment.
+struct KeyQueries {
+    private static let limit = PageLimit(items: 200, bytes: 1 << 20)
+    /// A search returns after this many keys, and the page offers to continue it.
+    private static let maxSearchedKeys = 500_000
+
+    let scope: UIScope
+
+    /// One level of the tree. The keys below a child are skipped, not read.
+    func children(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
+        var page = Page()
+        let keys = KeySelection(scope.space, prefix: scope.name).resuming(at: start ?? [])
+        try scope.view.scan(keys, at: scope.index, withValues: false) { key, state in
+            // As in `du`, a slash directly after the prefix ends no component.
+            guard let slash = key.dropFirst(scope.name.count + 1).firstIndex(of: UIScope.slash) else {
+                return page.add(key, state, labelledFrom: scope.name.count) ? .next : .stop
+            }
+            // A v2 directory has been listed under its own key.
+            if scope.space == .v3, !page.add(Array(key[...slash]), nil, labelledFrom: scope.name.count) { return .stop }
+            return .skip(to: key[..<slash] + [UIScope.slash + 1])
+        }
+        return page.json
+    }
+
+    /// The keys that contain `text`.
+    func search(_ text: [UInt8], from start: [UInt8]?) throws(HistoryError) -> JSONValue {
+        var (page, searched) = (Page(), 0)
+        let keys = KeySelection(scope.space, prefix: []).resuming(at: start ?? [])
+        try scope.view.scan(keys, at: scope.index, withValues: false) { key, state in
+            searched += 1
+            guard searched <= Self.maxSearchedKeys else {
+                page.next = key
+                return .stop
+            }
+            return !key.contains(text) || page.add(key, state, labelledFrom: 0) ? .next : .stop
+        }
+        return page.json
+    }
+
+    func value() throws(HistoryError) -> JSONValue {
+        guard let state = try scope.view.state(of: scope.name, in: scope.space, at: scope.index) else {
+            return JSONValue(fields: [("facts", JSONValue("The key does not exist at this moment."))])
+        }
+        let display = ValueDisplay(state.value)
+        let facts: [String?] = [
+            state.isDirectory ? "directory" : display.object?.summary ?? display.format.rawValue,
+            GoFormat.size(Int64(state.value.count)), "created @\(state.created)", "modified @\(state.modified)",
+            scope.space == .v3 ? "version \(state.version)" : nil,
+            state.lease == 0 ? nil : "lease " + GoFormat.lease(state.lease),
+            state.expiration.map { "expires " + TimeText.seconds($0) },
+        ]
+        return JSONValue(fields: [
+            ("facts", JSONValue(facts.compactMap { $0 }.joined(separator: " · "))), ("text", JSONValue(display.text)),
+        ])
+    }
+
+    func usage() throws(HistoryError) -> JSONValue {
+        var usage = PrefixUsage(prefix: scope.name, maxGroups: Self.limit.items)
+        try scope.view.scan(scope.keys, at: scope.index) { key, state in
+            if !state.isDirectory { usage.add(key: key, valueBytes: state.value.count) }
+            return .next
+        }
+        func row(_ item: [JSONField], _ amount: UsageReport.Amount) -> JSONValue {
+            let size = JSONValue(GoFormat.size(amount.bytes))
+            return JSONValue(
+                fields: item + [("keys", JSONValue(amount.keys)), ("bytes", JSONValue(amount.bytes)), ("size", size)])
+        }
+        let report = usage.report
+        var groups = report.groups.map {
+            row(UIScope.item($0.prefix, isPrefix: $0.prefix.last == UIScope.slash && $0.prefix != scope.name), $0.amount)
+        }
+        if report.other.keys > 0 { groups.append(row([("label", JSONValue("(other)"))], report.other)) }
+        let total = "Keys at this moment: \(report.total.keys). With their values they take \(GoFormat.size(report.total.bytes))."
+        return JSONValue(fields: [("groups", .array(groups)), ("total", JSONValue(total))])
+    }
+
+    /// Rows of the tree.
+    private struct Page {
+        var next: [UInt8]?
+        private var items: [JSONValue] = []
+        private var bytes = 0
+
+        var json: JSONValue { UIScope.page(items, next: next.map(UIQuery.encode)) }
+
+        /// Returns false if the page is full, so that `name` starts the next one.
+        ///
+        /// - Parameter state: Nil for a prefix.
+        mutating func add(_ name: [UInt8], _ state: KeyState?, labelledFrom start: Int) -> Bool {
+            guard items.count < limit.items, bytes < limit.bytes else {
+                next = name
+                return false
+            }
+            let shown = state?.isDirectory == true ? name + [UIScope.slash] : name
+            items.append(JSONValue(fields: UIScope.item(shown, isPrefix: state?.isDirectory ?? true, labelledFrom: start)))
+            bytes += name.count
+            return true
+        }
+    }
+}

@@ -1,0 +1,319 @@
+// The page of `etcliteutl ui`. Keys and values are untrusted: they enter the document only as text nodes.
+// A key or prefix is identified by its percent-encoded bytes, which the server supplies and the page never decodes.
+"use strict";
+
+const $ = (id) => document.getElementById(id);
+const clock = (time) => (time ? time.slice(0, 19).replace("T", " ") : "");
+
+// The view, as in the URL's fragment: api, at, key or prefix, tab and search. Without `at` it shows the latest state.
+let view = {};
+// The parameters with which each part of the page was drawn last.
+let drawn = {};
+const expanded = new Set();
+
+function element(tag, className, ...children) {
+  const node = document.createElement(tag);
+  if (className) node.className = className;
+  node.append(...children.filter(Boolean));
+  return node;
+}
+
+function link(text, action, className = "mono") {
+  const button = element("button", "link " + className, text);
+  button.onclick = (event) => { event.preventDefault(); action(); };
+  return button;
+}
+
+function encode(fields) {
+  return Object.entries(fields).filter(([, value]) => value != null).map((pair) => pair.join("=")).join("&");
+}
+
+async function get(name, fields) {
+  const response = await fetch(`api/${name}?${encode({ api: view.api, at: view.at, ...fields })}`).catch(() => {
+    throw new Error("etcliteutl ui does not respond; start it again and open the address that it prints");
+  });
+  if (!response.ok) throw new Error(await response.text());
+  return response.json();
+}
+
+function showError(error) {
+  $("error").textContent = error.message;
+  $("error").hidden = false;
+}
+
+const selection = () => (view.key != null ? { key: view.key } : { prefix: view.prefix ?? "" });
+const target = (item) => (item.isPrefix ? { prefix: item.id, key: null } : { key: item.id, prefix: null });
+const currentTab = () => (view.tab && (view.key != null || view.tab !== "value") ? view.tab : view.key != null ? "value" : "history");
+
+function go(changes, method = "pushState") {
+  Object.assign(view, changes);
+  history[method](null, "", "#" + encode(view));
+  draw();
+}
+
+// One pass at a time, so that dragging the slider queues no requests and a late response never replaces a newer one.
+let isDrawing = false;
+let isStale = false;
+async function draw() {
+  isStale = true;
+  if (isDrawing) return;
+  isDrawing = true;
+  document.body.ariaBusy = "true";
+  while (isStale) {
+    isStale = false;
+    $("error").hidden = true;
+    await drawParts().catch(showError);
+  }
+  isDrawing = false;
+  document.body.ariaBusy = "false";
+}
+
+async function drawParts() {
+  view = Object.fromEntries(location.hash.slice(1).split("&").filter(Boolean).map((pair) => pair.split("=")));
+  if (!view.api) {
+    const isEmpty = (api) => get("children", { api }).then(({ items }) => !items.length, () => false);
+    view.api = (await isEmpty("v3")) && !(await isEmpty("v2")) ? "v2" : "v3";
+  }
+  for (const button of $("apis").children) button.ariaPressed = button.value === view.api;
+  for (const button of $("tabs").children) button.ariaPressed = button.value === currentTab();
+  $("tabs").firstElementChild.hidden = view.key == null;
+  const selected = encode({ api: view.api, ...selection() });
+  const part = async (name, parameters, body, ...nodes) => {
+    if (drawn[name] === parameters) return;
+    drawn[name] = parameters;
+    await body().catch((error) => {
+      // The part must not go on showing another moment.
+      for (const id of nodes) $(id).replaceChildren();
+      drawn[name] = null;
+      showError(error);
+    });
+  };
+  if (view.at != null && (+view.at < +$("slider").min || +view.at > +$("slider").max)) drawn.timeline = null;
+  await part("timeline", selected, drawTimeline, "bars", "ticks");
+  await part("moment", [selected, view.at, view.tab].join(), drawMoment, "time", "position", "selection", "purpose", "command");
+  await part("panel", [selected, view.at, view.tab].join(), drawPanel, "panel");
+  await part("tree", [selected, view.at, view.search].join(), drawTree, "tree");
+}
+
+// The timeline
+
+async function drawTimeline() {
+  const timeline = await get("timeline", selection());
+  $("source").textContent = timeline.source;
+  Object.assign($("slider"), { min: timeline.start, max: timeline.end });
+  const highest = Math.max(1, ...timeline.buckets.map((bucket) => bucket.written + bucket.removed));
+  $("bars").replaceChildren(...timeline.buckets.map((bucket) => {
+    const total = bucket.written + bucket.removed;
+    const column = element("div");
+    column.style.flexGrow = bucket.end - bucket.start;
+    column.dataset.start = bucket.start;
+    for (const [kind, count] of [["remove", bucket.removed], ["write", bucket.written]]) {
+      // A square root keeps single writes visible beside a bulk change.
+      if (count) column.appendChild(element("i", kind)).style.height = `max(2px, ${Math.sqrt(total / highest) * count / total * 100}%)`;
+    }
+    return column;
+  }));
+  $("ticks").replaceChildren(...timeline.ticks.map((time) => element("span", "", clock(time) || "start")));
+  $("windows").hidden = timeline.windows.length < 2;
+  $("windows").replaceChildren(...timeline.windows.map(({ start, end }) =>
+    new Option(`index ${start.index} to ${end.index}`, end.index, false, end.index === timeline.end)));
+}
+
+async function drawMoment() {
+  const moment = await get("moment", { ...selection(), tab: currentTab() });
+  if (!isStale) $("slider").value = moment.index;
+  $("time").textContent = moment.time ? clock(moment.time) + " UTC" : "Start";
+  $("position").textContent = moment.position + (view.at == null ? " · latest" : "");
+  $("slider").ariaValueText = `${$("time").textContent}, ${moment.position}`;
+  for (const column of $("bars").children) column.className = +column.dataset.start >= moment.index ? "future" : "";
+  $("selection").textContent = moment.selection;
+  $("notices").textContent = moment.notices.join("\n");
+  $("purpose").textContent = moment.purpose;
+  $("command").textContent = moment.command ?? "";
+  $("command").parentNode.hidden = !moment.command;
+  $("copy").textContent = "Copy";
+}
+
+const jump = (name, fields) => get(name, { ...selection(), ...fields }).then(({ index }) => go({ at: index }), showError);
+
+// The tree. Its rows are flat, with aria-level.
+
+async function treeRows(prefix, level, from) {
+  const page = await (view.search ? get("search", { text: view.search, from }) : get("children", { prefix, from }));
+  const chosen = view.key ?? view.prefix ?? "";
+  const rows = [];
+  for (const item of page.items) {
+    const row = treeRow(item, level);
+    rows.push(row);
+    if (!item.isPrefix || view.search) continue;
+    if (chosen.startsWith(item.id) && chosen !== item.id) expanded.add(item.id);
+    row.ariaExpanded = expanded.has(item.id);
+    if (expanded.has(item.id)) rows.push(...(await treeRows(item.id, level + 1)));
+  }
+  if (page.next != null) {
+    const more = treeRow({ label: view.search ? "search further…" : "more…" }, level);
+    more.onclick = () => editTree(more, async () => more.replaceWith(...(await treeRows(prefix, level, page.next))));
+    rows.push(more);
+  }
+  return rows;
+}
+
+function treeRow(item, level) {
+  const row = element("div", item.id == null ? "dim" : "", item.label);
+  Object.assign(row, { item, role: "treeitem", tabIndex: -1, title: item.label, ariaLevel: level });
+  row.style.paddingLeft = `${(level - 1) * 14 + 6}px`;
+  if (item.id != null) row.onclick = () => { if (row.ariaExpanded === "false" || isChosen(item)) toggle(row); choose(row); };
+  return row;
+}
+
+const isChosen = (item) => item.id != null && item.id === (item.isPrefix ? selection().prefix : view.key);
+
+// Selecting a row changes nothing else in the tree, so the pages that were loaded stay.
+function choose(row) {
+  drawn.tree = [encode({ api: view.api, [row.item.isPrefix ? "prefix" : "key"]: row.item.id }), view.at, view.search].join();
+  go(target(row.item));
+  markTree(row);
+}
+
+function markTree(focused) {
+  const rows = [...$("tree").children];
+  for (const row of rows) Object.assign(row, { ariaSelected: isChosen(row.item), tabIndex: -1 });
+  const current = focused ?? rows.find((row) => isChosen(row.item)) ?? rows[0];
+  current.tabIndex = 0;
+  if (focused) focused.focus();
+  return current;
+}
+
+async function editTree(row, body) {
+  if (row.ariaBusy === "true") return;
+  const position = [...$("tree").children].indexOf(row);
+  row.ariaBusy = true;
+  await body().catch(showError);
+  row.ariaBusy = false;
+  markTree($("tree").children[position]);
+}
+
+function toggle(row) {
+  if (!row.ariaExpanded) return;
+  editTree(row, async () => {
+    const isOpening = row.ariaExpanded === "false";
+    expanded[isOpening ? "add" : "delete"](row.item.id);
+    while (+row.nextSibling?.ariaLevel > +row.ariaLevel) row.nextSibling.remove();
+    if (isOpening) row.after(...(await treeRows(row.item.id, +row.ariaLevel + 1)));
+    row.ariaExpanded = isOpening;
+  });
+}
+
+async function drawTree() {
+  if (document.activeElement !== $("search")) $("search").value = new URLSearchParams(`s=${view.search ?? ""}`).get("s");
+  if (view.prefix) expanded.add(view.prefix);
+  const rows = await treeRows("", 1);
+  if (!rows.length) rows.push(treeRow({ label: view.search ? "No key matches." : "No keys at this moment." }, 1));
+  const hadFocus = $("tree").contains(document.activeElement);
+  $("tree").replaceChildren(treeRow({ id: "", label: "All keys", isPrefix: true }, 1), ...rows);
+  const current = markTree();
+  if (hadFocus) current.focus();
+  if (current.item.id) current.scrollIntoView({ block: "nearest" });
+}
+
+$("tree").onkeydown = (event) => {
+  const row = event.target;
+  if (!row.item) return;
+  let parent = row;
+  while (parent && +parent.ariaLevel >= +row.ariaLevel) parent = parent.previousSibling;
+  const moves = {
+    ArrowDown: row.nextSibling, ArrowUp: row.previousSibling, Home: $("tree").firstChild, End: $("tree").lastChild,
+    ArrowLeft: parent, ArrowRight: row.ariaExpanded && row.nextSibling,
+  };
+  if (event.key === "Enter" || event.key === " ") row.click();
+  else if (row.ariaExpanded === { ArrowLeft: "true", ArrowRight: "false" }[event.key]) toggle(row);
+  else if (!(event.key in moves)) return;
+  else if (moves[event.key]) markTree(moves[event.key]);
+  event.preventDefault();
+};
+
+// The panel
+
+const note = (text) => element("p", "dim", text);
+
+function changeRow(change, isOpen) {
+  const lines = change.diff.map((line) => element("div", { "+": "added", "-": "deleted", "@": "dim" }[line[0]], line));
+  const row = element("details", "",
+    element("summary", "row",
+      element("span", "tag " + change.kind, change.label),
+      element("span", "grow", view.key == null && link(change.key.label, () => go({ ...target(change.key), tab: "history" }))),
+      element("span", "dim", `${change.author} · ${clock(change.time)} · ${change.position}`),
+      link("Go to before", () => go({ at: change.index - 1 }), "")),
+    element("div", "mono", change.summary), element("pre", "", ...lines));
+  row.open = isOpen;
+  return row;
+}
+
+async function changeRows(name, from) {
+  const page = await get(name, { ...selection(), from });
+  const rows = page.items.map((change, offset) => changeRow(change, view.key != null || (offset === 0 && from == null)));
+  if (page.next == null) return rows;
+  const more = element("button", "", "More");
+  more.onclick = () => {
+    more.disabled = true;
+    changeRows(name, page.next).then((next) => { more.replaceWith(...next); next[0]?.firstElementChild?.focus(); }, showError);
+  };
+  return [...rows, more];
+}
+
+async function changeList(name, heading, none) {
+  const rows = await changeRows(name);
+  return [note(rows.length ? heading : none), ...rows];
+}
+
+const panels = {
+  async value() {
+    const value = await get("value", selection());
+    return [note(value.facts), element("pre", "", value.text)];
+  },
+  history: () => changeList("history",
+    view.key != null ? "All changes of this key on the timeline, newest first." : "Changes up to this moment, newest first.",
+    "No change on this part of the timeline."),
+  since: () => changeList("since", "Differences between this moment and the end of the timeline.", "Nothing differs since this moment."),
+  deleted: () => changeList("deleted", "Keys that were deleted and are absent at this moment.", "No deleted key up to this moment."),
+  async space() {
+    const { groups, total } = await get("space", selection());
+    const cells = (tag, ...contents) => element("tr", "", ...contents.map((content) => element(tag, "", content)));
+    const rows = groups.map((group) => {
+      const bar = element("i", "write");
+      bar.style.width = `${group.bytes / Math.max(...groups.map(({ bytes }) => bytes)) * 100}%`;
+      return cells("td", group.id == null ? group.label : link(group.label, () => go(target(group))), `${group.keys}`, group.size, bar);
+    });
+    return [note(total), element("table", "", cells("th", "Prefix", "Keys", "Size", ""), ...rows)];
+  },
+};
+
+async function drawPanel() {
+  $("panel").replaceChildren(...(await panels[Object.hasOwn(panels, currentTab()) ? currentTab() : "history"]()));
+}
+
+// Controls
+
+for (const button of $("apis").children) {
+  button.onclick = () => { expanded.clear(); go({ api: button.value, at: null, key: null, prefix: null }); };
+}
+for (const button of $("tabs").children) button.onclick = () => go({ tab: button.value });
+$("slider").oninput = () => go({ at: $("slider").value }, "replaceState");
+$("windows").onchange = () => go({ at: $("windows").value });
+$("search").oninput = () => go({ search: encodeURIComponent($("search").value) || null }, "replaceState");
+$("search").onkeydown = (event) => { if (event.key === "ArrowDown") markTree($("tree").children[1]); };
+$("jump").onsubmit = (event) => { event.preventDefault(); jump("resolve", { when: encodeURIComponent($("when").value), at: null }); };
+$("earlier").onclick = () => jump("seek", { step: "earlier" });
+$("later").onclick = () => jump("seek", { step: "later" });
+$("now").onclick = () => get("reopen").then(() => { drawn = {}; go({ at: null }); }, showError);
+$("copy").onclick = () => navigator.clipboard.writeText($("command").textContent).then(() => { $("copy").textContent = "Copied"; }, showError);
+document.onkeydown = (event) => {
+  if (event.target.matches("input:not([type=range])") || event.metaKey || (event.ctrlKey && !event.altKey)) return;
+  if (event.key === "/") $("search").focus();
+  else if (event.key === "[") $("earlier").click();
+  else if (event.key === "]") $("later").click();
+  else return;
+  event.preventDefault();
+};
+window.onhashchange = draw;
+draw();

@@ -1,0 +1,77 @@
+import GoCompat
+import History
+import Presentation
+import Recovery
+
+/// The page's queries about time.
+struct TimelineQueries {
+    private static let bars = 150
+    private static let ticks: UInt128 = 4
+
+    let scope: UIScope
+
+    /// The changes of the selection over the window, and the times at equally spaced indexes.
+    func timeline() throws(HistoryError) -> JSONValue {
+        let (start, end) = (scope.window.lowerBound, scope.window.upperBound)
+        let buckets = try scope.view.activity(of: scope.keys, after: start, upTo: end, intervals: Self.bars).map {
+            JSONValue(fields: [
+                ("start", JSONValue($0.start)), ("end", JSONValue($0.end)), ("written", JSONValue($0.written)),
+                ("removed", JSONValue($0.removed)),
+            ])
+        }
+        let ticks = try (0...Self.ticks).map { (tick) throws(HistoryError) in
+            TimeText.json(try scope.changes.position(at: start + UInt64(UInt128(end - start) * tick / Self.ticks)).time) ?? .null
+        }
+        return JSONValue(fields: [
+            ("source", JSONValue(scope.view.path)), ("windows", scope.changes.windows.json), ("start", JSONValue(start)),
+            ("end", JSONValue(end)), ("buckets", .array(buckets)), ("ticks", .array(ticks)),
+        ])
+    }
+
+    /// The moment, the selection, and the command that reverts the one to the other.
+    func moment(isDeletedOnly: Bool) throws(HistoryError) -> JSONValue {
+        let position = try scope.changes.position(at: scope.index)
+        // A running member has changes that a backup or an archive lacks, so their last moment is in the past, too.
+        let isPresent = scope.view.kind == .directory && scope.index == scope.view.lastIndex(in: scope.space)
+        let purpose =
+            isPresent
+            ? "Go back on the timeline to get the command that reverts the selection to that moment."
+            : isDeletedOnly
+                ? "To bring back the keys of this moment that are absent now (it shows a preview and asks first):"
+                : "To revert the selection to this moment (it shows a preview and asks first):"
+        let selection = scope.name.isEmpty ? "All \(scope.space.name) keys" : KeyFormat.format(scope.name)
+        return JSONValue(fields: [
+            ("index", JSONValue(scope.index)), ("time", TimeText.json(position.time)),
+            ("position", JSONValue(scope.describe(index: scope.index, revision: position.revision(of: scope.space)))),
+            ("selection", JSONValue(selection)), ("purpose", JSONValue(purpose)),
+            ("command", isPresent ? nil : JSONValue(revertCommand(isDeletedOnly: isDeletedOnly))),
+            ("notices", .array(scope.view.notices.map { JSONValue($0) })),
+        ])
+    }
+
+    private func revertCommand(isDeletedOnly: Bool) -> String {
+        var name = scope.space == .v2 && scope.name.isEmpty ? "/" : KeyFormat.format(scope.name)
+        // The hexadecimal form cannot be taken for a flag.
+        if scope.name.first == UInt8(ascii: "-") { name = "X'\(Hex.encoded(scope.name, uppercase: true))'" }
+        var words = ["etclitectl", "revert", name, "--to", (scope.view.hasLogIndexes ? "" : "@") + "\(scope.index)"]
+        if scope.space == .v2 { words.append("--v2") }
+        if !scope.isPrefix { words.append("--exact") }
+        if isDeletedOnly { words.append("--deleted-only") }
+        return words.map(SafeText.shellQuoted).joined(separator: " ")
+    }
+
+    /// The index before the previous change of the selection, or that of the next one. Without one, the moment stays.
+    func seek(isEarlier: Bool) throws(HistoryError) -> JSONValue {
+        var found = scope.index
+        if isEarlier {
+            let previous = try ChangeQueries(scope: scope).newestChanges(upTo: scope.index, limit: 1).first
+            if let previous { found = max(previous.change.index, 1) - 1 }
+        } else {
+            try scope.changes.visitChanges(of: scope.keys, after: scope.index, upTo: scope.window.upperBound) {
+                found = $0.index
+                return false
+            }
+        }
+        return JSONValue(fields: [("index", JSONValue(found))])
+    }
+}
