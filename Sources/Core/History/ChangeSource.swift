@@ -55,6 +55,16 @@ package struct DifferencePage: Equatable, Sendable {
     package init(differences: [KeyDifference] = [], next: [UInt8]? = nil) { (self.differences, self.next) = (differences, next) }
 }
 
+/// A place in the sequence of the selected changes.
+package struct ChangeCursor: Equatable, Sendable {
+    /// All changes up to this log index have been read.
+    package var after: UInt64
+    /// The number of selected changes of the next entry that have been read. It means the same only on the same member.
+    package var skip: Int
+
+    package init(after: UInt64, skip: Int = 0) { (self.after, self.skip) = (after, skip) }
+}
+
 /// The size of a page. A page has at least one item, whatever its size.
 package struct PageLimit: Sendable {
     package let items: Int

@@ -14,11 +14,11 @@ package enum Inspect {
     }
 
     package static let trafficPath = pathPrefix + "traffic"
+    /// Accepts the state that a member has flushed, which needs neither a quorum nor free space, but may lack recent writes.
+    package static let serializableQuery = "?serializable=true"
 
     /// The parameters of all routes. Each route ignores those of the others.
     package struct Request: Codable, Sendable {
-        /// Accepts this member's flushed state, which needs neither a quorum nor free space, but may lack recent writes.
-        package var serializable: Bool?
         /// The selected keys, as in a v3 range request.
         package var key: Data?
         package var rangeEnd: Data?
@@ -69,22 +69,29 @@ package enum Inspect {
 
     /// The history that one member has.
     package struct Status: Codable, Sendable {
-        package var cluster: UInt64
-        package var member: UInt64
-        package var isRecording: Bool
-        package var current: Position
-        package var windows: [Window]
-        /// The number of segments that cannot be read, and are therefore missing from the windows.
-        package var unreadableSegments: Int
-        /// The other members, if the caller may list them.
-        package var peers: [Peer]
+        package let origin: Origin
+        package let isRecording: Bool
+        package let current: Position
+        package let windows: [Window]
+        /// The errors of segments that cannot be read, and are therefore missing from the windows.
+        package let problems: [String]
 
-        package init(
-            cluster: UInt64, member: UInt64, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow],
-            unreadableSegments: Int, peers: [Peer]
-        ) {
-            (self.cluster, self.member, self.isRecording, self.current) = (cluster, member, isRecording, Position(current))
-            (self.windows, self.unreadableSegments, self.peers) = (windows.map(Window.init), unreadableSegments, peers)
+        package init(_ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow], problems: [String])
+        {
+            (self.origin, self.isRecording, self.current) = (origin, isRecording, Position(current))
+            (self.windows, self.problems) = (windows.map(Window.init), problems)
+        }
+    }
+
+    /// The member that responds.
+    package struct Origin: Codable, Sendable {
+        package let cluster: UInt64
+        package let member: UInt64
+        /// The other members, if the caller may list them.
+        package let peers: [Peer]
+
+        package init(cluster: UInt64, member: UInt64, peers: [Peer]) {
+            (self.cluster, self.member, self.peers) = (cluster, member, peers)
         }
     }
 
@@ -150,6 +157,8 @@ package enum Inspect {
         package var current: Position?
 
         package init(_ reason: Reason, _ message: String) { (self.reason, self.message) = (reason, message) }
+
+        package static let denied = Failure(.denied, "permission denied; name a user who has the permission with --user")
 
         package init(_ error: HistoryError) {
             switch error {

@@ -26,7 +26,7 @@ final class HistoryClient {
     /// The members that have answered.
     private(set) var members: [Member] = []
     /// The reasons why other members have not.
-    private(set) var problems: [String] = []
+    private var problems: [String] = []
     /// The endpoints that have not been asked yet.
     private var candidates: [V3.Endpoint] = []
     private let console: Console
@@ -41,53 +41,37 @@ final class HistoryClient {
 
     /// Advances `now` to the present.
     func refresh() async throws {
-        (members, problems, candidates) = ([], [], connection.gateway.endpoints)
-        while members.isEmpty {
-            guard !candidates.isEmpty else { throw CommandError(v3: problems.joined(separator: "\n")) }
-            let result = await Self.member(at: candidates.removeFirst(), connection, space)
-            if case .failure(let failure) = result { try note(failure) } else { add(result) }
-        }
-        let first = members[0]
-        now = first.status.current.position
-        for endpoint in first.status.peers.flatMap({ InspectClient.endpoints(of: $0, from: first.endpoint) })
-        where !candidates.contains(where: { $0.url.address == endpoint.url.address }) {
-            candidates.append(endpoint)
-        }
+        let (status, endpoint): (Inspect.Status, _) = try await connection.callAny(statusPath, Inspect.Request())
+        (members, problems, now) = ([], [], status.current.position)
+        candidates = connection.otherEndpoints(than: endpoint, status.origin)
+        add(Member(endpoint: endpoint, status: status))
     }
+
+    private var statusPath: String { Inspect.Query.status.path(in: space) }
 
     /// Asks all remaining members for their windows. Returns false if there were none.
     @discardableResult
     func askAllMembers() async -> Bool {
-        let (endpoints, connection, space) = (candidates, connection, space)
+        let endpoints = candidates
         candidates = []
-        let tasks = endpoints.map { endpoint in Task { await Self.member(at: endpoint, connection, space) } }
-        for task in tasks { add(await task.value) }
+        let results: [Result<Inspect.Status, _>] = await connection.callAll(statusPath, Inspect.Request(), at: endpoints)
+        for (endpoint, result) in zip(endpoints, results) {
+            switch result {
+            case .success(let status): add(Member(endpoint: endpoint, status: status))
+            case .failure(let failure): problems.append(failure.message)
+            }
+        }
         return !endpoints.isEmpty
     }
 
-    private static func member(at endpoint: V3.Endpoint, _ connection: InspectClient, _ space: KeySpace) async
-        -> Result<Member, Inspect.Failure>
-    {
-        do throws(Inspect.Failure) {
-            let path = Inspect.Query.status.path(in: space)
-            return .success(Member(endpoint: endpoint, status: try await connection.call(path, Inspect.Request(), at: endpoint)))
-        } catch { return .failure(error) }
-    }
-
-    private func add(_ result: Result<Member, Inspect.Failure>) {
-        switch result {
-        case .failure(let failure): problems.append(failure.message)
-        case .success(let member):
-            let (name, status) = (member.endpoint.text, member.status)
-            guard status.cluster == members.first?.status.cluster ?? status.cluster else {
-                return problems.append("\(name) belongs to another cluster")
-            }
-            guard !members.contains(where: { $0.status.member == status.member }) else { return }
-            members.append(member)
-            if status.unreadableSegments > 0 {
-                problems.append("\(name) cannot read \(status.unreadableSegments) of its history files; see its log")
-            }
+    private func add(_ member: Member) {
+        let (name, origin) = (member.endpoint.text, member.status.origin)
+        guard origin.cluster == members.first?.status.origin.cluster ?? origin.cluster else {
+            return problems.append("\(name) belongs to another cluster")
         }
+        guard !members.contains(where: { $0.status.origin.member == origin.member }) else { return }
+        members.append(member)
+        problems += member.status.problems.map { "\(name): \($0)" }
     }
 
     /// The joined windows of the members that have answered, up to `now`.
@@ -107,13 +91,17 @@ final class HistoryClient {
 
     /// The error for a range that no member has. Prints why some members could not be asked.
     func notRetained() -> any Error {
-        for problem in problems { console.errorLine(problem) }
-        problems = []
+        printProblems()
         guard members.isEmpty || members.contains(where: \.status.isRecording) else {
             return CommandError(
                 v3: "the history is turned off; start the members with a --history-retention and --history-max-bytes above 0")
         }
         return HistoryError.notRetained(windows)
+    }
+
+    func printProblems() {
+        for problem in problems { console.errorLine("Warning: " + problem) }
+        problems = []
     }
 
     /// Throws unless the members together have every change after `start` and up to `end`.
@@ -141,7 +129,7 @@ final class HistoryClient {
         } catch {
             try note(error)
             await askAllMembers()
-            members.removeAll { $0.status.member == member.status.member }
+            members.removeAll { $0.endpoint == member.endpoint }
             guard members.isEmpty else { return nil }
             if let windows = error.windows { throw HistoryError.notRetained(windows.map(\.window)) }
             throw CommandError(v3: problems.joined(separator: "\n"))

@@ -35,13 +35,12 @@ struct InspectClient: Sendable {
     func call<Response: Decodable>(_ path: String, _ request: Inspect.Request, at endpoint: V3.Endpoint, timeout: Duration? = nil)
         async throws(Inspect.Failure) -> Response
     {
-        var request = request
-        if isSerializable { request.serializable = true }
         var headers: HTTPClientHeaders = ["User-Agent": "etclitectl", "Content-Type": "application/json"]
         if let authorization { headers.append("Authorization", authorization) }
         let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
         var message = HTTPClientRequest(
-            method: "POST", url: endpoint.url.with(target: base + path), headers: headers, body: Array(Inspect.encode(request)))
+            method: "POST", url: endpoint.url.with(target: base + path + (isSerializable ? Inspect.serializableQuery : "")),
+            headers: headers, body: Array(Inspect.encode(request)))
         let deadline = ContinuousClock.now + (timeout ?? queryTimeout)
         while true {
             message.deadlines = HTTPClientDeadlines(
@@ -65,7 +64,7 @@ struct InspectClient: Sendable {
     /// Describes a response that did not come from the route's handler.
     private static func failure(_ response: HTTPClientResponse, path: String) -> Inspect.Failure {
         switch response.status {
-        case 401, 403: return Inspect.Failure(.denied, "permission denied; give a user who may do this with --user")
+        case 401, 403: return .denied
         case 200, 404, 405:
             let v2 = path.hasPrefix(Inspect.pathPrefix + "v2/") ? ", and do not turn off --enable-v2" : ""
             return Inspect.Failure(
@@ -82,9 +81,46 @@ struct InspectClient: Sendable {
         let message: String
     }
 
-    /// The endpoints of a member's advertised URLs. Credentials that `origin` received over TLS are never sent without it.
-    static func endpoints(of peer: Inspect.Peer, from origin: V3.Endpoint) -> [V3.Endpoint] {
-        peer.clientURLs.compactMap { try? V3.Invocation.endpoint($0, scheme: "") }
-            .filter { $0.url.isEncrypted || !origin.url.isEncrypted }
+    /// Calls the given endpoints in order, until one responds.
+    func callAny<Response: Decodable>(_ path: String, _ request: Inspect.Request) async throws(CommandError)
+        -> (response: Response, endpoint: V3.Endpoint)
+    {
+        var problems: [String] = []
+        for endpoint in gateway.endpoints {
+            do throws(Inspect.Failure) { return (try await call(path, request, at: endpoint), endpoint) } catch {
+                guard error.reason != .denied, error.reason != .invalid else { throw CommandError(v3: error.message) }
+                problems.append(error.message)
+            }
+        }
+        throw CommandError(v3: problems.joined(separator: "\n"))
+    }
+
+    /// Calls the endpoints concurrently. The results are in the same order.
+    func callAll<Response: Decodable & Sendable>(
+        _ path: String, _ request: Inspect.Request, at endpoints: [V3.Endpoint], timeout: Duration? = nil
+    ) async -> [Result<Response, Inspect.Failure>] {
+        let tasks = endpoints.map { endpoint in
+            Task { () -> Result<Response, Inspect.Failure> in
+                do throws(Inspect.Failure) {
+                    return .success(try await call(path, request, at: endpoint, timeout: timeout))
+                } catch { return .failure(error) }
+            }
+        }
+        var results: [Result<Response, Inspect.Failure>] = []
+        for task in tasks { results.append(await task.value) }
+        return results
+    }
+
+    /// The given endpoints and the advertised URLs of the peers, except `endpoint`, which reported them.
+    func otherEndpoints(than endpoint: V3.Endpoint, _ origin: Inspect.Origin) -> [V3.Endpoint] {
+        // Credentials that were sent over TLS are never sent without it.
+        let advertised = origin.peers.flatMap(\.clientURLs).compactMap { try? V3.Invocation.endpoint($0, scheme: "") }
+            .filter { $0.url.isEncrypted || !endpoint.url.isEncrypted }
+        var others: [V3.Endpoint] = []
+        for other in gateway.endpoints + advertised
+        where !([endpoint] + others).contains(where: { $0.url.address == other.url.address }) {
+            others.append(other)
+        }
+        return others
     }
 }

@@ -13,6 +13,7 @@ final class ReplicaEndpoints {
     private let members: MembersEndpoint
     private let stats: StatsEndpoint
     private let backup: BackupEndpoint
+    private let inspect: InspectEndpoint
     private let auth: AuthEndpoint
     private let gateway: JSONGateway
     private let gate: AccessGate
@@ -30,10 +31,11 @@ final class ReplicaEndpoints {
         auth = AuthEndpoint(replica: replica, clusterID: clusterID, authenticator: authenticator)
         keys = KeysEndpoint(
             replica: replica, metrics: requests, machines: machines, clusterID: clusterID, authenticator: authenticator,
-            watches: watches, policy: authorizer.policy)
+            watches: watches, policy: authorizer.policy, traffic: services.context.traffic)
         members = MembersEndpoint(replica: replica, clusterID: clusterID)
         stats = StatsEndpoint(replica: replica)
         backup = BackupEndpoint(replica: replica)
+        inspect = InspectEndpoint(services.context)
         gateway = JSONGateway(services)
         handleAuthChange()
         replica.onAuthChange = { [weak self] in self?.handleAuthChange() }
@@ -86,6 +88,10 @@ final class ReplicaEndpoints {
         case .backup:
             let rule = route.accessRule(for: request.verb)
             backup.respond(on: exchange) { [gate] in gate.stillAllows(caller, rule) }
+        case .inspect(let query, let space): inspect.respond(to: request, query, in: space, on: exchange)
+        case .traffic:
+            let rule = route.accessRule(for: request.verb)
+            inspect.sampleTraffic(request, on: exchange) { [gate] in gate.stillAllows(caller, rule) }
         // `ClientRouter` serves these itself, even before the member is ready.
         case .version, .health, .checks, .metrics, .debugVariables, .localLog: HTTPResponses.notFound(exchange)
         }

@@ -1,4 +1,6 @@
 import HTTPTransport
+import History
+import InspectProto
 import ReplicaCore
 import V2Store
 
@@ -20,6 +22,9 @@ enum Route {
     case leader
     case version, health, metrics, debugVariables, localLog
     case backup
+    /// A query of the history or the usage of one key store.
+    case inspect(Inspect.Query, KeySpace)
+    case traffic
     /// `/livez` or `/readyz`: all their checks, or a single one.
     case checks([ReadinessHandler.Check])
     /// Carries the rest of the path after `/v3/`, `/v3beta/` or `/v3alpha/`.
@@ -54,6 +59,10 @@ enum Route {
             self = .localLog
         } else if span.equals("/etclite/backup") {
             self = .backup
+        } else if path.elementsEqual(Inspect.trafficPath.utf8) {
+            self = .traffic
+        } else if let route = Route(inspect: path, spaces: isV2Enabled ? [.v2, .v3] : [.v3]) {
+            self = route
         } else {
             return nil
         }
@@ -84,6 +93,17 @@ enum Route {
         } else {
             return nil
         }
+    }
+
+    private init?(inspect path: [UInt8], spaces: [KeySpace]) {
+        guard path.starts(with: Inspect.pathPrefix.utf8) else { return nil }
+        for space in spaces {
+            if let query = Inspect.Query.allCases.first(where: { path.elementsEqual($0.path(in: space).utf8) }) {
+                self = .inspect(query, space)
+                return
+            }
+        }
+        return nil
     }
 
     private static func checks(_ path: [UInt8], _ endpoint: StaticString, _ all: [ReadinessHandler.Check]) -> [ReadinessHandler
@@ -125,7 +145,9 @@ enum Route {
         case .authUsers, .authRoles, .authUser, .authRole: .rootOf(.v2, verb == .get ? .local : .linearizable)
         // Open as in etcd; the command line is left out while authentication is on.
         case .debugVariables: .anyone
-        case .localLog, .backup: .root(.local)
+        case .localLog, .backup, .traffic: .root(.local)
+        // `InspectEndpoint` authenticates the caller, and leaves out the keys that they may not read.
+        case .inspect(_, let space): .keys(space == .v2 ? .v2 : .v3)
         }
     }
 
@@ -138,7 +160,7 @@ enum Route {
         case .authEnable, .authUser, .authRole, .authInvalid: "GET,PUT,DELETE"
         case .localLog: "PUT"
         case .metrics: "GET,HEAD"
-        case .v3: "POST"
+        case .v3, .inspect, .traffic: "POST"
         case .statsSelf, .statsLeader, .statsStore, .authUsers, .authRoles, .leader, .version, .health, .checks, .debugVariables,
             .backup:
             "GET"
@@ -152,6 +174,8 @@ enum Route {
         if case .authInvalid = self { return true }
         // A WebSocket handshake uses GET.
         if case .v3 = self { return true }
+        if case .inspect = self { return verb == .post }
+        if case .traffic = self { return verb == .post }
         switch verb {
         case .options, .other: return false
         case .get: if case .localLog = self { return false } else { return true }

@@ -17,6 +17,7 @@ final class KeysEndpoint {
     private let authenticator: Authenticator
     private let watches: WatchGuard
     private let policy: AccessPolicy
+    private let traffic: TrafficMonitor
 
     /// The length of `/v2/keys`.
     static let prefixBytes = 8
@@ -25,7 +26,7 @@ final class KeysEndpoint {
 
     init(
         replica: any V2Backend, metrics: RequestMetrics, machines: MachinesEndpoint, clusterID: ClusterIDField,
-        authenticator: Authenticator, watches: WatchGuard, policy: AccessPolicy
+        authenticator: Authenticator, watches: WatchGuard, policy: AccessPolicy, traffic: TrafficMonitor
     ) {
         self.replica = replica
         self.metrics = metrics
@@ -34,6 +35,7 @@ final class KeysEndpoint {
         self.authenticator = authenticator
         self.watches = watches
         self.policy = policy
+        self.traffic = traffic
     }
 
     func rejectAsUnauthorized(on exchange: HTTPExchange) { reject(.unauthorized, on: exchange) }
@@ -90,6 +92,10 @@ final class KeysEndpoint {
         _ operation: KeysOperation, _ request: HTTPRequest, _ path: TreePath, as permission: WatchPermission?,
         on exchange: HTTPExchange
     ) {
+        if traffic.isSampling {
+            let written: Int? = if case .change(let command, _) = operation { command.value.count } else { nil }
+            traffic.count(v2: path.bytes, written: written, user: permission?.user, address: request.remoteAddress)
+        }
         switch operation {
         case .read(let recursive, let quorum):
             let timing = metrics.begin(quorum ? .quorumGet : .get)

@@ -26,6 +26,7 @@ final class ServiceContext {
     let gate: AccessGate
     let leaseAuthorizer: LeaseAuthorizer
     let limits: V3Limits
+    let traffic = TrafficMonitor()
     /// The listener's memory budget, once there is a listener.
     var budget: MemoryBudget
     let loop: any EventLoop

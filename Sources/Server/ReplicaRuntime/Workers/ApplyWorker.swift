@@ -1,5 +1,6 @@
 import Auth
 import Codec
+import History
 import MVCC
 import Raft
 import ReplicaCore
@@ -40,6 +41,8 @@ final class ApplyWorker: @unchecked Sendable {
         case flush
         /// Flushes all applied changes, reclaims free space and calls the closure.
         case vacuum(@Sendable () -> Void)
+        /// Calls the closure with the applied position once that is flushed; with nil if the flush stalls or the wait is cancelled.
+        case awaitFlush(CancellationToken, @Sendable (HistoryPosition?) -> Void)
         /// Replaces the state database with the staged snapshot. The log has already been reset to the snapshot.
         case install(SnapshotManifest, done: @Sendable () -> Void)
         case stop
@@ -65,6 +68,7 @@ final class ApplyWorker: @unchecked Sendable {
     /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
     private var bufferingSince: Int64?
     private var lastAppliedAt: Int64 = 0
+    private var lastFlushAt: Int64 = 0
     /// Work that waits until the state database is flushed up to an index, in order.
     private var flushWaiters: [(upTo: Index, what: FlushWaiter)] = []
 
@@ -75,6 +79,7 @@ final class ApplyWorker: @unchecked Sendable {
         case flush
         case vacuum(@Sendable () -> Void)
         case listing(V2ScanWorker.Listing)
+        case query(HistoryPosition, CancellationToken, @Sendable (HistoryPosition?) -> Void)
     }
 
     private struct ListingKey: Hashable {
@@ -158,13 +163,22 @@ final class ApplyWorker: @unchecked Sendable {
         }
         // End the read transaction between batches, so that the WAL can be reset.
         try reader.endRead()
-        flushIfDue(isUrgent: flushWaiters.last.map { $0.upTo > stateMachine.flushed.index } ?? false)
+        flushIfDue(isUrgent: isFlushAwaited)
         try reportExpirySlice(&messages)
         try resumeFlushWaiters(&messages)
         mailbox.post(messages)
         unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         waitForFlush()
         return isStopping
+    }
+
+    /// Queries cause no more flushes than a light load does, however many of them arrive.
+    private var isFlushAwaited: Bool {
+        flushWaiters.contains { index, waiter in
+            guard index > stateMachine.flushed.index else { return false }
+            guard case .query = waiter else { return true }
+            return (WallClock.monotonic - lastFlushAt) / 1_000_000 >= FlushPolicy.ageMilliseconds
+        }
     }
 
     private func handle(_ item: Item, _ messages: inout [LoopMessage]) throws(StorageError) {
@@ -192,6 +206,8 @@ final class ApplyWorker: @unchecked Sendable {
         case .expiry(let time): requestedExpiry = time
         case .flush: flushWaiters.append((stateMachine.applied.index, .flush))
         case .vacuum(let done): flushWaiters.append((stateMachine.applied.index, .vacuum(done)))
+        case .awaitFlush(let cancellation, let done):
+            flushWaiters.append((stateMachine.applied.index, .query(StateMark(stateMachine.state).position, cancellation, done)))
         case .install(let manifest, let done): try install(manifest, &messages, done)
         case .stop: break
         }
@@ -277,7 +293,9 @@ final class ApplyWorker: @unchecked Sendable {
             case .listing(let listing) where flushWorker.isDiskFull:
                 try read(listing, within: .unlimited, &messages)
                 try reader.endRead()
-            case .flush, .vacuum, .listing: rest.append((index, waiter))
+            case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
+            case .query(_, let cancellation, let done) where flushWorker.isDiskFull || cancellation.isCancelled: done(nil)
+            case .flush, .vacuum, .listing, .query: rest.append((index, waiter))
             }
         }
         flushWaiters = rest
@@ -383,7 +401,7 @@ final class ApplyWorker: @unchecked Sendable {
         let now = WallClock.monotonic
         let (age, idle) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
         guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
-        bufferingSince = nil
+        (bufferingSince, lastFlushAt) = (nil, now)
         flushWorker.submit(.write(buffer))
     }
 

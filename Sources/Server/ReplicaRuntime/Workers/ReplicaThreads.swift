@@ -8,6 +8,7 @@ final class ReplicaThreads: Sendable {
     let applyWorker: ApplyWorker
     let flushWorker: FlushWorker
     let fetcher: LogFetcher
+    let inspector: InspectionWorker
     private let scanWorker: V2ScanWorker
     private let logThread: WorkerThread
     private let applyThread: WorkerThread
@@ -25,6 +26,7 @@ final class ReplicaThreads: Sendable {
         let scanWorker = V2ScanWorker(
             statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
             logEvent: logEvent, fail: fail)
+        inspector = InspectionWorker(directory, isRecording: opened.stateMachine.isRecording, fileLock: fileLock, fail: fail)
         opened.stateMachine.localRequestPrefix = Proposals.requestIDPrefix(of: opened.log.identity.member)
         let applyWorker = ApplyWorker(
             stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
@@ -52,6 +54,7 @@ final class ReplicaThreads: Sendable {
         fetcher.stop()
         flushWorker.beginShutdown()
         scanWorker.stop()
+        inspector.stop()
         applyWorker.v3ScanWorker.stop()
         log.stop()
         logThread.join()
@@ -60,5 +63,6 @@ final class ReplicaThreads: Sendable {
         flushWorker.submit(.stop)
         flushThread.join()
         scanWorker.waitUntilIdle()
+        inspector.waitUntilIdle()
     }
 }

@@ -18,6 +18,8 @@ package final class RecordedHistory: ChangeSource {
     package private(set) var windows: [RetainedWindow] = []
     /// Polled during queries; true ends them with an error.
     package var isCancelled: () -> Bool = { false }
+    /// Restricts all queries, including their cursors, to some keys. Nil shows all.
+    package var isVisible: (([UInt8]) -> Bool)?
 
     /// - Parameters:
     ///   - bases: The states of base snapshots. One that no segment reaches forms an empty window.
@@ -142,11 +144,32 @@ package final class RecordedHistory: ChangeSource {
         throws(HistoryError)
     {
         try visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
-            for number in try segment.changeNumbers(of: keys, after: start, upTo: end) {
+            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end) {
                 guard body(try segment.change(number)) else { return false }
             }
             return true
         }
+    }
+
+    /// Returns a page of the changes from `cursor` up to `end`. It is the last one if `next.after` is `end`.
+    ///
+    /// - Parameter shouldPause: Called after each segment; true ends the page there, even if it is empty.
+    package func changes(
+        of keys: KeySelection, from cursor: ChangeCursor, upTo end: UInt64, limit: PageLimit, shouldPause: () -> Bool = { false }
+    ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
+        var (changes, bytes, next) = ([KeyChange](), 0, cursor)
+        try visitSegments(after: cursor.after, upTo: end) { (segment, start, end) throws(StorageError) in
+            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end).dropFirst(next.skip) {
+                let change = try segment.change(number)
+                if change.index > next.after + 1 { next = ChangeCursor(after: change.index - 1) }
+                guard changes.isEmpty || changes.count < limit.items && bytes < limit.bytes else { return false }
+                changes.append(change)
+                (bytes, next.skip) = (bytes + change.bytes, next.skip + 1)
+            }
+            next = ChangeCursor(after: end)
+            return !shouldPause()
+        }
+        return (changes, next)
     }
 
     package func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit) throws(HistoryError)
@@ -157,7 +180,7 @@ package final class RecordedHistory: ChangeSource {
             var remaining = keys
             if let next = page.next { remaining.range.end = .before(next) }
             let count = limit.items == .max ? .max : limit.items + 1
-            let changed = try segment.changedKeys(of: remaining, after: start, upTo: end, count: count)
+            let changed = try segment.changedKeys(of: remaining, where: isVisible, after: start, upTo: end, count: count)
             if !changed.isEmpty { page = try RecordedHistory.merge(page, changed, of: segment, limit) }
             return true
         }

@@ -200,10 +200,14 @@ package final class Segment {
     // MARK: Changes
 
     /// The numbers of the selected changes that the entries after `start` and up to `end` made, in order.
-    func changeNumbers(of keys: KeySelection, after start: UInt64, upTo end: UInt64) throws(StorageError) -> [Int64] {
+    func changeNumbers(of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64)
+        throws(StorageError) -> [Int64]
+    {
         var numbers: [Int64] = []
         try select("change, key", keys, start, end, "") { row in
-            if keys.subtree == nil || keys.contains(row.bytes(1)) { numbers.append(row.integer(0)) }
+            if keys.subtree == nil || keys.contains(row.bytes(1)), isVisible?(row.bytes(1)) ?? true {
+                numbers.append(row.integer(0))
+            }
             return true
         }
         return numbers.sorted()
@@ -220,13 +224,15 @@ package final class Segment {
     }
 
     /// The first `count` selected keys that those entries changed, with the numbers of their first and last changes.
-    func changedKeys(of keys: KeySelection, after start: UInt64, upTo end: UInt64, count: Int) throws(StorageError)
+    func changedKeys(
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64, count: Int
+    ) throws(StorageError)
         -> [(key: [UInt8], first: Int64, last: Int64)]
     {
         var found: [(key: [UInt8], first: Int64, last: Int64)] = []
         try select("key, min(change), max(change)", keys, start, end, "GROUP BY key ORDER BY key") { row in
             let key = row.bytes(0)
-            if keys.contains(key) { found.append((key, row.integer(1), row.integer(2))) }
+            if keys.contains(key), isVisible?(key) ?? true { found.append((key, row.integer(1), row.integer(2))) }
             return found.count < count
         }
         return found

@@ -124,7 +124,7 @@ final class JSONGateway {
 
     private static let maxOnLoopBytes = 32 << 10
 
-    private static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
+    static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
         V3Caller(
             address: request.remoteAddress, commonName: isCertificateTrusted(request) ? request.commonName : [],
             token: token ?? request.bytes(of: .token) ?? request.bytes(of: .authorization) ?? [],

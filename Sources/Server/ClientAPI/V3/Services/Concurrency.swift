@@ -21,6 +21,7 @@ final class Concurrency {
     func read(
         _ request: RangeRequest, _ caller: V3Caller, _ body: @escaping (Result<(KeyValue?, revision: Int64), V3Error>) -> Void
     ) {
+        context.traffic.count(.range(request), by: caller)
         context.read(.range(request), isSerializable: false, caller) { result in
             switch result {
             case .done(.range(let found), let revision): body(.success((found.keyValues.first, revision)))
@@ -56,6 +57,7 @@ final class Concurrency {
         _ txn: Txn, _ caller: V3Caller,
         _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
+        context.traffic.count(.txn(txn), by: caller)
         // Never withdrawn: if the caller cancels, its cleanup undoes the transaction's effect.
         context.kv.propose(.operation(.txn(txn)), client: caller.client) { result in
             switch result {

@@ -13,6 +13,7 @@ final class KVService {
         do throws(V3Error) {
             let (request, isSerializable) = try KVRequests.range(message)
             try context.authorizer.checkPermissions(of: caller, to: .range(request))
+            context.traffic.count(.range(request), by: caller)
             if let long = ChunkedRange(request, context, caller, completion) { return long.read(isSerializable: isSerializable) }
             read(.range(request), isSerializable: isSerializable, caller, completion)
         } catch {
@@ -49,6 +50,7 @@ final class KVService {
             let request = try TxnRequest(message, maxTxnOps: context.limits.maxTxnOps)
             try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
             guard request.writes else {
+                context.traffic.count(.txn(request.txn), by: caller)
                 return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion)
             }
             try checkSize(message)
@@ -93,6 +95,7 @@ final class KVService {
     }
 
     private func change(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        context.traffic.count(operation, by: caller)
         let token = context.kv.propose(.operation(operation), client: caller.client) { [context] result in
             if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
             completion(

@@ -32,6 +32,7 @@ final class RangeStreamCall: RequestStream {
         do throws(V3Error) {
             let (request, isSerializable) = try KVRequests.range(message)
             try context.authorizer.checkPermissions(of: caller, to: .range(request))
+            context.traffic.count(.range(request), by: caller)
             self.request = request
             // A scan can resume after the last key only in key order.
             let isSingleChunk =

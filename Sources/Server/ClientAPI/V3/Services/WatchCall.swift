@@ -159,6 +159,7 @@ final class WatchCall: RequestStream {
         watches[lastNumber] = Watch(
             id: id, isFragmented: isFragmented, wantsPrevious: watch.wantsPrevious, range: watch.range, identity: caller.identity)
         responseStream.chargeState(watches[lastNumber]?.allocatedBytes ?? 0)
+        context.traffic.count(.range(RangeRequest(watch.range)), by: caller)
         context.kv.add(watch, to: stream)
         return true
     }

@@ -1,0 +1,161 @@
+import Auth
+import HTTPTransport
+import History
+import InspectProto
+import NIOCore
+import ReplicaCore
+import ReplicaRuntime
+
+/// Serves the routes below `/etclite/inspect/`: the history, the usage and the traffic. Confined to the replica's event loop.
+///
+/// A query waits for a ReadIndex round, authenticates its caller as the API of its keys does, and then runs on another thread
+/// with a copy of the users and roles. Its result is dropped if they have changed meanwhile.
+final class InspectEndpoint {
+    private let context: ServiceContext
+    private var replica: any V2Backend { context.replica }
+
+    private static let timeout = TimeAmount.seconds(50)
+    private static let maxTrafficRequestBytes = 1024
+
+    init(_ context: ServiceContext) { self.context = context }
+
+    // MARK: History and usage
+
+    func respond(to request: HTTPRequest, _ query: Inspect.Query, in space: KeySpace, on exchange: HTTPExchange) {
+        if case .tooLarge = request.bodyState { return Self.reject(exchange, Inspect.Failure(.invalid, "the body is too large")) }
+        let caller = JSONGateway.caller(request)
+        exchange.onClose { caller.cancel() }
+        // A client that has disconnected looks like one that has only half-closed.
+        exchange.onInputClosed { exchange.abort() }
+        let isSerializable = request.target.hasSuffix(Inspect.serializableQuery)
+        let start = { [self] in
+            authenticate(request, caller, in: space, on: exchange) { [self] user in
+                let work = InspectQuery(
+                    query: query, space: space, body: request.body, isSerializable: isSerializable, user: user,
+                    access: replica.authStore, origin: origin(for: user, in: space))
+                run(work, caller, on: exchange)
+            }
+        }
+        if isSerializable { return start() }
+        // First, so that a token or a permission that another member has just acknowledged is known here.
+        caller.catchUp(context.kv, withdrawingFrom: replica) { reason in
+            guard let reason else { return start() }
+            let advice = "check the cluster with `etclitectl endpoint health`, or query this member alone with --consistency s"
+            Self.reject(
+                exchange, reason == .overloaded ? .overloaded : .init(.unavailable, "\(V3Error(reason).message); \(advice)"))
+        }
+    }
+
+    /// Calls `body` with the caller's name, which is nil for a guest or while the API's authentication is off; or responds.
+    private func authenticate(
+        _ request: HTTPRequest, _ caller: V3Caller, in space: KeySpace, on exchange: HTTPExchange,
+        _ body: @escaping (AuthName?) -> Void
+    ) {
+        guard space == .v2, replica.isV2AuthEnabled else {
+            return context.gate.admit(caller, space == .v2 ? .keys(.v2) : .v3KeysAsUser) { rejection in
+                switch rejection {
+                case nil: body(caller.identity?.user)
+                case .denied?: Self.reject(exchange, .denied)
+                case .unavailable?: Self.reject(exchange, .overloaded)
+                }
+            }
+        }
+        context.gate.authenticator.authenticate(request, on: exchange) { [context] verdict in
+            let access = context.replica.authStore
+            guard context.authorizer.policy.allows(.keys(.v2), in: access) else { return Self.reject(exchange, .denied) }
+            switch verdict {
+            case .user(let name): body(name)
+            case .guest where access.role(BuiltIn.guest)?.permissions.read?.isEmpty == false: body(nil)
+            case .guest, .rejected: Self.reject(exchange, .denied)
+            case .busy: Self.reject(exchange, .overloaded)
+            }
+        }
+    }
+
+    private func run(_ query: InspectQuery, _ caller: V3Caller, on exchange: HTTPExchange) {
+        guard exchange.isOpen else { return }
+        guard let backend = replica as? any InspectionBackend else { return HTTPResponses.notFound(exchange) }
+        let promise = context.loop.makePromise(of: Result<ByteBuffer, Inspect.Failure>.self)
+        let work: @Sendable (Inspection) -> Void = { files in
+            promise.succeed(Result { () throws(Inspect.Failure) in try query.run(files) })
+        }
+        guard let cancel = backend.inspect(work) else {
+            promise.succeed(.failure(.overloaded))
+            return Self.reject(exchange, .overloaded)
+        }
+        caller.onCancel(cancel)
+        let timer = context.loop.assumeIsolated().scheduleTask(in: Self.timeout) {
+            cancel()
+            Self.reject(exchange, .init(.unavailable, "the query took too long; ask for fewer keys or a shorter time"))
+        }
+        promise.futureResult.assumeIsolated().whenSuccess { [self] result in
+            timer.cancel()
+            caller.clearCancelHandlers()
+            guard replica.authStore == query.access, !replica.isQuarantined else {
+                return Self.reject(exchange, .init(.busy, "the permissions changed during the query; try again"))
+            }
+            switch result {
+            case .success(let body): Self.respond(exchange, body)
+            case .failure(let failure): Self.reject(exchange, failure)
+            }
+        }
+    }
+
+    private func origin(for user: AuthName?, in space: KeySpace) -> Inspect.Origin {
+        let principal = space == .v2 ? AccessPolicy.Principal(v2: user) : AccessPolicy.Principal(v3: user)
+        let rule = AccessRule.clusterInfo(space == .v2 ? .v2 : .v3)
+        return origin(withPeers: context.authorizer.policy.allows(rule, principal, in: replica.authStore))
+    }
+
+    private func origin(withPeers: Bool) -> Inspect.Origin {
+        let own = replica.origin
+        let peers = replica.members.filter { withPeers && $0.id != own.memberID }
+        return Inspect.Origin(
+            cluster: own.clusterID, member: own.memberID,
+            peers: peers.map { Inspect.Peer(member: $0.id, clientURLs: $0.clientURLs) })
+    }
+
+    // MARK: Traffic
+
+    /// Counts the requests of the next `milliseconds`, and responds afterwards.
+    func sampleTraffic(_ request: HTTPRequest, on exchange: HTTPExchange, isStillAllowed: @escaping () -> Bool) {
+        guard request.body.readableBytes <= Self.maxTrafficRequestBytes,
+            let parameters = try? Inspect.Request(parsing: request.body),
+            (0...Inspect.maxSampleMilliseconds).contains(parameters.milliseconds ?? 0)
+        else { return Self.reject(exchange, Inspect.Failure(.invalid, "the body or the duration of the sample is invalid")) }
+        guard let sample = context.traffic.startSample(depth: parameters.depth ?? 2) else {
+            return Self.reject(exchange, .overloaded)
+        }
+        let duration = TimeAmount.milliseconds(Int64(parameters.milliseconds ?? 0))
+        let timer = context.loop.assumeIsolated().scheduleTask(in: duration) { [self] in
+            context.traffic.end(sample)
+            guard isStillAllowed() else { return Self.reject(exchange, .denied) }
+            let traffic = Inspect.Traffic(origin(withPeers: true), prefixes: sample.prefixes.rows, clients: sample.clients.rows)
+            Self.respond(exchange, ByteBuffer(bytes: Inspect.encode(traffic)))
+        }
+        exchange.onClose { [context] in
+            timer.cancel()
+            context.traffic.end(sample)
+        }
+        exchange.onInputClosed { exchange.abort() }
+    }
+
+    // MARK: Responses
+
+    private static func respond(_ exchange: HTTPExchange, _ body: ByteBuffer) {
+        guard exchange.isOpen else { return }
+        guard exchange.account.maySend(body.readableBytes) else { return reject(exchange, .overloaded) }
+        exchange.respond(.ok, .json, body: body)
+    }
+
+    private static func reject(_ exchange: HTTPExchange, _ failure: Inspect.Failure) {
+        let status: HTTPStatus =
+            switch failure.reason {
+            case .invalid, .notYet: .badRequest
+            case .denied: .unauthorized
+            case .notRetained: .gone
+            case .busy, .unavailable: .serviceUnavailable
+            }
+        exchange.respond(status, .json, body: ByteBuffer(bytes: Inspect.encode(failure)))
+    }
+}

@@ -1,0 +1,103 @@
+import Auth
+import FoundationEssentials
+import History
+import InspectProto
+import NIOCore
+import ReplicaRuntime
+
+/// An authenticated request for one page of a query. It is parsed, run and encoded on an inspection thread.
+struct InspectQuery: Sendable {
+    let query: Inspect.Query
+    let space: KeySpace
+    let body: ByteBuffer
+    let isSerializable: Bool
+    let user: AuthName?
+    let access: V2AuthStore
+    let origin: Inspect.Origin
+
+    private static let maxItems = 10_000
+    private static let maxBytes = 2 << 20
+    /// After this time a page ends at the next opportunity, so that other queries get their turn.
+    private static let pageNanoseconds: Int64 = 1_000_000_000
+
+    func run(_ files: Inspection) throws(Inspect.Failure) -> ByteBuffer {
+        guard !files.isCancelled else { throw Inspect.Failure(.unavailable, "the query was cancelled") }
+        let request = try Inspect.Request(parsing: body)
+        // The usage is no snapshot anyway, and is needed most when the disk is full.
+        guard !files.isStale || isSerializable || query == .usage else {
+            throw Inspect.Failure(
+                .unavailable,
+                "this member cannot write its latest changes, probably because its disk is full; free some space, "
+                    + "or query what it has written with --consistency s")
+        }
+        let visibility = KeyVisibility(request.keys(in: space), to: user, in: access)
+        guard query == .status || query == .position || !visibility.isDenied else { throw .denied }
+        let response: (any Encodable)?
+        do throws(HistoryError) { response = try respond(to: request, visibility, files) } catch { throw Inspect.Failure(error) }
+        guard let response else { throw Inspect.Failure(.invalid, "a parameter of the query is missing or out of range") }
+        return ByteBuffer(bytes: Inspect.encode(response))
+    }
+
+    /// Returns nil for an invalid request.
+    private func respond(to request: Inspect.Request, _ visibility: KeyVisibility, _ files: Inspection) throws(HistoryError)
+        -> (any Encodable)?
+    {
+        let (keys, filter) = (visibility.keys, visibility.filter)
+        let limit = PageLimit(items: min(request.limit ?? .max, Self.maxItems), bytes: Self.maxBytes)
+        let deadline = WallClock.monotonic + Self.pageNanoseconds
+        switch query {
+        case .status:
+            let (windows, current, problems) = try files.status()
+            return Inspect.Status(
+                origin, isRecording: files.isRecording, current: current, windows: windows, problems: Array(problems.prefix(3)))
+        case .position:
+            guard let moment = request.moment else { return nil }
+            return Inspect.Position(try files.position(at: moment, in: space))
+        case .changes:
+            guard let after = request.after, let end = request.upTo, after <= end, request.skip ?? 0 >= 0 else { return nil }
+            let (changes, next) = try files.changes(
+                of: keys, where: filter, from: ChangeCursor(after: after, skip: request.skip ?? 0), upTo: end, limit: limit
+            ) { WallClock.monotonic > deadline }
+            return Inspect.Changes(changes, after: next.after, skip: next.skip, isFiltered: filter != nil)
+        case .differences:
+            guard let after = request.after, let end = request.upTo, after <= end else { return nil }
+            let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
+            return Inspect.Differences(page, isFiltered: filter != nil)
+        case .usage:
+            let prefix = keys.subtree ?? keys.range.start
+            guard prefix.count <= Self.maxPrefixBytes else { return nil }
+            var usage = PrefixUsage(prefix: prefix, depth: request.depth ?? 1)
+            var (next, count): ([UInt8]?, Int) = (nil, 0)
+            // The page ends only at a visible key, because the client receives it as the cursor.
+            try files.visitKeySizes(of: keys, after: request.cursor.map { Array($0) }) { key, valueBytes in
+                guard filter?(key) ?? true else { return true }
+                usage.add(key: key, valueBytes: valueBytes)
+                count += 1
+                if count >= request.limit ?? .max || WallClock.monotonic > deadline { next = key }
+                return next == nil
+            }
+            return Inspect.Usage(usage.report, next: next, isFiltered: filter != nil)
+        }
+    }
+
+    /// Each group of the usage repeats the prefix.
+    private static let maxPrefixBytes = 4096
+}
+
+extension Inspect.Request {
+    /// An empty body has no parameters.
+    init(parsing body: ByteBuffer) throws(Inspect.Failure) {
+        guard body.readableBytes > 0 else {
+            self.init()
+            return
+        }
+        guard !JSONObjects.hasMoreTokens(body, than: 64), let request: Self = Inspect.decode(body.readableBytesView) else {
+            throw Inspect.Failure(.invalid, "the body is not a JSON object with the parameters of a query")
+        }
+        self = request
+    }
+}
+
+extension Inspect.Failure {
+    static let overloaded = Inspect.Failure(.busy, "too many queries are in progress; try again")
+}

@@ -1,0 +1,102 @@
+import History
+import ReplicaCore
+import Storage
+
+/// The replica's interface for queries of its history and its key sizes. Confined to the replica's event loop.
+package protocol InspectionBackend: AnyObject {
+    /// Runs `work` on another thread, once everything that is applied now has been flushed or the flush has stalled.
+    ///
+    /// - Returns: A function that makes the work end early; nil if too many queries are in progress.
+    func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)?
+}
+
+extension ReplicaService: InspectionBackend {
+    package func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
+        let job = InspectionWorker.Job(cancellation: CancellationToken(), run: work)
+        guard let threads = queues.threads, threads.inspector.submit(job, through: threads.applyWorker) else { return nil }
+        return { [cancellation = job.cancellation] in cancellation.cancel() }
+    }
+}
+
+/// A member's files, as one query sees them. Confined to the thread of that query.
+package final class Inspection {
+    private let worker: InspectionWorker
+    private let flushed: HistoryPosition?
+    private let cancellation: CancellationToken
+
+    /// - Parameter flushed: The applied state when the query arrived; nil if it could not be flushed.
+    init(_ worker: InspectionWorker, flushed: HistoryPosition?, cancellation: CancellationToken) {
+        (self.worker, self.flushed, self.cancellation) = (worker, flushed, cancellation)
+    }
+
+    package var isRecording: Bool { worker.isRecording }
+    /// Whether the files lack changes that were applied before the query, as on a full disk.
+    package var isStale: Bool { flushed == nil }
+    package var isCancelled: Bool { cancellation.isCancelled }
+
+    /// - Returns: The windows, the state that they should reach, and the errors of the segments that are missing from them.
+    package func status() throws(HistoryError) -> (windows: [RetainedWindow], current: HistoryPosition, problems: [String]) {
+        let (current, listing) = (try current(), worker.listSegments())
+        return (try history(listing, current).windows, current, listing.unreadable.map(\.error.description))
+    }
+
+    package func position(at moment: Moment, in space: KeySpace) throws(HistoryError) -> HistoryPosition {
+        try read { (history) throws(HistoryError) in try history.position(at: history.index(at: moment, in: space)) }
+    }
+
+    /// See `RecordedHistory.changes`.
+    package func changes(
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, from start: ChangeCursor, upTo end: UInt64,
+        limit: PageLimit, shouldPause: () -> Bool
+    ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
+        try read { (history) throws(HistoryError) in
+            history.isVisible = isVisible
+            return try history.changes(of: keys, from: start, upTo: end, limit: limit, shouldPause: shouldPause)
+        }
+    }
+
+    package func differences(
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, after start: UInt64, upTo end: UInt64, limit: PageLimit
+    ) throws(HistoryError) -> DifferencePage {
+        try read { (history) throws(HistoryError) in
+            history.isVisible = isVisible
+            return try history.differences(of: keys, after: start, upTo: end, limit: limit)
+        }
+    }
+
+    /// Visits the selected keys after `cursor` with the sizes of their values, until `body` returns false. Not a snapshot.
+    package func visitKeySizes(of keys: KeySelection, after cursor: [UInt8]?, _ body: ([UInt8], Int) -> Bool) throws(HistoryError)
+    {
+        var cursor = cursor
+        repeat {
+            guard !isCancelled else { throw .unreadable("the query was cancelled") }
+            let page = try worker.readState { (reader) throws(StorageError) in
+                try reader.keySizes(of: keys, after: cursor, count: 16384)
+            }
+            for size in page.sizes where !body(size.key, size.valueBytes) { return }
+            cursor = page.next
+        } while cursor != nil
+    }
+
+    private func current() throws(HistoryError) -> HistoryPosition {
+        if let flushed { return flushed }
+        return try worker.readState { (reader) throws(StorageError) in StateMark(try reader.state()).position }
+    }
+
+    private func history(_ listing: SegmentCatalog.Listing, _ current: HistoryPosition) throws(HistoryError) -> RecordedHistory {
+        do throws(StorageError) {
+            let history = try RecordedHistory(listing.segments, current: isRecording ? current : nil)
+            history.isCancelled = { [cancellation] in cancellation.isCancelled }
+            return history
+        } catch { throw .unreadable(error.description) }
+    }
+
+    /// Tries twice, because retention may remove a segment between the listing and the read.
+    private func read<Value>(_ body: (RecordedHistory) throws(HistoryError) -> Value) throws(HistoryError) -> Value {
+        let current = try current()
+        do throws(HistoryError) { return try body(try history(worker.listSegments(), current)) } catch {
+            guard case .unreadable = error, !isCancelled else { throw error }
+            return try body(try history(worker.listSegments(), current))
+        }
+    }
+}
