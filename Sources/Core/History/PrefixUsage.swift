@@ -38,8 +38,8 @@ package struct UsageReport: Equatable, Sendable {
 
 /// Sums keys and bytes by the path components that follow a prefix, in bounded memory.
 ///
-/// The keys of a group must be added consecutively, as they are in key order. A group is then complete when the next one starts,
-/// so the largest groups are exact however many small ones are dropped.
+/// If the keys are added in key order, a group is complete when the next one starts, so the largest groups are exact however many
+/// small ones are dropped. In another order, a part of a group may be counted as `other` once there are more than `maxGroups`.
 package struct PrefixUsage: Sendable {
     /// Longer group names are cut, so that huge keys cannot exhaust memory.
     private static let maxNameBytes = 1024
@@ -61,12 +61,26 @@ package struct PrefixUsage: Sendable {
         let name = key.prefix(nameLength(of: key))
         let amount = UsageReport.Amount(keys: 1, bytes: Int64(clamping: Int128(key.count) + Int128(valueBytes)))
         if usage.groups.last?.prefix[...] == name { return usage.groups[usage.groups.count - 1].amount.add(amount) }
+        add(amount, to: Array(name))
+    }
+
+    /// Adds a group of another report; nil stands for its `other`.
+    package mutating func add(_ amount: UsageReport.Amount, to group: [UInt8]?) {
+        guard let group else { return usage.other.add(amount) }
         if usage.groups.count >= 2 * maxGroups { usage = report }
-        usage.groups.append(UsageReport.Group(prefix: Array(name), amount: amount))
+        usage.groups.append(UsageReport.Group(prefix: group, amount: amount))
     }
 
     package var report: UsageReport {
-        let groups = usage.groups.sorted {
+        var groups: [UsageReport.Group] = []
+        for group in usage.groups.sorted(by: { $0.prefix.compareBytes(to: $1.prefix) < 0 }) {
+            if groups.last?.prefix == group.prefix {
+                groups[groups.count - 1].amount.add(group.amount)
+            } else {
+                groups.append(group)
+            }
+        }
+        groups.sort {
             $0.amount.bytes != $1.amount.bytes ? $0.amount.bytes > $1.amount.bytes : $0.prefix.compareBytes(to: $1.prefix) < 0
         }
         let other = groups.dropFirst(maxGroups).reduce(into: usage.other) { $0.add($1.amount) }

@@ -16,7 +16,11 @@ struct CommandLineRunner: Sendable {
         let program = path.split(separator: "/").last.map(String.init) ?? "etclitectl"
         let words = Array(arguments.dropFirst())
         do {
-            if try selectsV3(words) {
+            if InspectCommands.commands.contains(where: { $0.name == Self.commandName(in: words) }) {
+                var context = context
+                context.environment = InspectCommands.translated(context.environment)
+                try await V3.Runner(context: context, help: V3.HelpPages(program: program)).run(InspectCommands.translated(words))
+            } else if try selectsV3(words) {
                 try await V3.Runner(context: context, help: V3.HelpPages(program: program)).run(words)
             } else {
                 try await dispatch(words, help: HelpText(program: program))
@@ -33,7 +37,7 @@ struct CommandLineRunner: Sendable {
 
     private func dispatch(_ words: [String], help: HelpText) async throws {
         let globalFlags = GlobalOptions.flags + Self.programFlags
-        let page = help.application(commands: commands, flags: globalFlags)
+        let page = help.application(commands: commands + InspectCommands.commands, flags: globalFlags)
         let global: ParsedFlags
         do throws(FlagError) {
             global = try FlagParser(flags: globalFlags).parse(words)
@@ -56,12 +60,16 @@ struct CommandLineRunner: Sendable {
     /// The flags that print something and exit.
     static let programFlags = [Flag.help, Flag("version", "v", kind: .bool, usage: "print the version")]
 
+    private static func commandName(in words: [String]) -> String? {
+        V3.Runner.operands(of: words).map(\.word).first { $0 != "help" }
+    }
+
     /// Selects the API version. If ETCDCTL_API is unset, it is version 2, so that older tutorials work as written, except for
     /// commands that exist only in version 3.
     private func selectsV3(_ words: [String]) throws(CommandError) -> Bool {
         switch context.environment["ETCDCTL_API"] ?? "" {
         case "":
-            guard let name = V3.Runner.operands(of: words).map(\.word).first(where: { $0 != "help" }) else { return false }
+            guard let name = Self.commandName(in: words) else { return false }
             return !commands.contains { $0.name == name } && V3.CommandTable.commands.contains { $0.name == name }
         case "2": return false
         case "3": return true

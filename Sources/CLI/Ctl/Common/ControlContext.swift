@@ -4,7 +4,7 @@ import TLS
 
 /// The environment of a command. Tests substitute their own.
 struct ControlContext: Sendable {
-    let environment: [String: String]
+    var environment: [String: String]
     let console: Console
     private(set) var http: HTTPClient
     /// After this is called, Ctrl-C exits with status 0.

@@ -64,7 +64,8 @@ package final class Inspection {
         }
     }
 
-    /// Visits the selected keys after `cursor` with the sizes of their values, until `body` returns false. Not a snapshot.
+    /// Visits the selected keys after `cursor`, except directories, with the sizes of their values, until `body` returns false.
+    /// The result is not a snapshot.
     package func visitKeySizes(of keys: KeySelection, after cursor: [UInt8]?, _ body: ([UInt8], Int) -> Bool) throws(HistoryError)
     {
         var cursor = cursor
@@ -73,7 +74,7 @@ package final class Inspection {
             let page = try worker.readState { (reader) throws(StorageError) in
                 try reader.keySizes(of: keys, after: cursor, count: 16384)
             }
-            for size in page.sizes where !body(size.key, size.valueBytes) { return }
+            for size in page.sizes where !size.isDirectory && !body(size.key, size.valueBytes) { return }
             cursor = page.next
         } while cursor != nil
     }

@@ -26,6 +26,7 @@ enum CompletionCommand {
                     [
                         "Reads, writes and watches the keys of a cluster, and manages its members, users and roles, as etcdctl does.",
                         "If ETCDCTL_API is set, it selects the API version for all commands. Otherwise, a command that exists in only one version uses that version (2: set, mk, ls; 3: put, txn, lease), and a command that exists in both (get, watch, member, user, role, auth) uses version 2.",
+                        "The commands history, diff, revert, du, top and status work under either version and accept the global options of both. They use the v3 keys unless --v2 is given.",
                     ]),
                 ProgramManual.Section(
                     "Environment",

@@ -1,4 +1,6 @@
 import GoCompat
+import History
+import Presentation
 
 extension V3 {
     /// Resolves a v3 command line to a command and runs it. Flags may appear anywhere.
@@ -41,6 +43,8 @@ extension V3 {
                     try await body(Invocation(words: parsed, options: options, context: context))
                 } catch let failure as CallError {
                     throw CommandError(v3: failure.description)
+                } catch let failure as HistoryError {
+                    throw CommandError(v3: failure.message)
                 }
             // A command shared with API 2.
             case .v2(let body):

@@ -3,11 +3,13 @@ import GoCompat
 extension V3 {
     /// The v3 commands, in etcdctl's order.
     enum CommandTable {
-        static let commands: [Command] = [
-            get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot, mirror,
-            lock, elect, auth, user,
-            role, check, RevertCommand.command, Ctl.CommandTable.completion,
-        ]
+        static let commands: [Command] =
+            [
+                get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot,
+                mirror,
+                lock, elect, auth, user,
+                role, check, Ctl.CommandTable.completion,
+            ] + InspectCommands.commands
 
         private static func bool(_ name: String, _ usage: String) -> Flag { Flag(name, kind: .bool, usage: usage) }
         private static func text(_ name: String, _ usage: String, default value: String = "") -> Flag {

@@ -1,0 +1,107 @@
+import GoCompat
+import History
+import InspectProto
+import Presentation
+
+/// `etclitectl history`, `diff` and `status`. See "Who changed what" in docs/history.md.
+enum HistoryCommands {
+    @Sendable static func history(_ invocation: V3.Invocation) async throws {
+        guard !invocation.arguments.isEmpty, invocation.flags.int("limit") >= 0 else {
+            throw CommandError(v3: "history needs a key, and a --limit that is not negative", status: CommandError.badUsage)
+        }
+        let isPrefix = invocation.flags.bool("prefix")
+        let (keys, isJSON) = (try invocation.selectedKeys(isPrefix: isPrefix), try invocation.printsJSON())
+        let (since, until) = (try invocation.moment("since"), try invocation.moment("until"))
+        let client = try await HistoryClient(invocation, space: keys.space)
+        let end = if let until { try await client.position(at: until) } else { client.now }
+        let (ranges, isComplete) = try await ranges(since: since, upTo: end, client)
+        let limit = invocation.flags.int("limit") == 0 ? Int.max : Int(clamping: invocation.flags.int("limit"))
+        var count = 0
+        for (start, end) in ranges where count < limit {
+            try await client.visitChanges(of: keys, after: start, upTo: end, pageSize: limit - count) { changes in
+                let shown = changes.prefix(limit - count)
+                invocation.console.out(shown.map { (isJSON ? $0.json.line : $0.text) + "\n" }.joined())
+                count += shown.count
+                return count < limit
+            }
+        }
+        let hint = isPrefix ? "" : " For the keys below it, add --prefix."
+        invocation.explainResult(isFiltered: client.isFiltered, isEmpty: count == 0 && isComplete, "No changes." + hint)
+        guard isComplete else { throw client.notRetained() }
+        if since == nil, client.windows.count > 1 || client.windows.first?.start.index != 0 {
+            client.printProblems()
+            invocation.console.errorLine("The retained history is \(client.windows.text).")
+        }
+    }
+
+    /// The retained ranges of log indexes after `since`, and whether they are all that was asked for.
+    private static func ranges(since: Moment?, upTo end: HistoryPosition, _ client: HistoryClient) async throws
+        -> (ranges: [(start: UInt64, end: UInt64)], isComplete: Bool)
+    {
+        var start: UInt64? = 0
+        if let since {
+            do { start = try await client.position(at: since).index } catch HistoryError.notRetained { start = nil }
+        }
+        guard start ?? 0 <= end.index else { throw CommandError(v3: "--since is later than --until; exchange them") }
+        var isCovered: Bool {
+            start.map { start in client.windows.contains { $0.contains(start) && $0.contains(end.index) } } ?? false
+        }
+        if !isCovered { await client.askAllMembers() }
+        guard !client.windows.isEmpty else { throw client.notRetained() }
+        // A moment that cannot be resolved lies before a window, so the windows that start later are wanted whole.
+        let windows = client.windows.filter { window in
+            guard start == nil, let since else { return true }
+            return switch since {
+            case .index(let index): window.start.index > index
+            case .revision(let revision): window.start.revision(of: client.space) > revision
+            case .time(let time): window.start.time > time
+            }
+        }
+        let ranges = windows.map { (start: max($0.start.index, start ?? 0), end: min($0.end.index, end.index)) }
+        return (ranges.filter { $0.start < $0.end }, since == nil || isCovered)
+    }
+
+    @Sendable static func diff(_ invocation: V3.Invocation) async throws {
+        let (keys, isJSON) = (try invocation.selectedKeys(isPrefix: true), try invocation.printsJSON())
+        let to = try invocation.moment("to")
+        guard let from = try invocation.moment("from") else {
+            throw CommandError(v3: "diff needs --from, such as --from '10m ago'", status: CommandError.badUsage)
+        }
+        let client = try await HistoryClient(invocation, space: keys.space)
+        let start = try await client.position(at: from).index
+        let end = if let to { try await client.position(at: to).index } else { client.now.index }
+        guard start <= end else { throw CommandError(v3: "--from is later than --to; exchange them") }
+        var (remaining, isEmpty) = (Optional(keys), true)
+        while let keys = remaining {
+            let page = try await client.differences(of: keys, after: start, upTo: end)
+            let shown = page.differences.filter { !$0.isUnchanged }
+            invocation.console.out(shown.map { (isJSON ? $0.json.line : $0.text) + "\n" }.joined())
+            (remaining, isEmpty) = (page.next.map(keys.resuming), isEmpty && shown.isEmpty)
+        }
+        invocation.explainResult(isFiltered: client.isFiltered, isEmpty: isEmpty, "No differences.")
+    }
+
+    @Sendable static func status(_ invocation: V3.Invocation) async throws {
+        let isJSON = try invocation.printsJSON()
+        let client = try await HistoryClient(invocation, space: invocation.keySpace)
+        await client.askAllMembers()
+        client.printProblems()
+        guard isJSON else {
+            invocation.console.line("current: \(client.now.text)\nhistory: \(client.windows.text)")
+            for member in client.members {
+                let windows = member.status.isRecording ? member.windows.text : "turned off"
+                invocation.console.line(
+                    "  member \(GoFormat.hex(member.status.origin.member)) at \(member.endpoint.text): \(windows)")
+            }
+            return
+        }
+        let members = client.members.map { member in
+            JSONValue(fields: [
+                ("member", JSONValue(GoFormat.hex(member.status.origin.member))), ("endpoint", JSONValue(member.endpoint.text)),
+                ("recording", .bool(member.status.isRecording)), ("windows", member.windows.json),
+            ])
+        }
+        let fields: [JSONField] = [("current", client.now.json), ("windows", client.windows.json), ("members", .array(members))]
+        invocation.console.line(JSONValue(fields: fields).line)
+    }
+}

@@ -1,0 +1,136 @@
+import FoundationEssentials
+import GoCompat
+import History
+import InspectProto
+import MVCC
+import Presentation
+
+/// The commands that etcdctl does not have. They serve both key stores, so they do not depend on ETCDCTL_API.
+enum InspectCommands {
+    static let commands = [history, diff, RevertCommand.command, usage, top, status]
+
+    private static let v2 = Flag("v2", kind: .bool, usage: "use the v2 key tree, where a prefix names a directory")
+    private static let consistency = Flag(
+        "consistency", kind: .string(default: "l"),
+        usage: "Linearizable(l), or Serializable(s), which works without a quorum but may miss recent writes")
+
+    private static let history = Command(
+        name: "history", usage: "Shows who changed a key, when, and from which value to which", argumentsUsage: "[options] <key>",
+        description: """
+            Prints the changes oldest first, also those of revisions that have been compacted. With -w json, one object per line.
+
+            <when> is \(Moment.syntax).
+            """,
+        flags: [
+            Flag("prefix", kind: .bool, usage: "show all keys with this prefix"),
+            Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
+            Flag("until", kind: .string(), usage: "show the changes up to <when>"),
+            Flag("limit", kind: .int, usage: "stop after this many changes"), v2, consistency,
+        ], action: .v3(HistoryCommands.history))
+
+    private static let diff = Command(
+        name: "diff", usage: "Shows the keys that differ between two moments", argumentsUsage: "[options] [prefix] --from <when>",
+        description: """
+            Prints the keys that were added, changed or deleted, in byte order. With -w json, one object per line.
+
+            <when> is \(Moment.syntax).
+            """,
+        flags: [
+            Flag("from", kind: .string(), usage: "the earlier moment (required)"),
+            Flag("to", kind: .string(), usage: "the later moment, instead of the present"),
+            Flag("prefix", kind: .bool, usage: "compare the keys with this prefix (the default)"), v2, consistency,
+        ], action: .v3(HistoryCommands.diff))
+
+    private static let usage = Command(
+        name: "du", usage: "Shows the keys and bytes below a prefix, largest group first", argumentsUsage: "[options] [prefix]",
+        description: "Counts the bytes of the keys and their current values, without earlier revisions.",
+        flags: [
+            Flag("depth", kind: .number(default: 1), usage: "the number of path components after the prefix that name a group"),
+            Flag("prefix", kind: .bool, usage: "count the keys with this prefix (the default)"), v2, consistency,
+        ], action: .v3(LoadCommands.usage))
+
+    private static let top = Command(
+        name: "top", usage: "Shows the busiest prefixes and clients", argumentsUsage: "[options]",
+        description: "Counts the reads and writes of both APIs on all members for a few seconds. Needs the role root.",
+        flags: [
+            Flag("duration", kind: .duration(default: 3_000_000_000, text: "3s"), usage: "how long to count"),
+            Flag("depth", kind: .number(default: 2), usage: "the number of directories that name a prefix"),
+            Flag("limit", kind: .number(default: 20), usage: "the number of prefixes and of clients to list"),
+            Flag("v2", kind: .bool, usage: "count only the requests of the v2 API"),
+        ], action: .v3(LoadCommands.top))
+
+    private static let status = Command(
+        name: "status", usage: "Shows how far back the history of each member reaches", argumentsUsage: "[options]",
+        flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), consistency],
+        action: .v3(HistoryCommands.status))
+
+    // MARK: The global options of API 2
+
+    private static let v2Flags = [
+        "output": "--write-out", "o": "--write-out", "discovery-srv": "--discovery-srv", "D": "--discovery-srv",
+        "peers": "--endpoints", "C": "--endpoints", "endpoint": "--endpoints", "endpoints": "--endpoints", "cert-file": "--cert",
+        "key-file": "--key", "ca-file": "--cacert", "username": "--user", "u": "--user", "timeout": "--dial-timeout",
+        "total-timeout": "--command-timeout", "json": "--write-out=json",
+    ]
+    private static let v2Variables = [
+        ("ENDPOINT", "ENDPOINTS"), ("PEERS", "ENDPOINTS"), ("CERT_FILE", "CERT"), ("KEY_FILE", "KEY"), ("CA_FILE", "CACERT"),
+        ("USERNAME", "USER"),
+    ]
+
+    /// Replaces the global flags of API 2, and `--json`, with their equivalents in API 3.
+    static func translated(_ words: [String]) -> [String] {
+        let end = words.firstIndex(of: "--") ?? words.endIndex
+        let flags = words[..<end].filter { $0 != "--no-sync" }.map { word in
+            let flag = word.prefix { $0 != "=" }
+            guard word.hasPrefix("-"), let replacement = v2Flags[String(flag.drop { $0 == "-" })] else { return word }
+            return replacement + word.dropFirst(flag.count)
+        }
+        return flags + words[end...]
+    }
+
+    static func translated(_ environment: [String: String]) -> [String: String] {
+        var translated = environment
+        for (old, new) in v2Variables where translated["ETCDCTL_" + new] ?? "" == "" {
+            translated["ETCDCTL_" + new] = environment["ETCDCTL_" + old]
+        }
+        return translated
+    }
+}
+
+extension V3.Invocation {
+    var keySpace: KeySpace { flags.bool("v2") ? .v2 : .v3 }
+
+    /// Whether to print JSON instead of text. These commands have no other formats.
+    func printsJSON() throws(CommandError) -> Bool {
+        guard [.json, .simple, .table].contains(options.format) else {
+            throw CommandError(v3: "this command prints text or JSON; use -w simple or -w json", status: CommandError.badFeature)
+        }
+        return options.format == .json
+    }
+
+    /// The value of a WHEN flag; nil if it was not given.
+    func moment(_ name: String) throws(CommandError) -> Moment? {
+        guard flags.given.contains(name) else { return nil }
+        do { return try Moment(parsing: flags.string(name), now: Int64(Date().timeIntervalSince1970 * 1e9)) } catch {
+            throw CommandError(v3: "--\(name): \(error)", status: CommandError.badUsage)
+        }
+    }
+
+    /// The keys that the only argument names; without one, all keys.
+    func selectedKeys(isPrefix: Bool) throws(CommandError) -> KeySelection {
+        guard arguments.count <= 1 else {
+            throw CommandError(v3: "expected one key or prefix; quote a moment such as '10m ago'", status: CommandError.badUsage)
+        }
+        let key = KeyFormat.parse(arguments.first ?? "")
+        guard keySpace == .v2 else { return isPrefix ? KeySelection(.v3, prefix: key) : KeySelection(.v3, KeyRange(key)) }
+        let cleaned = GoText.cleaned(path: key)
+        let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
+        return isPrefix ? KeySelection(subtree: path) : KeySelection(.v2, KeyRange(path))
+    }
+
+    /// Says on stderr why a result may be shorter than expected.
+    func explainResult(isFiltered: Bool, isEmpty: Bool, _ emptyText: String) {
+        if isFiltered { console.errorLine("Keys that you may not read are left out.") }
+        if isEmpty { console.errorLine(emptyText + (keySpace == .v3 ? " For the v2 key tree, add --v2." : "")) }
+    }
+}

@@ -1,0 +1,112 @@
+import GoCompat
+import History
+import InspectProto
+import Presentation
+
+/// `etclitectl du` and `top`. See "Space and load" in docs/history.md.
+enum LoadCommands {
+    @Sendable static func usage(_ invocation: V3.Invocation) async throws {
+        let (keys, isJSON) = (try invocation.selectedKeys(isPrefix: true), try invocation.printsJSON())
+        var request = Inspect.Request(keys)
+        request.depth = try positive("depth", invocation)
+        let client = try await InspectClient(invocation, usesToken: keys.space == .v3)
+        var usage = PrefixUsage(prefix: keys.subtree.map { $0 + [UInt8(ascii: "/")] } ?? keys.range.start)
+        var isFiltered = false
+        repeat {
+            let part: Inspect.Usage = try await client.callAny(Inspect.Query.usage.path(in: keys.space), request).response
+            part.add(to: &usage)
+            (request.cursor, isFiltered) = (part.next, isFiltered || part.isFiltered)
+        } while request.cursor != nil
+        let report = usage.report
+        invocation.console.line(isJSON ? report.json.line : report.text)
+        invocation.explainResult(isFiltered: isFiltered, isEmpty: report.total.keys == 0, "No keys.")
+    }
+
+    @Sendable static func top(_ invocation: V3.Invocation) async throws {
+        let (limit, isJSON) = (try positive("limit", invocation), try invocation.printsJSON())
+        let milliseconds = Int(invocation.flags.duration("duration") / 1_000_000)
+        guard (1...Inspect.maxSampleMilliseconds).contains(milliseconds), invocation.arguments.isEmpty else {
+            throw CommandError(v3: "top takes no argument, and a --duration from 1ms to 10m", status: CommandError.badUsage)
+        }
+        let samples = try await sample(invocation, milliseconds: milliseconds)
+        func busiest(_ rows: [Inspect.Traffic.Row]) -> TrafficTable {
+            let wanted = rows.filter { invocation.keySpace == .v3 || $0.name.api == KeySpace.v2.rawValue }
+            return TrafficTable(rows: Inspect.Traffic.busiest(limit, of: wanted), milliseconds: milliseconds)
+        }
+        let (prefixes, clients) = (busiest(samples.flatMap(\.prefixes)), busiest(samples.flatMap(\.clients)))
+        guard isJSON else {
+            let members = samples.count == 1 ? "1 member" : "\(samples.count) members"
+            let scope = "in \(Double(milliseconds) / 1000) s on \(members)"
+            guard !clients.rows.isEmpty else { return invocation.console.line("No key requests \(scope).") }
+            return invocation.console.line("Key requests \(scope):\n\n\(prefixes.text("PREFIX"))\n\n\(clients.text("CLIENT"))")
+        }
+        let fields: [JSONField] = [
+            ("milliseconds", JSONValue(milliseconds)), ("members", JSONValue(samples.count)),
+            ("prefixes", prefixes.json("prefix")), ("clients", clients.json("client")),
+        ]
+        invocation.console.line(JSONValue(fields: fields).line)
+    }
+
+    /// One sample from each member that can be reached, all taken at the same time.
+    private static func sample(_ invocation: V3.Invocation, milliseconds: Int) async throws -> [Inspect.Traffic] {
+        var request = Inspect.Request()
+        request.depth = try positive("depth", invocation)
+        let client = try await InspectClient(invocation, usesToken: false)
+        // A sample of no length lists the members.
+        let (first, endpoint): (Inspect.Traffic, _) = try await client.callAny(Inspect.trafficPath, request)
+        request.milliseconds = milliseconds
+        let results: [Result<Inspect.Traffic, _>] = await client.callAll(
+            Inspect.trafficPath, request, at: [endpoint] + client.otherEndpoints(than: endpoint, first.origin),
+            timeout: .milliseconds(milliseconds) + client.gateway.callTimeout)
+        var (samples, problems) = ([UInt64: Inspect.Traffic](), [String]())
+        for result in results {
+            switch result {
+            case .success(let sample): if sample.origin.cluster == first.origin.cluster { samples[sample.origin.member] = sample }
+            case .failure(let failure): problems.append(failure.message)
+            }
+        }
+        guard !samples.isEmpty else { throw CommandError(v3: problems.joined(separator: "\n")) }
+        let missing = ([first.origin.member] + first.origin.peers.map(\.member)).filter { samples[$0] == nil }
+        if !missing.isEmpty {
+            let members = missing.map { "the requests of member \(GoFormat.hex($0)) are missing; add its address to --endpoints" }
+            for line in problems + members { invocation.console.errorLine("Warning: " + line) }
+        }
+        return Array(samples.values)
+    }
+
+    private static func positive(_ flag: String, _ invocation: V3.Invocation) throws(CommandError) -> Int {
+        guard invocation.flags.int(flag) > 0 else {
+            throw CommandError(v3: "--\(flag) must be at least 1", status: CommandError.badUsage)
+        }
+        return Int(clamping: invocation.flags.int(flag))
+    }
+}
+
+/// The prefixes or the clients of `top`.
+private struct TrafficTable {
+    let rows: [Inspect.Traffic.Row]
+    let milliseconds: Int
+
+    func text(_ heading: String) -> String {
+        let lines = rows.map { row in
+            let (counts, tenths) = (row.counts, Int128(row.counts.requests) * 10_000 / Int128(milliseconds))
+            return [
+                "\(tenths / 10).\(tenths % 10)", "\(counts.reads)", "\(counts.writes)", GoFormat.size(counts.writtenBytes),
+                "v\(row.name.api)", row.name.text.map { KeyFormat.format(Array($0)) } ?? "(other)",
+            ]
+        }
+        return ColumnLayout.text([["PER SECOND", "READS", "WRITES", "WRITTEN", "API", heading]] + lines)
+    }
+
+    func json(_ field: String) -> JSONValue {
+        .array(
+            rows.map { row in
+                let name = row.name.text.map { JSONValue.fields(field, bytes: Array($0)) } ?? [("other", .bool(true))]
+                let counts: [JSONField] = [
+                    ("api", JSONValue("v\(row.name.api)")), ("reads", JSONValue(row.counts.reads)),
+                    ("writes", JSONValue(row.counts.writes)), ("writtenBytes", JSONValue(row.counts.writtenBytes)),
+                ]
+                return JSONValue(fields: name + counts)
+            })
+    }
+}
