@@ -185,7 +185,7 @@ let targets: [Target] = [
         "ClientAPITests",
         [
             "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store",
-            "MVCC", "Auth",
+            "MVCC", "Auth", "History", "InspectProto",
             protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,

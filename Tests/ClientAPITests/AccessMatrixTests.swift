@@ -2,6 +2,8 @@ import Auth
 import EtcdProto
 import Foundation
 import HTTPTransport
+import History
+import InspectProto
 import MVCC
 import NIOCore
 import NIOPosix
@@ -110,12 +112,13 @@ private final class RecordingResponseStream: ResponseStream {
 
 @Suite("Every route and method, for every caller, with authentication on and off in each API")
 struct AccessMatrixTests {
-    private static let paths = [
-        "/v2/keys/a", "/v2/machines", "/v2/peers", "/v2/members", "/v2/members/7", "/v2/stats/self", "/v2/stats/leader",
-        "/v2/stats/store", "/v2/leader", "/v2/auth/enable", "/v2/auth/users", "/v2/auth/roles", "/v2/auth/users/x",
-        "/v2/auth/roles/x", "/v2/auth/users/x/y", "/version", "/health", "/metrics", "/debug/vars", "/config/local/log",
-        "/etclite/backup", "/livez", "/readyz", "/v3/unknown",
-    ]
+    private static let paths =
+        [
+            "/v2/keys/a", "/v2/machines", "/v2/peers", "/v2/members", "/v2/members/7", "/v2/stats/self", "/v2/stats/leader",
+            "/v2/stats/store", "/v2/leader", "/v2/auth/enable", "/v2/auth/users", "/v2/auth/roles", "/v2/auth/users/x",
+            "/v2/auth/roles/x", "/v2/auth/users/x/y", "/version", "/health", "/metrics", "/debug/vars", "/config/local/log",
+            "/etclite/backup", "/livez", "/readyz", "/v3/unknown", Inspect.trafficPath,
+        ] + KeySpace.allCases.flatMap { space in Inspect.Query.allCases.map { $0.path(in: space) } }
 
     /// Has no `default`: a new route needs a case here, and a path above.
     private static func audience(of route: Route, _ verb: HTTPVerb) -> Audience {
@@ -125,7 +128,8 @@ struct AccessMatrixTests {
         case .members: verb == .get ? .v2Info : .administration
         case .authEnable: verb == .get ? .everyone : .v2Users
         case .authUsers, .authRoles, .authUser, .authRole: .v2Users
-        case .localLog, .backup: .administration
+        case .localLog, .backup, .traffic: .administration
+        case .inspect(_, let space): space == .v2 ? .v2Keys : .v3Keys
         case .version, .health, .metrics, .checks, .debugVariables, .authInvalid, .v3: .everyone
         }
     }
@@ -159,7 +163,10 @@ struct AccessMatrixTests {
                     for setting in settings {
                         let admitted = try Caller.allCases.filter { caller in
                             try server.onLoop { setting.install(in: $0) }
-                            let field = caller.password.map { "Authorization: Basic \(Data($0.utf8).base64EncodedString())\r\n" }
+                            var credentials = caller.password.map { "Basic \(Data($0.utf8).base64EncodedString())" }
+                            // The v3 keys take a token, not a password.
+                            if case .inspect(_, .v3) = route { credentials = caller.token ?? credentials }
+                            let field = credentials.map { "Authorization: \($0)\r\n" }
                             return try server.send(name, path, fields: field ?? "").status != 401
                         }
                         #expect(admitted == Self.audience(of: route, verb).callers(in: setting), "\(name) \(path), \(setting)")

@@ -40,24 +40,20 @@ struct RevertCommand {
     private var flags: ParsedFlags { invocation.flags }
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
-        do {
-            let command = try await RevertCommand(invocation)
-            let connection = command.history.connection
-            switch command.history.space {
-            case .v3:
-                try await command.run {
-                    V3RevertWriter(connection.gateway, restoresExpired: command.pass.options.restoresExpired)
-                }
-            case .v2:
-                let options = try GlobalOptions(
-                    FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
-                let client = ClusterClient(
-                    endpoints: connection.gateway.endpoints.map(\.url), http: connection.gateway.http, options: options,
-                    console: invocation.console, authorization: connection.authorization)
-                try await command.run { V2RevertWriter(client, timeout: connection.queryTimeout, now: now) }
+        let command = try await RevertCommand(invocation)
+        let connection = command.history.connection
+        switch command.history.space {
+        case .v3:
+            try await command.run {
+                V3RevertWriter(connection.gateway, restoresExpired: command.pass.options.restoresExpired)
             }
-        } catch let error as HistoryError {
-            throw CommandError(v3: error.message)
+        case .v2:
+            let options = try GlobalOptions(
+                FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
+            let client = ClusterClient(
+                endpoints: connection.gateway.endpoints.map(\.url), http: connection.gateway.http, options: options,
+                console: invocation.console, authorization: connection.authorization)
+            try await command.run { V2RevertWriter(client, timeout: connection.queryTimeout, now: now) }
         }
     }
 
@@ -65,14 +61,10 @@ struct RevertCommand {
 
     private init(_ invocation: V3.Invocation) async throws {
         let flags = invocation.flags
-        func moment(_ name: String) throws(CommandError) -> Moment? {
-            guard flags.given.contains(name) else { return nil }
-            do { return try Moment(parsing: flags.string(name), now: Self.now()) } catch {
-                throw CommandError(v3: "--\(name): \(error)", status: CommandError.badUsage)
-            }
-        }
-        let (keys, until, forceUntil) = (try Self.keys(flags), try moment("until"), try moment("force-until"))
-        guard let to = try moment("to") else {
+        let (keys, until, forceUntil) = (
+            try Self.keys(invocation), try invocation.moment("until"), try invocation.moment("force-until")
+        )
+        guard let to = try invocation.moment("to") else {
             throw CommandError(v3: "revert needs --to, such as --to '10m ago'", status: CommandError.badUsage)
         }
         let history = try await HistoryClient(invocation, space: keys.space)
@@ -91,17 +83,12 @@ struct RevertCommand {
             history: history, keys: keys, to: self.to.index, until: self.until.index, options: options, now: Self.now)
     }
 
-    private static func keys(_ flags: ParsedFlags) throws(CommandError) -> KeySelection {
+    private static func keys(_ invocation: V3.Invocation) throws(CommandError) -> KeySelection {
+        let flags = invocation.flags
         guard flags.arguments.count == 1, !(flags.bool("exact") && flags.bool("prefix")) else {
             throw CommandError(v3: "revert takes one prefix, or one key with --exact", status: CommandError.badUsage)
         }
-        let key = KeyFormat.parse(flags.arguments[0])
-        guard flags.bool("v2") else {
-            return flags.bool("exact") ? KeySelection(.v3, KeyRange(key)) : KeySelection(.v3, prefix: key)
-        }
-        let cleaned = GoText.cleaned(path: key)
-        let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
-        return flags.bool("exact") ? KeySelection(.v2, KeyRange(path)) : KeySelection(subtree: path)
+        return try invocation.selectedKeys(isPrefix: !flags.bool("exact"))
     }
 
     /// - Parameter makeWriter: Called for each pass, so that the second one checks the leases again.

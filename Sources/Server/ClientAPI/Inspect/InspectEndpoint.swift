@@ -75,20 +75,19 @@ final class InspectEndpoint {
     private func run(_ query: InspectQuery, _ caller: V3Caller, on exchange: HTTPExchange) {
         guard exchange.isOpen else { return }
         guard let backend = replica as? any InspectionBackend else { return HTTPResponses.notFound(exchange) }
-        let promise = context.loop.makePromise(of: Result<ByteBuffer, Inspect.Failure>.self)
+        // A box, because the handler must be released on the event loop and the thread may hold the last reference.
+        let handler = NIOLoopBoundBox<((Result<ByteBuffer, Inspect.Failure>) -> Void)?>(nil, eventLoop: context.loop)
         let work: @Sendable (Inspection) -> Void = { files in
-            promise.succeed(Result { () throws(Inspect.Failure) in try query.run(files) })
+            let result = Result { () throws(Inspect.Failure) in try query.run(files) }
+            handler.eventLoop.execute { handler.value.take()?(result) }
         }
-        guard let cancel = backend.inspect(work) else {
-            promise.succeed(.failure(.overloaded))
-            return Self.reject(exchange, .overloaded)
-        }
+        guard let cancel = backend.inspect(work) else { return Self.reject(exchange, .overloaded) }
         caller.onCancel(cancel)
         let timer = context.loop.assumeIsolated().scheduleTask(in: Self.timeout) {
             cancel()
             Self.reject(exchange, .init(.unavailable, "the query took too long; ask for fewer keys or a shorter time"))
         }
-        promise.futureResult.assumeIsolated().whenSuccess { [self] result in
+        handler.value = { [self] result in
             timer.cancel()
             caller.clearCancelHandlers()
             guard replica.authStore == query.access, !replica.isQuarantined else {

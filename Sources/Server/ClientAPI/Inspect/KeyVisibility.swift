@@ -19,7 +19,8 @@ struct KeyVisibility: Sendable {
         // No key is empty, so a permission for all keys starts at the zero byte.
         let range = KeyRange(keys.range.start.isEmpty ? [0] : keys.range.start, keys.range.end)
         let isComplete = keys.space == .v3 ? access.v3.allows(user, .read, range) : seesHiddenNodes
-        return isComplete ? nil : allows
+        if isComplete { return nil }
+        return { allows($0) }
     }
 
     /// Whether the selection is one key, and the caller may not read it.

@@ -37,7 +37,7 @@ package final class Inspection {
     /// - Returns: The windows, the state that they should reach, and the errors of the segments that are missing from them.
     package func status() throws(HistoryError) -> (windows: [RetainedWindow], current: HistoryPosition, problems: [String]) {
         let (current, listing) = (try current(), worker.listSegments())
-        return (try history(listing, current).windows, current, listing.unreadable.map(\.error.description))
+        return (try history(listing, current).windows, current, listing?.unreadable.map(\.error.description) ?? [])
     }
 
     package func position(at moment: Moment, in space: KeySpace) throws(HistoryError) -> HistoryPosition {
@@ -84,9 +84,9 @@ package final class Inspection {
         return try worker.readState { (reader) throws(StorageError) in StateMark(try reader.state()).position }
     }
 
-    private func history(_ listing: SegmentCatalog.Listing, _ current: HistoryPosition) throws(HistoryError) -> RecordedHistory {
+    private func history(_ listing: SegmentCatalog.Listing?, _ current: HistoryPosition) throws(HistoryError) -> RecordedHistory {
         do throws(StorageError) {
-            let history = try RecordedHistory(listing.segments, current: isRecording ? current : nil)
+            let history = try RecordedHistory(listing?.segments ?? [], current: listing == nil ? nil : current)
             history.isCancelled = { [cancellation] in cancellation.isCancelled }
             return history
         } catch { throw .unreadable(error.description) }

@@ -50,7 +50,8 @@ final class InspectionWorker: Sendable {
     func stop() { pool.stop() }
     func waitUntilIdle() { pool.waitUntilIdle() }
 
-    func listSegments() -> SegmentCatalog.Listing { isRecording ? catalog.withLock { $0.list() } : SegmentCatalog.Listing() }
+    /// Nil if the history is turned off.
+    func listSegments() -> SegmentCatalog.Listing? { isRecording ? catalog.withLock { $0.list() } : nil }
 
     /// Opens a new reader for each short read, because a snapshot may have replaced the file.
     func readState<Value>(_ body: (StateReader) throws(StorageError) -> Value) throws(HistoryError) -> Value {
