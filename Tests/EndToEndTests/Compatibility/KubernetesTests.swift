@@ -86,8 +86,9 @@ struct KubernetesTests {
             })
         try #require(try !kubernetes.names("-n", "shop", "configmaps").contains("configmap/prices"))
 
-        let run = try store.revert("/registry/configmaps/shop/", "--to", "@\(revision)", "--deleted-only", "--yes")
-        #expect(run.succeeded && run.text.contains("ConfigMap shop/prices"), "\(run.text)")
+        let output = try Runbook("deleted-by-mistake", in: store.testDir).run(
+            "Kubernetes", ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(store.server.port)", "NAMESPACE": "shop", "WHEN": "@\(revision)"])
+        #expect(output.contains("ConfigMap shop/prices"), "\(output)")
         #expect(try describe("prices stock", "C:metadata.uid") == deleted)
         #expect(try describe("later theme", "C:metadata.uid,D:metadata.resourceVersion") == later)
         // The watch cache has seen the revert, and the objects can be updated.
