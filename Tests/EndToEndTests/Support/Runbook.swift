@@ -34,12 +34,16 @@ final class Runbook {
     ///   - host: The member that `systemctl`, `DATA`, `CONFIG`, `NAME`, `PEER_URL` and `MEMBER` mean.
     @discardableResult
     func run(_ heading: String, on host: LocalCluster.Member? = nil, _ more: [String: String] = [:]) throws -> String {
-        guard let section = sections.first(where: { $0.heading.hasPrefix(heading) }) else { throw Failure("no section \(heading)") }
+        guard let section = sections.first(where: { $0.heading.hasPrefix(heading) }) else {
+            throw Failure("no section \(heading)")
+        }
         visited.insert(section.heading)
         variables.merge(more) { $1 }
         var environment = variables.merging(host?.runbookVariables ?? [:]) { $1 }
         let bin = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
-        (environment["PATH"], environment["no_proxy"]) = ("\(bin):\(ProcessInfo.processInfo.environment["PATH"] ?? "")", "127.0.0.1")
+        (environment["PATH"], environment["no_proxy"]) = (
+            "\(bin):\(ProcessInfo.processInfo.environment["PATH"] ?? "")", "127.0.0.1"
+        )
         var output = ""
         for command in section.commands where command.prefixMatch(of: /[A-Z_]+=/) == nil {
             switch (command, host) {

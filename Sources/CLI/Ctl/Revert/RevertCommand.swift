@@ -93,14 +93,17 @@ struct RevertCommand {
 
     /// - Parameter makeWriter: Called for each pass, so that the second one checks the leases again.
     private func run(_ makeWriter: () -> some RevertWriter) async throws {
-        let (isJSON, isDryRun) = (invocation.options.format == .json, flags.bool("dry-run"))
+        let (isJSON, isDryRun) = (try invocation.printsJSON(), flags.bool("dry-run"))
         var writer = makeWriter()
         if isJSON, isDryRun { return try await printJSON { try await pass.preview(&writer, report: $0) } }
         if !isJSON || !flags.bool("yes") {
             let preview = try await printPreview(&writer) { isJSON ? console.err($0) : console.out($0) }
             if isDryRun { return }
-            if preview[.planned] == 0, !isJSON { return try requireComplete(preview) }
-            if preview[.planned] > 0, !flags.bool("yes") { try confirm() }
+            guard preview[.planned] > 0 else {
+                if isJSON { try await printJSON { try await pass.preview(&writer, report: $0) } }
+                return try requireComplete(preview)
+            }
+            if !flags.bool("yes") { try confirm() }
         }
         console.errorLine("If this is interrupted, finish it with the same credentials and: \(resumeCommand)")
         writer = makeWriter()
