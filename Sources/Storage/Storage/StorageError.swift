@@ -35,6 +35,8 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
         }
     }
 
+    package var isCorruption: Bool { if case .corrupted = self { true } else { false } }
+
     /// The cause of a transient error, after which the writer retries; nil for a permanent error.
     package var writeStall: WriteStall? {
         switch self {

@@ -37,6 +37,8 @@ package enum ReplicaLogEvent: Sendable {
     case clusterVersionSet(String, before: String)
     case published(name: String, clientURLs: [String], cluster: MemberID)
     case logCompacted(upTo: Index)
+    /// A line from the archiver.
+    case history(String, isWarning: Bool)
     case backupFailed(String)
     /// A large directory listing or a history scan failed.
     case scanFailed(String)

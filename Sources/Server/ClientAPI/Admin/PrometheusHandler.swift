@@ -84,6 +84,7 @@ final class PrometheusHandler {
         writeStore(into: &page)
         writeMVCC(keys: keys, into: &page)
         writeIntegrity(into: &page)
+        if let status = (replica as? ReplicaService)?.archiverStatus { HistoryMetrics(status: status).write(into: &page) }
         writeProcess(into: &page)
         exchange.respond(.ok, .prometheus, body: page)
     }

@@ -7,7 +7,11 @@ import Storage
 /// event loop.
 final class DirectoryFiles: ReplicaFiles {
     let directory: DataDirectory
-    let fileLock = StateFileLock()
+    let fileLock: StateFileLock
+    /// Nil if the history is off. The history gives up its space for backups and snapshots.
+    let archiveWorker: ArchiveWorker?
+    /// When the last backup was verified, in nanoseconds since 1970 UTC.
+    private(set) var backupTime: Int64?
     /// The source of the load by which backups are throttled.
     var applyWorker: ApplyWorker?
     var isStopping = false
@@ -22,12 +26,15 @@ final class DirectoryFiles: ReplicaFiles {
     private var verified: [String: SnapshotManifest] = [:]
 
     init(
-        _ directory: DataDirectory, _ identity: Identity, _ configuration: ReplicaConfiguration, loop: any EventLoop,
+        _ directory: DataDirectory, _ identity: Identity, _ configuration: ReplicaConfiguration, fileLock: StateFileLock,
+        archiveWorker: ArchiveWorker?, loop: any EventLoop,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.directory = directory
         self.identity = identity
         self.configuration = configuration
+        self.fileLock = fileLock
+        self.archiveWorker = archiveWorker
         self.loop = loop
         self.logEvent = logEvent
         self.fail = fail
@@ -37,7 +44,9 @@ final class DirectoryFiles: ReplicaFiles {
     var divergenceMarker: String { DivergenceMarker.path(in: directory) }
 
     var maxSnapshotBytes: UInt64? {
-        FileOperations.freeBytes(directory.member).map { UInt64(max(0, $0 - SpaceBudget.headroomBytes)) }
+        // The history shrinks as the snapshot arrives.
+        let history = archiveWorker?.status.bytes ?? 0
+        return FileOperations.freeBytes(directory.member).map { UInt64(max(0, $0 + history - SpaceBudget.headroomBytes)) }
     }
 
     /// The size limit of a state database that has `bytes` now: the quota or, without one, what fits on its disk.
@@ -54,7 +63,8 @@ final class DirectoryFiles: ReplicaFiles {
         // Throttle the copy, most of whose work is verification. A lower priority alone still delays clients by whole time
         // slices. The p99 of PUTs during a backup was 16 to 22 ms instead of 22 to 25.
         if isThrottled, let applyWorker { cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } } }
-        run(on: "backup") { () throws(StorageError) -> FinishedBackup in
+        run(on: "backup") { [archiveWorker] () throws(StorageError) -> FinishedBackup in
+            archiveWorker?.makeRoomForCopy()
             WorkerThread.lowerPriority()
             let manifest = try BackupFile.make(
                 stateDatabase: statePath, identity: identity, to: path, lock: fileLock, isDurable: false,
@@ -62,6 +72,7 @@ final class DirectoryFiles: ReplicaFiles {
             return FinishedBackup(path: path, size: UInt64(FileOperations.size(path) ?? 0), stateHash: manifest.stateHash)
         } completion: { [self] result in
             if case .failure(let error) = result, error.isDamage(toStateOf: directory), !isStopping { fail(error) }
+            if case .success = result { backupTime = WallClock.systemTime }
             completion(result.mapError(CopyFailure.init))
         }
         return cancellation
@@ -71,8 +82,10 @@ final class DirectoryFiles: ReplicaFiles {
         let path = "\(directory.transfer)/outgoing-\(number)"
         let (statePath, log, cluster, fileLock) = (directory.stateDatabase, directory.log, identity.cluster, fileLock)
         let cancellation = CancellationToken()
-        run(on: "snapshot") { () throws(StorageError) -> SnapshotManifest in
-            try SnapshotFile.make(
+        archiveWorker?.cancelBase()
+        run(on: "snapshot") { [archiveWorker] () throws(StorageError) -> SnapshotManifest in
+            archiveWorker?.makeRoomForCopy()
+            return try SnapshotFile.make(
                 stateDatabase: statePath, log: log, cluster: cluster, to: path, lock: fileLock, cancellation: cancellation)
         } completion: { [self] result in
             if case .failure(let error) = result, case .corrupted = error, !isStopping { fail(error) }
@@ -96,6 +109,8 @@ final class DirectoryFiles: ReplicaFiles {
         guard let manifest = verified.removeValue(forKey: path) else {
             fail(.failed("cannot install the snapshot \(path): it was not verified"))
         }
+        // The swap would wait for its lock.
+        archiveWorker?.cancelBase()
         return IncomingSnapshot(path: path, manifest: manifest)
     }
 

@@ -13,13 +13,16 @@ struct OpenedStores: @unchecked Sendable {
     let stateReader: StateReader
     let stateMachine: StateMachine
     let stored: StoredReplica
+    /// Nil if the history is off.
+    let archiveWorker: ArchiveWorker?
     var scrubber: Scrubber?
 
     /// Opens and checks the data directory, bootstrapping it if it is empty.
     static func open(
-        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings,
-        logEvent: (ReplicaLogEvent) -> Void
+        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings, fileLock: StateFileLock,
+        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) throws(StorageError) -> OpenedStores {
+        if let archive = history.archiveDirectory { try ArchiveWorker.prepare(archive: archive) }
         try FileReplacement.resumeLog(in: directory)
         let isNew = try !LogStore.hasIdentity(directory.log)
         let isForcing = configuration.forcesNewCluster && !isNew && !ForceMarker.exists(in: directory)
@@ -77,10 +80,12 @@ struct OpenedStores: @unchecked Sendable {
             reader: stateReader, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
-        if history.isRecording {
-            stateMachine.isRecording = true
-            stateWriter.history = HistoryWriter(directory: directory.history, identity: log.identity)
-        }
+        let archiveWorker =
+            history.isRecording
+            ? ArchiveWorker(
+                directory, history, identity: log.identity, logEnd: log.tail.position.index, fileLock: fileLock,
+                logEvent: logEvent) : nil
+        (stateMachine.isRecording, stateWriter.history) = (history.isRecording, archiveWorker?.writer)
         if let reason = configuration.rejectionReason(ofClusterVersion: stateMachine.clusterVersion) { throw .rejected(reason) }
         if configuration.checksStateAtStart { try Verification.requireStateHash(of: stateReader, at: directory.stateDatabase) }
         if isForcing {
@@ -121,8 +126,10 @@ struct OpenedStores: @unchecked Sendable {
                     version: stateMachine.clusterVersion))
         }
         BallastFile.create(in: directory)
+        if !history.isRecording { ArchiveWorker.removeHistory(at: directory.history, logEvent: logEvent) }
         return OpenedStores(
-            log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, stored: stored)
+            log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, stored: stored,
+            archiveWorker: archiveWorker)
     }
 
     /// Applies the committed log first if it contains a removal.

@@ -1,3 +1,4 @@
+import History
 import NIOCore
 import PeerTransport
 import ReplicaCore
@@ -37,10 +38,13 @@ package final class ReplicaService: @unchecked Sendable {
         onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in }, onRemoved: @escaping @Sendable () -> Void = {},
         onDiverged: @escaping @Sendable () -> Void = {}, onPublished: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
-        let opened = try OpenedStores.open(directory, configuration, history: history, logEvent: logEvent)
+        let fileLock = StateFileLock()
+        let opened = try OpenedStores.open(directory, configuration, history: history, fileLock: fileLock, logEvent: logEvent)
         scrubber?.start()
         let identity = opened.log.identity
-        let files = DirectoryFiles(directory, identity, configuration, loop: loop, logEvent: logEvent, fail: fail)
+        let files = DirectoryFiles(
+            directory, identity, configuration, fileLock: fileLock, archiveWorker: opened.archiveWorker, loop: loop,
+            logEvent: logEvent, fail: fail)
         let queues = WorkerQueues(loop: loop, files: files, requestTimeout: configuration.requestTimeoutNanoseconds)
         files.onDiverged = onDiverged
         let network = PeerConnections(of: identity.member, addresses: PeerAddressRecorder(directory))
@@ -87,6 +91,12 @@ package final class ReplicaService: @unchecked Sendable {
     package func makeHealingSnapshot(completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
         // The replica numbers its own copies from 1.
         files.makeSnapshot(number: 0, completion: completion)
+    }
+
+    package var archiverStatus: ArchiverStatus {
+        var status = files.archiveWorker?.status ?? ArchiverStatus()
+        status.backupTime = [status.backupTime, files.backupTime].compactMap { $0 }.max()
+        return status
     }
 
     /// Nil until the replica starts.

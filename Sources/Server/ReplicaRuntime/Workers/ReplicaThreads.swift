@@ -2,7 +2,7 @@ import Raft
 import ReplicaCore
 import Storage
 
-/// The long-lived worker threads of a replica (log, apply, flush and fetch), and its scan workers.
+/// The long-lived worker threads of a replica (log, apply, flush, history and fetch), and its scan workers.
 final class ReplicaThreads: Sendable {
     let log: LogWriter
     let applyWorker: ApplyWorker
@@ -10,6 +10,7 @@ final class ReplicaThreads: Sendable {
     let fetcher: LogFetcher
     let inspector: InspectionWorker
     private let scanWorker: V2ScanWorker
+    private let archiveWorker: ArchiveWorker?
     private let logThread: WorkerThread
     private let applyThread: WorkerThread
     private let flushThread: WorkerThread
@@ -41,6 +42,8 @@ final class ReplicaThreads: Sendable {
         logThread = WorkerThread(name: "log") { log.run() }
         let fetcher = LogFetcher(log: directory.log, mailbox: mailbox, fail: fail)
         WorkerThread(name: "fetch") { fetcher.run() }.detach()
+        archiveWorker = opened.archiveWorker
+        archiveWorker?.start { applyWorker.isUnderLoad }
         self.fetcher = fetcher
         self.log = log
         self.applyWorker = applyWorker
@@ -49,9 +52,10 @@ final class ReplicaThreads: Sendable {
     }
 
     /// Stops the threads in pipeline order, so that everything proposed is written, everything dispatched is applied and
-    /// everything applied is flushed.
+    /// everything applied is flushed and archived.
     func stop() {
         fetcher.stop()
+        archiveWorker?.beginShutdown()
         flushWorker.beginShutdown()
         scanWorker.stop()
         inspector.stop()
@@ -62,6 +66,7 @@ final class ReplicaThreads: Sendable {
         applyThread.join()
         flushWorker.submit(.stop)
         flushThread.join()
+        archiveWorker?.stop()
         scanWorker.waitUntilIdle()
         inspector.waitUntilIdle()
     }

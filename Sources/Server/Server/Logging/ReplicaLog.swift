@@ -88,6 +88,7 @@ final class ReplicaLog: Sendable {
         case .published(let name, let clientURLs, let cluster):
             server.info("published {Name:\(name) ClientURLs:[\(clientURLs.joined(separator: " "))]} to cluster \(cluster)")
         case .logCompacted(let index): storage.info("log compaction: cutting the log up to index \(index)")
+        case .history(let text, let isWarning): Logger(label: "history").log(level: isWarning ? .warning : .info, "\(text)")
         case .backupFailed(let reason): storage.error("a hot backup failed: \(reason)")
         case .scanFailed(let reason): storage.warning("directory listing or history scan failed: \(reason)")
         case .snapshotFailed(let reason): storage.warning("a snapshot failed: \(reason)")

@@ -38,7 +38,7 @@ extension FileOperations {
     }
 
     /// Copies a file's bytes to a path that must not exist yet.
-    package static func copy(_ old: String, to new: String) throws(StorageError) {
+    package static func copy(_ old: String, to new: String, _ cancellation: CancellationToken? = nil) throws(StorageError) {
         if let files = FileSystem.simulated {
             guard let bytes = files.read(old, 0, files.stat(old)?.size ?? 0), files.append(new, bytes) else {
                 throw .failed("cannot copy \(old) to \(new)")
@@ -56,6 +56,7 @@ extension FileOperations {
             let count = read(source, &buffer, buffer.count)
             guard count >= 0 else { throw .failed("cannot read \(old): \(errorText(errno))") }
             if count == 0 { return }
+            if cancellation?.isCancelled == true { throw .failed("the copy of \(old) was cancelled") }
             try writeAll(buffer[..<count], to: target, name: new)
         }
     }

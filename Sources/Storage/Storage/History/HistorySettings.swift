@@ -17,4 +17,14 @@ package struct HistorySettings: Equatable, Sendable {
 
     package var isArchiving: Bool { archiveDirectory != nil || archiveCommand != nil }
     package var isRecording: Bool { retention > 0 || isArchiving }
+
+    /// The time after which a segment is closed.
+    ///
+    /// Retention removes whole segments, so an entry may outlive it by this span. For the archive, a write may wait 1.5 s for its
+    /// flush and two steps for the archiver, and closing and copying get a tenth of the interval.
+    package var segmentSpan: Int64 {
+        let forRetention = retention > 0 ? max(retention / 24, Self.second) : .max
+        let forArchive = isArchiving ? max(archiveInterval / 10 * 9 - 2 * Self.second, archiveInterval / 4) : .max
+        return min(forRetention, forArchive)
+    }
 }

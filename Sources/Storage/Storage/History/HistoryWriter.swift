@@ -1,3 +1,4 @@
+import History
 import Raft
 import SQLite
 import Synchronization
@@ -9,13 +10,23 @@ import Synchronization
 /// flush continues.
 ///
 /// Thread-safe, but a call may wait for a flush, so the event loop must not make one. `@unchecked Sendable`: `lock` guards all
-/// mutable state.
+/// variables.
 package final class HistoryWriter: @unchecked Sendable {
-    package enum Event: Sendable {
-        /// The entries from this index on are not recorded.
-        case interrupted(at: UInt64, StorageError)
-        /// Recording continues with this index.
-        case resumed(at: UInt64)
+    /// The result of the flushes so far, for the archiver.
+    package struct Progress: Sendable {
+        /// The state in `tree.db`, its timeline number and the size of its pages in use.
+        package var state = StateMark.origin.position
+        package var timeline = Timeline.unassigned
+        package var stateBytes = 0
+        /// The segment that is being written.
+        package var open: SegmentHeader?
+        /// The segments that have ended since the last `takeProgress`.
+        package var ended: [HistoryFile] = []
+        /// Whether the last flush was not recorded.
+        package var isInterrupted = false
+        /// How often recording has stopped; the first entry that it missed the last time, and why.
+        package var interruptions: UInt64 = 0
+        package var lastInterruption: (index: UInt64, error: StorageError)?
     }
 
     package struct Limits: Equatable, Sendable {
@@ -30,66 +41,82 @@ package final class HistoryWriter: @unchecked Sendable {
     }
 
     package let directory: String
-    private let identity: Identity
-    private let report: @Sendable (Event) -> Void
+    let identity: Identity
     private let lock = Mutex(())
-    private var limits: Limits
-    private var segment: SegmentWriter?
+    private var segment: (writer: SegmentWriter, file: HistoryFile, start: StateMark)?
     /// The last flush that was handled. A flush is repeated while the disk is full.
     private var lastHandled: StateMark?
-    private var isInterrupted = false
+    /// These have locks of their own, so that the archiver need not wait for a flush.
+    private let limits: Mutex<Limits>
+    private let shared = Mutex(Progress())
 
     /// Does no I/O.
-    package init(
-        directory: String, identity: Identity, limits: Limits = Limits(), report: @escaping @Sendable (Event) -> Void = { _ in }
-    ) {
-        (self.directory, self.identity, self.limits, self.report) = (directory, identity, limits, report)
+    package init(directory: String, identity: Identity, limits: Limits = Limits()) {
+        (self.directory, self.identity) = (directory, identity)
+        self.limits = Mutex(limits)
     }
 
-    package func setLimits(_ new: Limits) { lock.withLock { _ in limits = new } }
+    package func setLimits(_ new: Limits) { limits.withLock { $0 = new } }
 
-    /// The open segments of the directory, divided into the one that is being written and those that wait to be closed.
-    package func openSegments() -> (current: HistoryFile?, ended: [HistoryFile]) {
-        lock.withLock { _ in
-            let files = HistoryFile.all(in: directory).filter(\.isOpen)
-            let current = files.first { directory + "/" + $0.name == segment?.path }
-            // Otherwise the following flushes would go to a file that somebody has removed.
-            if current == nil { closeConnection() }
-            return (current, files.filter { $0 != current })
+    package var progress: Progress { shared.withLock { $0 } }
+
+    func takeProgress() -> Progress {
+        shared.withLock { progress in
+            defer { progress.ended = [] }
+            return progress
         }
+    }
+
+    /// Lists the segments that wait to be closed, including those of earlier processes.
+    package func endedSegments() -> [HistoryFile] {
+        lock.withLock { _ in HistoryFile.all(in: directory).filter { $0.isOpen && $0 != segment?.file } }
     }
 
     /// Stops writing to the current segment. The next flush starts a new one.
     package func endSegment() { lock.withLock { _ in closeConnection() } }
 
     private func closeConnection() {
-        segment?.close()
+        segment?.writer.close()
         segment = nil
+        shared.withLock { if let header = $0.open.take() { $0.ended.append(header.file) } }
+    }
+
+    /// Called when `tree.db` has been opened, and after each of its commits.
+    func handleStored(_ state: StateMetadata, timeline: UInt32, bytes: Int) {
+        shared.withLock { ($0.state, $0.timeline, $0.stateBytes) = (StateMark(state).position, timeline, bytes) }
     }
 
     /// - Parameter stored: The state before the buffer, which `start` describes.
     func record(_ buffer: WriteBuffer, from start: StateMark, to end: StateMark, stored: StateReader) {
-        let event = lock.withLock { _ -> Event? in
-            guard end != lastHandled else { return nil }
+        lock.withLock { _ in
+            guard end != lastHandled else { return }
             lastHandled = end
-            let wasInterrupted = isInterrupted
             do throws(StorageError) {
                 try appendToAnySegment(buffer, start, end, stored)
-                isInterrupted = false
-                return wasInterrupted ? .resumed(at: start.index + 1) : nil
+                let header = segment.map {
+                    SegmentHeader(
+                        file: $0.file, timeline: Timeline(cluster: identity.cluster, number: $0.writer.timeline), start: $0.start,
+                        end: end, maxTime: end.position.time)
+                }
+                shared.withLock { ($0.open, $0.isInterrupted) = (header, false) }
             } catch {
-                isInterrupted = true
-                return wasInterrupted ? nil : .interrupted(at: start.index + 1, error)
+                closeConnection()
+                shared.withLock {
+                    if !$0.isInterrupted {
+                        ($0.interruptions, $0.lastInterruption) = ($0.interruptions + 1, (start.index + 1, error))
+                    }
+                    $0.isInterrupted = true
+                }
             }
         }
-        if let event { report(event) }
     }
 
     private func appendToAnySegment(_ buffer: WriteBuffer, _ start: StateMark, _ end: StateMark, _ stored: StateReader)
         throws(StorageError)
     {
+        let limits = limits.withLock { $0 }
         guard limits.flushBytes > 0 else { throw .diskFull("the history has no space left") }
-        if let segment, segment.end == start, segment.bytes < limits.segmentBytes,
+        if let segment = segment?.writer, segment.end == start, segment.bytes < limits.segmentBytes,
             segment.timeline == Timeline.unassigned || segment.timeline == buffer.timeline
         {
             // If another program holds a lock on the file, or has damaged it, a new segment still works.
@@ -99,11 +126,12 @@ package final class HistoryWriter: @unchecked Sendable {
             }
         }
         closeConnection()
-        try FileOperations.makeDirectories(directory)
-        let path = newPath(first: start.index + 1)
+        try FileOperations.makeDurableDirectory(directory)
+        let file = newFile(first: start.index + 1)
+        let path = directory + "/" + file.name
         do throws(StorageError) {
             let new = try SegmentWriter(path, identity: identity, start: start)
-            segment = new
+            segment = (new, file, start)
             try new.append(buffer, end: end, stored: stored, maxBytes: limits.flushBytes)
         } catch {
             closeConnection()
@@ -112,11 +140,12 @@ package final class HistoryWriter: @unchecked Sendable {
         }
     }
 
-    private func newPath(first: UInt64) -> String {
+    private func newFile(first: UInt64) -> HistoryFile {
         var attempt = 1
         while true {
-            let path = directory + "/" + HistoryFile(.openSegment(first: first, attempt: attempt), member: identity.member).name
-            if !FileOperations.exists(path), !FileOperations.exists(path + "-journal") { return path }
+            let file = HistoryFile(.openSegment(first: first, attempt: attempt), member: identity.member)
+            let path = directory + "/" + file.name
+            if !FileOperations.exists(path), !FileOperations.exists(path + "-journal") { return file }
             attempt += 1
         }
     }
@@ -134,12 +163,27 @@ package final class HistoryWriter: @unchecked Sendable {
             for suffix in ["", "-journal"] { try FileOperations.remove(path + suffix) }
             return nil
         }
-        if !segment.hasKeyIndex { try mapErrors { () throws(SQLiteError) in try connection.execute(Segment.keyIndexSQL) } }
+        if !segment.hasKeyIndex { try mapErrors { () throws(SQLiteError) in try addKeyIndex(connection) } }
         connection.close()
         Failpoint.hit("history.before-rename")
         let closed = HistoryFile(.segment(first: file.start + 1, last: segment.header.end.index), member: file.member)
         try FileOperations.remove(path + "-journal")
         try FileOperations.rename(path, to: directory + "/" + closed.name)
         return closed
+    }
+
+    /// The index only makes queries faster. If a sqlite3 shell holds a lock or the disk is full, the segment goes without it, so
+    /// that archiving continues.
+    private static func addKeyIndex(_ connection: Connection) throws(SQLiteError) {
+        do {
+            try connection.execute("BEGIN EXCLUSIVE; \(Segment.keyIndexSQL)")
+            Failpoint.hit("history.before-index-commit")
+            try connection.execute("COMMIT")
+        } catch {
+            connection.rollBack()
+            guard error.isLocked || error.isDiskFull else { throw error }
+            // The journal is removed next. A read fails unless it has been rolled back.
+            try connection.execute("SELECT 1 FROM segment")
+        }
     }
 }

@@ -20,7 +20,7 @@ package enum EntryOutcome: UInt8, Sendable {
     }
 }
 
-/// What the history needs from the apply thread beyond the write buffer. Previous values that the apply thread has not loaded are
+/// The data that the history needs from the apply thread beyond the write buffer. Previous values that the apply thread has not loaded are
 /// read during the flush, while the state database still has them.
 struct Recording: Sendable {
     struct Entry: Sendable {

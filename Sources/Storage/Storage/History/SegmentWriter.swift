@@ -58,7 +58,8 @@ final class SegmentWriter {
         // The cached pages lack their checksums. They must not reach the journal, which a sqlite3 shell may roll back.
         connection.releaseCacheMemory()
         allowance = maxBytes
-        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN IMMEDIATE") }
+        // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
         defer { connection.rollBack() }
         let maxTime = try stored.withSnapshot { () throws(StorageError) in try putEntries(of: buffer, stored) }
         try mapErrors { () throws(SQLiteError) in

@@ -24,19 +24,22 @@ package enum StateCopy {
     /// Fails early, because a copy that cannot finish would use up the space that concurrent writers need.
     private static func requireFreeSpace(for source: Connection, in directory: String) throws(StorageError) {
         guard let free = FileOperations.freeBytes(directory) else { return }
-        let needed = try mapErrors { () throws(SQLiteError) in
-            let pages = (try source.integer("PRAGMA page_count") ?? 0) - (try source.integer("PRAGMA freelist_count") ?? 0)
-            let bytes = Int(pages) * (try source.pageBytes())
-            // The log and the state database's WAL grow while the copy is made and sent.
-            return bytes + min(max(bytes / 4, minHeadroomBytes), 256 << 20)
-        }
+        let needed = freeBytesNeeded(toCopy: try bytesInUse(source))
         if free < needed {
             throw .diskFull(
                 "a copy of \(source.path) needs \(needed >> 20) MB in \(directory), but only \(free >> 20) MB are free")
         }
     }
 
-    private static let minHeadroomBytes = 8 << 20
+    /// The Raft log and the state database's WAL grow while the copy is made and sent.
+    package static func freeBytesNeeded(toCopy bytes: Int) -> Int { bytes + min(max(bytes / 4, 8 << 20), 256 << 20) }
+
+    static func bytesInUse(_ source: Connection) throws(StorageError) -> Int {
+        try mapErrors { () throws(SQLiteError) in
+            let pages = (try source.integer("PRAGMA page_count") ?? 0) - (try source.integer("PRAGMA freelist_count") ?? 0)
+            return Int(pages) * (try source.pageBytes())
+        }
+    }
 
     /// Copies a consistent view of a directory's state database, for an offline tool.
     package static func make(of directory: DataDirectory, to path: String) throws(StorageError) {

@@ -50,6 +50,14 @@ extension StateWriter {
         }
     }
 
+    /// Tells the history what the file now holds. An error is left for the next write to find.
+    func updateHistory() {
+        guard let history, let timeline = try? stored.timeline(), let bytes = try? StateCopy.bytesInUse(connection) else {
+            return
+        }
+        history.handleStored(state, timeline: timeline, bytes: bytes)
+    }
+
     /// Stops writes early while a reader blocks the checkpoint. If the disk filled up, the growing WAL could never be
     /// checkpointed, and no space could ever be reclaimed.
     func requireSpaceForBlockedCheckpoint() throws(StorageError) {

@@ -19,8 +19,8 @@ package final class StateWriter {
     package internal(set) var bytes = 0
     package internal(set) var bytesFree = 0
     /// Receives each buffer before it is written. The state machine must be recording.
-    package var history: HistoryWriter?
-    private let stored: StateReader
+    package var history: HistoryWriter? { didSet { updateHistory() } }
+    let stored: StateReader
     let historyEvents: Int
     private var checksum: StateChecksum
     private var backlog = CheckpointBacklog()
@@ -242,6 +242,7 @@ package final class StateWriter {
         Failpoint.hit("tree.write.after-commit")
         (state, checksum, members, access) = (newState, next, nextMembers, nextAccess)
         if let changes { mvcc.didCommit(changes) }
+        updateHistory()
         return removedHash
     }
 

@@ -1,0 +1,38 @@
+/// The state of a member's history and archive, for `/metrics`. Times are in nanoseconds since 1970 UTC; counts are since the process started.
+package struct ArchiverStatus: Equatable, Sendable {
+    /// The archive directory or the archive command.
+    package struct Destination: Equatable, Sendable {
+        /// `dir` or `command`.
+        package var name: String
+        /// The newest entry that has arrived; 0 if none has.
+        package var index: UInt64 = 0
+        package var time: Int64 = 0
+        /// The nanoseconds for which the oldest file that has not arrived has waited; 0 if there is none.
+        package var lag: Int64 = 0
+        /// Whether it has a base snapshot, or the first entry, and all entries from there to `index`.
+        package var isRestorable = false
+        package var failures: UInt64 = 0
+        package var gaps: UInt64 = 0
+
+        package init(name: String) { self.name = name }
+    }
+
+    /// The newest part of the local history that has no gap; nil until the files are listed, or if the history is off.
+    package var window: RetainedWindow?
+    package var bytes = 0
+    package var allowedBytes = 0
+    /// The number of times that recording was interrupted.
+    package var gaps: UInt64 = 0
+    /// The number of files that could not be read, closed or removed, and of base snapshots that could not be made.
+    package var failures: UInt64 = 0
+    /// The newest base snapshot in the data directory.
+    package var baseIndex: UInt64?
+    package var baseTime: Int64?
+    /// The size that the history must be allowed for a base snapshot that is due to fit; otherwise 0.
+    package var bytesNeededForBase = 0
+    /// When this member last made and verified a backup or a base snapshot.
+    package var backupTime: Int64?
+    package var destinations: [Destination] = []
+
+    package init() {}
+}

@@ -1,0 +1,155 @@
+import Glibc
+import History
+import Raft
+import ReplicaCore
+import Storage
+import Synchronization
+
+/// The history thread, which runs the steps of the `Archiver` and gives its long work threads of their own.
+///
+/// `@unchecked Sendable`: `archiver` is confined to its thread once that has started; the rest is Sendable itself.
+final class ArchiveWorker: @unchecked Sendable {
+    private enum Item: Sendable {
+        /// Frees this much disk space if the history has it, then wakes the inbox.
+        case makeRoom(Int, done: Inbox<Void>)
+        case stop
+    }
+
+    /// The state that other threads share with the archiver's host.
+    private final class Shared: Sendable {
+        let inbox = Inbox<Item>()
+        let throttle = Hook<Void>()
+        /// The base snapshot that was started last, and whether no further one may be.
+        let base = Mutex<(cancellation: CancellationToken?, isForbidden: Bool)>((nil, false))
+        let running = Atomic<Int>(0)
+        let workEnded = Condition()
+    }
+
+    let writer: HistoryWriter
+    private let archiver: Archiver
+    private let volume: String
+    private let shared = Shared()
+    private let published = Mutex(ArchiverStatus())
+    private let stopped = Inbox<Void>()
+
+    /// The time that a shutdown waits for the archive.
+    private static let drainNanoseconds = 5 * HistorySettings.second
+
+    /// Does no I/O that grows with the history.
+    init(
+        _ directory: DataDirectory, _ settings: HistorySettings, identity: Identity, logEnd: Index, fileLock: StateFileLock,
+        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
+    ) {
+        writer = HistoryWriter(directory: directory.history, identity: identity)
+        volume = directory.member
+        let command = ArchiveCommand(settings.archiveCommand ?? "")
+        let host = ArchiverHost(
+            start: { [shared] in ArchiveWorker.start($0, shared) },
+            runCommand: { (path, name, cancellation) throws(StorageError) in try command.run(path: path, name: name, cancellation)
+            },
+            report: { event in if let text = event.text { logEvent(.history(text, isWarning: event.isWarning)) } })
+        archiver = Archiver(directory, settings, writer: writer, logEnd: logEnd, lock: fileLock, host: host)
+    }
+
+    /// Creates the archive directory, and throws unless the server can write to it.
+    static func prepare(archive path: String) throws(StorageError) {
+        let advice = "grant this user write permission, or choose another --archive-dir"
+        do { try FileOperations.makeDurableDirectory(DataDirectory(path: path).path) } catch {
+            throw .rejected("cannot use the archive directory: \(error); \(advice)")
+        }
+        guard access(path, R_OK | W_OK | X_OK) == 0 else {
+            throw .rejected("cannot write to the archive directory \(path): \(FileOperations.errorText(errno)); \(advice)")
+        }
+    }
+
+    /// Removes the history of an earlier configuration in the background.
+    static func removeHistory(at path: String, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void) {
+        guard FileOperations.isDirectory(path) else { return }
+        WorkerThread(name: "history") {
+            do throws(StorageError) {
+                for name in FileOperations.names(in: path) { try FileOperations.remove(path + "/" + name) }
+                rmdir(path)
+                logEvent(.history("the history is turned off; removed \(path)", isWarning: false))
+            } catch { logEvent(.history("the history is turned off, but \(error); remove \(path) by hand", isWarning: true)) }
+        }.detach()
+    }
+
+    private static func start(_ work: ArchiverWork, _ shared: Shared) {
+        if work.kind == .base {
+            work.cancellation.throttle { shared.throttle.call(()) }
+            shared.base.withLock { if $0.isForbidden { work.cancellation.cancel() } else { $0.cancellation = work.cancellation } }
+        }
+        shared.running.add(1, ordering: .relaxed)
+        WorkerThread(name: work.kind.rawValue) {
+            if work.kind == .base { WorkerThread.lowerPriority() }
+            work.run()
+            shared.workEnded.notifyAll { shared.running.subtract(1, ordering: .relaxed) }
+            shared.inbox.wake()
+        }.detach()
+    }
+
+    /// Starts the thread. Base snapshots are throttled like backups while `isUnderLoad` returns true.
+    func start(isUnderLoad: @escaping @Sendable () -> Bool) {
+        shared.throttle.set { _ in if isUnderLoad() { WorkerThread.yieldCPU() } }
+        WorkerThread(name: "history") { [self] in run() }.detach()
+    }
+
+    private func run() {
+        var items: [Item] = []
+        while !items.contains(where: { if case .stop = $0 { true } else { false } }) {
+            step(items)
+            items = shared.inbox.takeAll(timeoutMilliseconds: Int(Archiver.stepInterval / 1_000_000))
+        }
+        let deadline = WallClock.monotonic + Self.drainNanoseconds
+        archiver.beginShutdown()
+        step(items)
+        while !archiver.isDrained, WallClock.monotonic < deadline { step(shared.inbox.takeAll(timeoutMilliseconds: 50)) }
+        archiver.finishShutdown()
+        // A cancelled command must be killed before the process exits. A copy to a hanging file system cannot be waited for.
+        shared.workEnded.wait(deadline: WallClock.monotonic + HistorySettings.second) {
+            shared.running.load(ordering: .relaxed) == 0
+        }
+        stopped.wake()
+    }
+
+    private func step(_ items: [Item]) {
+        let requests = items.compactMap {
+            if case .makeRoom(let bytes, let done) = $0 { (bytes: bytes, done: done) } else { nil }
+        }
+        let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
+        archiver.step(at: time, neededBytes: requests.map(\.bytes).max() ?? 0)
+        published.withLock { $0 = archiver.status }
+        for request in requests { request.done.wake() }
+    }
+
+    // MARK: For any thread
+
+    var status: ArchiverStatus { published.withLock { $0 } }
+
+    /// Cancels the base snapshot that is being made, which would delay a snapshot. It is made again later.
+    func cancelBase() { shared.base.withLock { $0.cancellation }?.cancel() }
+
+    /// Removes as much history as a copy of the state database needs to fit on the disk. Blocks, but only briefly.
+    func makeRoomForCopy() {
+        let needed = StateCopy.freeBytesNeeded(toCopy: writer.progress.stateBytes) + SpaceBudget.headroomBytes
+        // The first step may only end the open segment or a base snapshot, which the next one removes.
+        for _ in 1...2 where FileOperations.freeBytes(volume) ?? .max < needed {
+            cancelBase()
+            let done = Inbox<Void>()
+            shared.inbox.submit(.makeRoom(needed, done: done))
+            _ = done.takeAll(timeoutMilliseconds: 2000)
+        }
+    }
+
+    /// Call before the state database is closed, whose last checkpoint a base snapshot would block.
+    func beginShutdown() {
+        shared.base.withLock { $0.isForbidden = true }
+        cancelBase()
+    }
+
+    /// Closes the last segment and archives it, within a time limit. Call after the last flush.
+    func stop() {
+        shared.inbox.submit(.stop)
+        _ = stopped.takeAll()
+    }
+}

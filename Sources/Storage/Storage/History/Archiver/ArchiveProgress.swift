@@ -1,0 +1,78 @@
+/// The files that one destination has received from this member. Segments arrive in order, so a few numbers describe all of them.
+///
+/// It is stored after each file. A crash in between only makes the member archive that file again.
+struct ArchiveProgress: Equatable {
+    /// The newest entries without a gap: those after `start` and up to `end`, all of one timeline. `end` is 0 if there are none.
+    private(set) var timeline = Timeline.unassigned
+    private(set) var start: UInt64 = 0
+    private(set) var end: UInt64 = 0
+    /// The time of the newest entry, in nanoseconds since 1970 UTC.
+    private(set) var endTime: Int64 = 0
+    /// The newest base snapshot; 0 if there is none.
+    private(set) var baseTimeline = Timeline.unassigned
+    private(set) var base: UInt64 = 0
+    /// When it arrived or, without one, when the first segment did.
+    private(set) var baseTime: Int64 = 0
+
+    /// Bounds the log that a restore has to replay, if the member keeps no base snapshots of its own.
+    private static let baseInterval = 24 * 3600 * HistorySettings.second
+
+    init() {}
+
+    func lacks(_ item: HistoryItem) -> Bool { item.end > (item.file.isBase ? base : end) }
+
+    var isRestorable: Bool { end > 0 && (start == 0 || baseTimeline == timeline && base >= start) }
+
+    mutating func add(_ item: HistoryItem, wallTime: Int64) {
+        if item.file.isBase || baseTime == 0 { baseTime = wallTime }
+        if item.file.isBase {
+            (baseTimeline, base) = (item.timeline, item.end)
+            return
+        }
+        if item.timeline != timeline || item.start > end { start = item.start }
+        (timeline, end, endTime) = (item.timeline, item.end, item.range.end.time)
+    }
+
+    /// Whether the present state could not be restored, or only slowly, once the destination has received all local files.
+    ///
+    /// - Parameter staged: A base snapshot that waits to be archived and is not part of `contents`.
+    func needsBase(_ contents: HistoryContents, staged: HistoryItem?, wallTime: Int64) -> Bool {
+        guard contents.timeline != Timeline.unassigned else { return false }
+        var first = contents.window(of: contents.timeline).start.index
+        if timeline == contents.timeline, end >= first { first = min(first, start) }
+        if let next = staged ?? contents.bases.last, lacks(next), next.timeline == contents.timeline, next.start >= first {
+            return false
+        }
+        guard first == 0 || baseTimeline == contents.timeline && base >= first else { return true }
+        return baseTime > 0 && contents.state.index > base && abs(max(0, wallTime) - baseTime) >= Self.baseInterval
+    }
+
+    // MARK: Storing
+
+    /// - Parameter key: Identifies the member and the destination. Progress under another key, or a damaged file, counts as none.
+    init(path: String, key: String) {
+        let words = String(decoding: FileOperations.readSmallFile(path) ?? [], as: UTF8.self).split(
+            whereSeparator: \.isWhitespace)
+        let numbers = words.compactMap { Int64($0) }
+        guard numbers.count == 8, numbers.allSatisfy({ $0 >= 0 }), numbers[7] == Self.checksum(numbers.dropLast(), key) else {
+            return
+        }
+        (timeline, start, end, endTime) = (UInt32(clamping: numbers[0]), UInt64(numbers[1]), UInt64(numbers[2]), numbers[3])
+        (baseTimeline, base, baseTime) = (UInt32(clamping: numbers[4]), UInt64(numbers[5]), numbers[6])
+    }
+
+    func store(at path: String, key: String) throws(StorageError) {
+        let numbers = [
+            Int64(timeline), Int64(clamping: start), Int64(clamping: end), max(0, endTime), Int64(baseTimeline),
+            Int64(clamping: base), max(0, baseTime),
+        ]
+        let text = (numbers + [Self.checksum(numbers, key)]).map(String.init).joined(separator: " ") + "\n"
+        try FileOperations.replaceSmallFile(path, with: Array(text.utf8))
+    }
+
+    /// FNV-1a, cut to 63 bits. The key is not stored, because a command may contain a password.
+    private static func checksum(_ numbers: [Int64], _ key: String) -> Int64 {
+        let text = numbers.map(String.init).joined(separator: " ") + key
+        return Int64(text.utf8.reduce(0xCBF2_9CE4_8422_2325 as UInt64) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 } >> 1)
+    }
+}

@@ -1,0 +1,173 @@
+import History
+import Raft
+
+/// Maintains a member's history: closes segments, applies the retention, makes base snapshots and feeds the archive.
+///
+/// It works in short steps that get the time as an argument, so the simulator runs it too. Whatever may take long or hang is passed
+/// to the host as `ArchiverWork`, so retention never waits for it. Confined to one thread. See docs/architecture/history.md.
+package final class Archiver {
+    /// The caller's pause between steps, unless work ends earlier.
+    package static let stepInterval = HistorySettings.second / 4
+
+    private let settings: HistorySettings
+    private let maxBytes: Int
+    private let volume: String
+    private let logEnd: UInt64
+    private let writer: HistoryWriter
+    private let host: ArchiverHost
+    private var inventory: HistoryInventory
+    private var baseMaker: BaseMaker
+    /// The directory comes first, because the command is run on the copy there.
+    private var shippers: [Shipper] = []
+    private var budget: HistoryBudget
+    private var isLoaded = false
+    private var isStopping = false
+    private var hasReportedMissingBase = false
+    /// When an interruption of the recording was last reported, and whether its end has not been.
+    private var reportedInterruption: (at: Int64, isOpen: Bool)?
+    /// As of the last step.
+    package private(set) var status = ArchiverStatus()
+
+    /// Gives the writer its limits. The directory is listed only by the first step.
+    ///
+    /// - Parameter logEnd: The last index of the Raft log before this process applied anything.
+    package init(
+        _ directory: DataDirectory, _ settings: HistorySettings, writer: HistoryWriter, logEnd: Index, lock: StateFileLock,
+        host: ArchiverHost
+    ) {
+        (self.settings, self.writer, self.logEnd, self.host, volume) = (settings, writer, logEnd.value, host, directory.member)
+        maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
+        budget = HistoryBudget(maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: 0)
+        inventory = HistoryInventory(writer, cluster: writer.identity.cluster, logEnd: logEnd.value, report: host.report)
+        let archive = settings.archiveDirectory.map { DataDirectory(path: $0).path }
+        baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)
+        shippers = [archive.map(Shipper.Destination.directory), settings.archiveCommand.map(Shipper.Destination.command)]
+            .compactMap { $0 }.map { Shipper($0, settings, history: directory.history, identity: writer.identity, host: host) }
+        writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
+    }
+
+    /// - Parameter neededBytes: Free space that a backup or a snapshot needs now.
+    package func step(at time: ArchiverTime, neededBytes: Int = 0) {
+        let now = time.monotonic
+        if !isLoaded {
+            isLoaded = true
+            baseMaker.removeLeftovers()
+            for shipper in shippers { shipper.load(logEnd: logEnd) }
+        }
+        collectResults(at: time)
+        if let open = inventory.open,
+            now - open.createdAt >= settings.segmentSpan || open.bytes > budget.allowedBytes || budget.allowedBytes == 0
+        {
+            writer.endSegment()
+        }
+        let progress = inventory.update(at: time)
+        reportInterruption(progress, at: now)
+        applyRetention(at: now, neededBytes: neededBytes)
+        if inventory.isComplete {
+            if !isStopping { startBaseIfDue(progress, at: time) }
+            for (offset, shipper) in shippers.enumerated() {
+                shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: now)
+            }
+        }
+        updateStatus(progress, at: time)
+    }
+
+    private func collectResults(at time: ArchiverTime) {
+        if let base = baseMaker.collect(at: time.monotonic) { inventory.add(base: base) }
+        for shipper in shippers {
+            for (item, error) in shipper.collect(at: time) {
+                if item == baseMaker.staged {
+                    baseMaker.discardStaged()
+                } else {
+                    inventory.reject(item.file, because: error.description, at: time)
+                }
+            }
+        }
+        if let staged = baseMaker.staged, !shippers.contains(where: { $0.progress.lacks(staged) }) { baseMaker.discardStaged() }
+    }
+
+    /// On a nearly full disk recording may stop and resume with each flush, so at most one gap a minute is logged.
+    private func reportInterruption(_ progress: HistoryWriter.Progress, at now: Int64) {
+        if progress.interruptions > status.gaps, let (index, error) = progress.lastInterruption,
+            reportedInterruption.map({ now - $0.at >= 60 * HistorySettings.second }) ?? true
+        {
+            reportedInterruption = (now, true)
+            host.report(.interrupted(at: index, error))
+        }
+        if reportedInterruption?.isOpen == true, !progress.isInterrupted {
+            reportedInterruption?.isOpen = false
+            host.report(.resumed(at: inventory.contents.window().start.index + 1))
+        }
+    }
+
+    private func applyRetention(at now: Int64, neededBytes: Int) {
+        budget = HistoryBudget(
+            maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: inventory.bytes,
+            neededBytes: neededBytes)
+        writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
+        baseMaker.enforce(budget, at: now)
+        let patience = max(settings.archiveInterval, 10 * HistorySettings.second)
+        let removed = inventory.applyRetention(
+            budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention, now: now
+        ) { [shippers] item in
+            let waiting = shippers.filter { $0.progress.lacks(item) }
+            return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > patience ? .overdue : .due
+        }
+        for item in removed { for shipper in shippers { shipper.handleRemoval(of: item) } }
+    }
+
+    private func startBaseIfDue(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
+        let (contents, now) = (inventory.contents, time.monotonic)
+        guard baseMaker.mayStart(at: now) else { return }
+        let needed = HistoryBudget.bytesNeeded(forBase: progress.stateBytes)
+        let fits = settings.retention > 0 && needed <= budget.allowedBytes
+        let isDue =
+            settings.retention > 0 && contents.needsBase(of: progress.stateBytes, budget, retention: settings.retention, now: now)
+        // A base that does not fit seems due early, but is missed only when the state cannot be rebuilt without it.
+        let isMissing = isDue && !fits && contents.bases.last?.start ?? 0 < contents.window().start.index
+        status.bytesNeededForBase = isMissing ? needed : 0
+        if isMissing, !hasReportedMissingBase {
+            host.report(
+                .baseDoesNotFit(
+                    neededBytes: needed, allowedBytes: budget.allowedBytes, isLimitedByDisk: needed > budget.diskBytes))
+        }
+        hasReportedMissingBase = isMissing || hasReportedMissingBase && !fits
+        // While nothing is recorded, each flush makes the last base snapshot useless.
+        if progress.isInterrupted, let last = baseMaker.lastMadeAt, now - last < settings.archiveInterval { return }
+        let isDueForArchive = shippers.contains {
+            !$0.isFailing && $0.progress.needsBase(contents, staged: baseMaker.staged, wallTime: time.wall)
+        }
+        guard isDue && fits || isDueForArchive else { return }
+        baseMaker.start(for: fits ? .history : .archive, bytes: progress.stateBytes, at: now)
+    }
+
+    private func updateStatus(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
+        let contents = inventory.contents
+        (status.window, status.bytes, status.allowedBytes) = (contents.window(), inventory.bytes, budget.allowedBytes)
+        (status.gaps, status.failures) = (progress.interruptions, inventory.failures + baseMaker.failures)
+        (status.baseIndex, status.baseTime) = (
+            contents.bases.last?.start, contents.bases.last.map { time.wall(of: $0.writtenAt) }
+        )
+        let archived = shippers.filter { $0.progress.base > 0 }.map(\.progress.baseTime).min()
+        status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
+        status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
+    }
+
+    // MARK: Shutdown
+
+    /// Ends the open segment, and gives each destination another attempt. Call it after the last flush, then step until `isDrained`.
+    package func beginShutdown() {
+        isStopping = true
+        baseMaker.cancel()
+        writer.endSegment()
+        for shipper in shippers { shipper.endBackoff() }
+    }
+
+    /// Whether the last step has left no work running, so that each destination has everything or is failing.
+    package var isDrained: Bool {
+        !baseMaker.isRunning && !shippers.contains(where: \.isRunning)
+    }
+
+    /// Cancels the remaining work. No step may follow.
+    package func finishShutdown() { for shipper in shippers { shipper.cancel(inventory.contents) } }
+}

@@ -1,0 +1,119 @@
+import History
+
+/// Makes base snapshots, one at a time.
+struct BaseMaker {
+    enum Purpose {
+        /// Kept in `member/history`, within the budget.
+        case history
+        /// Made in the archive directory or, without one, in `member/transfer`, and kept only until it is archived.
+        case archive
+    }
+
+    private struct Copy: Sendable {
+        let position: HistoryPosition
+        let timeline: UInt32
+    }
+
+    private struct Running {
+        let job: ArchiverJob<Copy>
+        let purpose: Purpose
+        let bytes: Int
+        let startedAt: Int64
+    }
+
+    private let stateDatabase: String
+    private let history: String
+    /// The paths at which the copies are made.
+    private let historyPath: String
+    private let archivePath: String
+    private let isArchivePathLocal: Bool
+    private let identity: Identity
+    private let lock: StateFileLock
+    private let host: ArchiverHost
+    private var running: Running?
+    private var backoff = Backoff(maxSeconds: 600)
+    /// A finished base snapshot of `Purpose.archive`.
+    private(set) var staged: HistoryItem?
+    private(set) var failures: UInt64 = 0
+    /// Monotonic nanoseconds.
+    private(set) var lastMadeAt: Int64?
+
+    init(_ directory: DataDirectory, archive: String?, identity: Identity, lock: StateFileLock, host: ArchiverHost) {
+        (stateDatabase, history, self.identity, self.lock, self.host) = (
+            directory.stateDatabase, directory.history, identity, lock, host
+        )
+        historyPath = directory.history + "/base.next"
+        archivePath = (archive ?? directory.transfer) + "/base-\(identity.member).next"
+        isArchivePathLocal = archive == nil
+    }
+
+    var isRunning: Bool { running != nil }
+    /// The size that the running copy will add to the history.
+    var reservedBytes: Int { running.map { $0.purpose == .history ? $0.bytes : 0 } ?? 0 }
+
+    func mayStart(at now: Int64) -> Bool { running == nil && staged == nil && now >= backoff.notBefore }
+
+    /// Removes what a crash has left in the data directory.
+    func removeLeftovers() { for path in [historyPath, historyPath + ".partial"] { try? FileOperations.remove(path) } }
+
+    mutating func start(for purpose: Purpose, bytes: Int, at now: Int64) {
+        let (path, stateDatabase, identity, lock) = (
+            purpose == .history ? historyPath : archivePath, stateDatabase, identity, lock
+        )
+        let job = ArchiverJob(.base, on: host) { (cancellation) throws(StorageError) in
+            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path))
+            try FileOperations.remove(path)
+            _ = try BackupFile.make(
+                stateDatabase: stateDatabase, identity: identity, to: path, lock: lock, cancellation: cancellation)
+            let (_, state, timeline) = try BackupFile.readMetadata(path)
+            return Copy(position: StateMark(state).position, timeline: timeline)
+        }
+        running = Running(job: job, purpose: purpose, bytes: bytes, startedAt: now)
+    }
+
+    func cancel() { running?.job.cancellation.cancel() }
+
+    /// Gives up the space that is no longer allowed.
+    mutating func enforce(_ budget: HistoryBudget, at now: Int64) {
+        if reservedBytes > budget.allowedBytes { cancel() }
+        guard isArchivePathLocal, budget.diskBytes == 0 else { return }
+        cancel()
+        if staged != nil { backoff.recordFailure(at: now) }
+        discardStaged()
+    }
+
+    /// Collects a finished copy. Returns it if it belongs to the history.
+    mutating func collect(at now: Int64) -> HistoryItem? {
+        guard let finished = running, let result = finished.job.result else { return nil }
+        running = nil
+        do throws(StorageError) {
+            let copy = try result.get()
+            let file = HistoryFile(.base(index: copy.position.index), member: identity.member)
+            let path = finished.purpose == .history ? history + "/" + file.name : archivePath
+            Failpoint.hit("history.base-before-rename")
+            if finished.purpose == .history { try FileOperations.rename(historyPath, to: path) }
+            let item = HistoryItem(file, path: path, base: copy.position, timeline: copy.timeline, writtenAt: now)
+            host.report(.baseMade(index: item.start, bytes: item.bytes))
+            lastMadeAt = now
+            backoff.reset()
+            // However often a base is needed, copying takes at most a fifth of the time.
+            backoff.notBefore = now + max(HistorySettings.second, 4 * (now - finished.startedAt))
+            if finished.purpose == .history { return item }
+            staged = item
+            if item.timeline == Timeline.unassigned { discardStaged() }
+        } catch {
+            let seconds = backoff.recordFailure(at: now)
+            if !finished.job.cancellation.isCancelled {
+                failures += 1
+                host.report(.baseFailed(error, retrySeconds: seconds))
+            }
+        }
+        return nil
+    }
+
+    /// In the archive directory there is nothing to remove, because archiving has renamed the file.
+    mutating func discardStaged() {
+        if staged != nil, isArchivePathLocal { try? FileOperations.remove(archivePath) }
+        staged = nil
+    }
+}

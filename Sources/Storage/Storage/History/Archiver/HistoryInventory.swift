@@ -1,0 +1,197 @@
+import History
+import Raft
+
+/// Keeps track of the files in `member/history`: closes ended segments, reads each file's header once, and removes files.
+struct HistoryInventory {
+    /// A file that has yet to be closed or read.
+    private struct Unread {
+        var file: HistoryFile
+        let foundAt: Int64
+        /// Nil unless this process wrote the file.
+        let createdAt: Int64?
+        var notBefore = Int64.min
+    }
+
+    /// A damaged file, or one of another history, under a name that readers ignore.
+    private struct SetAside {
+        let path: String
+        let bytes: Int
+        let writtenAt: Int64
+    }
+
+    private static let setAsideSuffix = ".rejected"
+    /// The directory is listed only to notice what other programs have removed.
+    private static let listingInterval = 30 * HistorySettings.second
+    /// Archiving waits for an unread file, so one that stays locked or unreadable is given up after this time.
+    private static let patience = 60 * HistorySettings.second
+
+    private let writer: HistoryWriter
+    private let cluster: MemberID
+    /// The last index of the Raft log when the process started.
+    private let logEnd: UInt64
+    private let report: (ArchiverEvent) -> Void
+    private(set) var contents = HistoryContents()
+    /// The segment that is being written.
+    private(set) var open: HistoryItem?
+    private(set) var failures: UInt64 = 0
+    private var unread: [Unread] = []
+    private var setAside: [SetAside] = []
+    private var listedAt: Int64?
+
+    init(_ writer: HistoryWriter, cluster: MemberID, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
+        (self.writer, self.cluster, self.logEnd, self.report) = (writer, cluster, logEnd, report)
+    }
+
+    /// False while `contents` lacks a file, so that a gap in it may be none.
+    var isComplete: Bool { unread.isEmpty }
+    var bytes: Int { contents.bytes + setAside.reduce(0) { $0 + $1.bytes } }
+
+    /// Brings `contents` up to date, and returns the writer's progress as of that moment.
+    mutating func update(at time: ArchiverTime) -> HistoryWriter.Progress {
+        let now = time.monotonic
+        // Otherwise the following flushes would go to a file that another program has removed.
+        let wasRemoved = open.map { !FileOperations.exists($0.path) } ?? false
+        if wasRemoved { writer.endSegment() }
+        let leftovers = listedAt == nil ? writer.endedSegments() : []
+        let progress = writer.takeProgress()
+        unread += leftovers.filter { !progress.ended.contains($0) }.map { Unread(file: $0, foundAt: now, createdAt: nil) }
+        if wasRemoved || listedAt.map({ now - $0 >= Self.listingInterval }) ?? true { list(at: time) }
+        unread += progress.ended.map { Unread(file: $0, foundAt: now, createdAt: $0 == open?.file ? open?.createdAt : now) }
+
+        if let old = open?.file { contents.remove { $0 == old } }
+        open = progress.open.map { header in
+            HistoryItem(
+                header, path: path(of: header.file), writtenAt: now, createdAt: header.file == open?.file ? open?.createdAt : now)
+        }
+        unread = unread.compactMap { read($0, at: time) }
+        if let open { contents.insert(open) }
+        contents.update(state: progress.state, timeline: progress.timeline)
+        return progress
+    }
+
+    private func path(of file: HistoryFile) -> String { writer.directory + "/" + file.name }
+
+    private mutating func list(at time: ArchiverTime) {
+        listedAt = time.monotonic
+        let names = FileOperations.names(in: writer.directory)
+        let files = names.compactMap(HistoryFile.init(name:)).filter { !$0.isOpen }
+        let (present, known) = (Set(files), Set((contents.segments + contents.bases).map(\.file) + unread.map(\.file)))
+        contents.remove { !$0.isOpen && !present.contains($0) }
+        unread += files.filter { !known.contains($0) }.map { Unread(file: $0, foundAt: time.monotonic, createdAt: nil) }
+        setAside = names.filter { $0.hasSuffix(Self.setAsideSuffix) }.map { name in
+            let path = writer.directory + "/" + name
+            return setAside.first { $0.path == path }
+                ?? SetAside(
+                    path: path, bytes: FileOperations.size(path) ?? 0,
+                    writtenAt: time.monotonic(of: FileOperations.modificationTime(path) ?? time.wall))
+        }
+    }
+
+    /// Adds the file to `contents` or sets it aside. Returns it if that must be tried again.
+    private mutating func read(_ found: Unread, at time: ArchiverTime) -> Unread? {
+        guard time.monotonic >= found.notBefore else { return found }
+        var found = found
+        guard FileOperations.exists(path(of: found.file)) else { return nil }
+        // Closing changes the file, but does not make its entries younger.
+        let modified = FileOperations.modificationTime(path(of: found.file))
+        do throws(StorageError) {
+            let wasOpen = found.file.isOpen
+            if wasOpen {
+                guard let closed = try HistoryWriter.close(found.file, in: writer.directory) else { return nil }
+                found.file = closed
+            }
+            guard let (item, origin) = try readHeader(found, modified: modified, at: time) else { return nil }
+            if origin != cluster {
+                reject(found.file, because: "it belongs to cluster \(origin)", at: time)
+            } else if found.createdAt == nil, item.end > max(logEnd, contents.state.index) {
+                reject(found.file, because: "it is ahead of the Raft log, so the databases were replaced", at: time)
+            } else {
+                contents.insert(item)
+                if wasOpen { report(.segmentClosed(item.file)) }
+            }
+        } catch {
+            if !error.isCorruption, time.monotonic - found.foundAt < Self.patience {
+                found.notBefore = time.monotonic + HistorySettings.second
+                return found
+            }
+            reject(found.file, because: error.description, at: time)
+        }
+        return nil
+    }
+
+    private func readHeader(_ found: Unread, modified: Int64?, at time: ArchiverTime) throws(StorageError) -> (
+        HistoryItem, MemberID
+    )? {
+        func writtenAt(newestEntry: Int64) -> Int64 {
+            found.createdAt == nil ? time.monotonic(of: modified ?? newestEntry) : found.foundAt
+        }
+        if found.file.isBase {
+            let base = try BaseSnapshot(found.file, in: writer.directory)
+            let item = HistoryItem(
+                found.file, path: base.path, base: base.mark.position, timeline: base.timeline.number,
+                writtenAt: writtenAt(newestEntry: base.mark.position.time))
+            return (item, base.timeline.cluster)
+        }
+        guard let header = try Segment.open(found.file, in: writer.directory)?.header else { return nil }
+        let item = HistoryItem(
+            header, path: path(of: found.file), writtenAt: writtenAt(newestEntry: header.maxTime), createdAt: found.createdAt)
+        return (item, header.timeline.cluster)
+    }
+
+    /// Renames a file, so that it is neither read nor archived.
+    mutating func reject(_ file: HistoryFile, because reason: String, at time: ArchiverTime) {
+        let (old, new) = (path(of: file), path(of: file) + Self.setAsideSuffix)
+        contents.remove { $0 == file }
+        failures += 1
+        guard FileOperations.exists(old) else { return }
+        do throws(StorageError) {
+            try FileOperations.rename(old, to: new)
+            try FileOperations.remove(old + "-journal")
+            let writtenAt = time.monotonic(of: FileOperations.modificationTime(new) ?? time.wall)
+            setAside.append(SetAside(path: new, bytes: FileOperations.size(new) ?? 0, writtenAt: writtenAt))
+            report(.setAside(path: new, reason: reason))
+        } catch { report(.failed(error)) }
+    }
+
+    mutating func add(base: HistoryItem) { contents.insert(base) }
+
+    /// Removes what `HistoryContents.removals` selects, and returns it. Files that were set aside go first.
+    mutating func applyRetention(
+        _ budget: HistoryBudget, reservedBytes: Int, retention: Int64, now: Int64,
+        shipping: (HistoryItem) -> HistoryContents.Shipping
+    ) -> [HistoryItem] {
+        let isOverBudget = bytes + reservedBytes > budget.allowedBytes
+        let expired = setAside.filter { isOverBudget || now - $0.writtenAt >= retention }.map(\.path)
+        setAside.removeAll { expired.contains($0.path) }
+        // A base snapshot may belong to a segment that is still unread.
+        let removed = contents.removals(budget, otherBytes: reservedBytes, retention: retention, now: now, shipping: shipping)
+            .filter { isComplete || isOverBudget || !$0.file.isBase }
+        // A file that cannot be removed is found again by the next listing.
+        var failure: StorageError?
+        for path in expired + removed.map(\.path) {
+            do { try FileOperations.remove(path) } catch { failure = error }
+            Failpoint.hit("history.after-remove")
+        }
+        if let failure {
+            failures += 1
+            report(.failed(failure))
+        }
+        let files = Set(removed.map(\.file))
+        if !files.isEmpty { contents.remove(where: files.contains) }
+        return removed
+    }
+}
+
+extension HistoryItem {
+    fileprivate init(_ header: SegmentHeader, path: String, writtenAt: Int64, createdAt: Int64?) {
+        self.init(
+            header.file, path: path, range: RetainedWindow(start: header.start.position, end: header.end.position),
+            timeline: header.timeline.number, bytes: FileOperations.size(path) ?? 0, writtenAt: writtenAt, createdAt: createdAt)
+    }
+
+    init(_ file: HistoryFile, path: String, base: HistoryPosition, timeline: UInt32, writtenAt: Int64) {
+        self.init(
+            file, path: path, range: RetainedWindow(start: base, end: base), timeline: timeline,
+            bytes: FileOperations.size(path) ?? 0, writtenAt: writtenAt)
+    }
+}

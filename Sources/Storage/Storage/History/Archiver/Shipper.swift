@@ -1,0 +1,161 @@
+import History
+
+/// Passes closed segments and base snapshots to one destination in order, and retries until each has arrived.
+final class Shipper {
+    enum Destination: Equatable {
+        case directory(String)
+        case command(String)
+    }
+
+    private struct Running {
+        let item: HistoryItem
+        let job: ArchiverJob<Delivery.Outcome>
+    }
+
+    private let destination: Destination
+    private let settings: HistorySettings
+    private let identity: Identity
+    private let host: ArchiverHost
+    private let progressPath: String
+    private(set) var progress = ArchiveProgress()
+    private var running: [Running] = []
+    private var backoff = Backoff(maxSeconds: 30)
+    private var status: ArchiverStatus.Destination
+    /// Whether the gap that retention is making has been counted.
+    private var isDropping = false
+
+    init(_ destination: Destination, _ settings: HistorySettings, history: String, identity: Identity, host: ArchiverHost) {
+        (self.destination, self.settings, self.identity, self.host) = (destination, settings, identity, host)
+        status = ArchiverStatus.Destination(name: { if case .directory = destination { "dir" } else { "command" } }())
+        progressPath = "\(history)/archive-\(status.name).progress"
+    }
+
+    private var flag: String { "--archive-\(status.name)" }
+
+    private var progressKey: String {
+        switch destination {
+        case .directory(let text), .command(let text): "\(identity.cluster) \(identity.member) \(text)"
+        }
+    }
+
+    var isFailing: Bool { backoff.failures > 0 }
+    var isRunning: Bool { !running.isEmpty }
+
+    /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
+    func load(logEnd: UInt64) {
+        let stored = ArchiveProgress(path: progressPath, key: progressKey)
+        if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
+    }
+
+    /// If this fails, the next process only archives some files again.
+    private func store() {
+        try? FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath))
+        try? progress.store(at: progressPath, key: progressKey)
+    }
+
+    /// Collects finished deliveries. Returns the local files that proved to be damaged or missing.
+    func collect(at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
+        var unusable: [(item: HistoryItem, error: StorageError)] = []
+        for delivery in running {
+            guard let result = delivery.job.result else { continue }
+            running.removeAll { $0.job === delivery.job }
+            switch result {
+            case .success(.delivered): record(delivery.item, at: time)
+            case .success(.directoryMissing(let path)):
+                host.report(.archiveEmptied(path: path))
+                progress = ArchiveProgress()
+                store()
+            case .failure where delivery.job.cancellation.isCancelled: break
+            case .failure(let error):
+                status.failures += 1
+                let seconds = backoff.recordFailure(at: time.monotonic)
+                host.report(.shippingFailed(destination: flag, delivery.item.file, error, retrySeconds: seconds))
+                switch error {
+                case .corrupted(let file, _, _), .removed(let file):
+                    if file == delivery.item.path { unusable.append((delivery.item, error)) }
+                default: break
+                }
+            }
+        }
+        return unusable
+    }
+
+    private func record(_ item: HistoryItem, at time: ArchiverTime) {
+        if isFailing { host.report(.shippingRecovered(destination: flag)) }
+        backoff.reset()
+        if !item.file.isBase {
+            if item.start > progress.end, progress.end > 0 || isDropping {
+                if !isDropping { status.gaps += 1 }
+                host.report(.archiveGap(destination: flag, first: progress.end + 1, last: item.start))
+            }
+            isDropping = false
+        }
+        progress.add(item, wallTime: time.wall)
+        store()
+    }
+
+    /// The oldest segment and the oldest base snapshot that the destination lacks, in log order.
+    private func next(_ contents: HistoryContents, staged: HistoryItem?) -> [HistoryItem] {
+        let base = (contents.bases + [staged].compactMap { $0 }).filter(progress.lacks).min { $0.start < $1.start }
+        guard let segment = contents.segments.first(where: progress.lacks) else { return [base].compactMap { $0 } }
+        guard let base else { return [segment] }
+        // A base snapshot does not wait for the segment in which it lies to be closed.
+        return base.start <= segment.start || segment.file.isOpen ? [base, segment] : [segment, base]
+    }
+
+    /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for a base
+    /// snapshot, whose copy may take much longer than the archive interval.
+    ///
+    /// - Parameter previous: The destination that must have a file first.
+    func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at now: Int64) {
+        guard now >= backoff.notBefore else { return }
+        for item in next(contents, staged: staged) {
+            let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.progress.lacks(item) != true
+            let delivery = Delivery(
+                item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
+                archive: settings.archiveDirectory)
+            switch destination {
+            case .directory(let archive):
+                guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
+                // A command may move the files away.
+                let expectsDirectory = settings.archiveCommand == nil && progress.timeline == item.timeline
+                let job = ArchiverJob(.archive, on: host) { (cancellation) throws(StorageError) in
+                    try delivery.copy(into: archive, expectsDirectory: expectsDirectory, cancellation)
+                }
+                running.append(Running(item: item, job: job))
+            case .command:
+                guard isReady, running.isEmpty else { return }
+                let job = ArchiverJob(.archive, on: host) { [command = host.runCommand] (cancellation) throws(StorageError) in
+                    try delivery.run(command, cancellation)
+                }
+                running.append(Running(item: item, job: job))
+            }
+        }
+    }
+
+    /// Called for a file that retention has removed. An open file keeps its space, so its delivery must end.
+    func handleRemoval(of item: HistoryItem) {
+        for delivery in running where delivery.item.file == item.file { delivery.job.cancellation.cancel() }
+        guard !item.file.isBase, progress.lacks(item), !isDropping else { return }
+        isDropping = true
+        status.gaps += 1
+        host.report(.droppedUnarchived(destination: flag, first: max(item.start, progress.end) + 1))
+    }
+
+    /// Allows another attempt at once.
+    func endBackoff() { backoff.reset() }
+
+    /// Ends the deliveries of a process that stops.
+    func cancel(_ contents: HistoryContents) {
+        for delivery in running { delivery.job.cancellation.cancel() }
+        guard let segment = contents.segments.first(where: progress.lacks) else { return }
+        host.report(.unarchivedAtShutdown(destination: flag, first: max(segment.start, progress.end) + 1))
+    }
+
+    func status(_ contents: HistoryContents, staged: HistoryItem?, at now: Int64) -> ArchiverStatus.Destination {
+        var status = status
+        (status.index, status.time, status.isRestorable) = (progress.end, progress.endTime, progress.isRestorable)
+        status.lag = next(contents, staged: staged).map { now - $0.createdAt }.max() ?? 0
+        return status
+    }
+}
