@@ -159,7 +159,8 @@ let targets: [Target] = [
     tests("PresentationTests", ["GoCompat", "Presentation", "History", "MVCC"]),
     tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
-    tests("StorageTests", ["TestSupport", "History", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
+    tests(
+        "StorageTests", ["TestSupport", "History", "Recovery", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
     tests(
         "ReplicaRuntimeTests",
         ["TestSupport", "ReplicaCore", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),

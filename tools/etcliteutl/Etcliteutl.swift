@@ -38,7 +38,8 @@ struct Etcliteutl: ParsableCommand {
             Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
             """,
         subcommands: [
-            StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, CheckCommand.self, BackupCommand.self,
+            StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
+            UsageCommand.self, CheckCommand.self, BackupCommand.self,
             VerifyCommand.self,
             RestoreCommand.self, ExportCommand.self, ReplayCommand.self, CompactCommand.self, CompletionCommand.self,
             UICommand.self,

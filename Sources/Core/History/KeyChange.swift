@@ -100,7 +100,7 @@ package enum ChangeAction: UInt8, Sendable, CaseIterable {
 package struct KeyChange: Equatable, Sendable {
     package var space: KeySpace
     package var key: [UInt8]
-    /// The log index of the entry.
+    /// The log index of the entry; 0 if it is unknown, as in the output for a backup.
     package var index: UInt64
     /// The position among the entry's changes, from 0. Members may order the nodes of a removed directory differently.
     package var ordinal: Int

@@ -71,7 +71,7 @@ struct UpgradeTests {
         let nodes = try Program.etcliteutl("ls", testDir("data"))
         #expect(nodes.succeeded && nodes.text.hasPrefix("/"), "\(nodes.text)")
         let keys = try Program.etcliteutl("ls", testDir("data"), "--v3")
-        #expect(keys.succeeded && keys.text.isEmpty, "\(keys.text)")
+        #expect(keys.succeeded && keys.text == "etcliteutl: only the v2 store has matching keys; omit --v3\n", "\(keys.text)")
         let key = try Program.etcliteutl("get", testDir("data"), "--v3", "nothing")
         #expect(key.termination == .exit(1) && key.text.contains("key not found"), "\(key.text)")
     }

@@ -1,25 +1,9 @@
 import ArgumentParser
+import History
 import MVCC
+import Presentation
 import Recovery
-import Storage
 import V2Store
-
-/// The arguments that select the data directory or backup, and the store to read.
-struct KeySource: ParsableArguments {
-    @Argument(help: "A data directory or a backup file.")
-    var source: String
-
-    @Flag(
-        name: .customLong("v3"), help: "Use the v3 keys instead of the v2 keys. Binary keys are printed and entered as X'00FF'.")
-    var isV3 = false
-
-    /// Opens the source, and reports the log entries that are omitted.
-    func open(progress: @escaping ProgressReport) throws -> KeyListing {
-        let listing = try KeyListing(StoreView(source, progress: progress))
-        if let tail = listing.view.uncommittedTail { Output.standardError("note: \(tail.omissionNotice)") }
-        return listing
-    }
-}
 
 struct ListCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -34,44 +18,58 @@ struct ListCommand: ParsableCommand {
     @Argument(help: "The v2 directory to list (default: /). With --v3, the prefix of the keys to list.")
     var path: String?
 
+    @Option(help: Moment.help("List the keys as they were at this moment"), transform: Moment.option)
+    var at: Moment?
+
     @Flag(name: .shortAndLong, help: "List v2 directories recursively.")
     var recursive = false
 
     @Flag(help: "Include hidden v2 keys, whose names begin with an underscore.")
     var hidden = false
 
+    @Flag(name: .shortAndLong, help: "Add each value if it is short, and otherwise its type and size.")
+    var long = false
+
     func run() throws {
-        let listing = try target.open(progress: common.progressReporter())
-        let (start, prefix) = (treePath(path ?? "/"), KeyFormat.parse(path ?? ""))
-        if target.isV3 { return try listKeys(listing, prefix, orHintAt: start) }
-        if try listing.hasKeys(prefix: prefix) {
-            Output.standardError("etcliteutl: there are also matching v3 keys; --v3 lists them")
-        }
-        try listing.visit(start, recursive: recursive, hidden: hidden) { path, node in
-            if common.json {
-                Output.print(json: NodeJSON(path, node))
-            } else {
-                Output.print(Output.escaped(path) + (node.isDirectory ? "/" : ""))
+        try target.read(common) { view in
+            let listing = KeyListing(view, at: at)
+            let (start, prefix) = (TreePath(clean: KeySpace.v2.key(path ?? "")), KeySpace.v3.prefix(path ?? ""))
+            if target.isV3 { return try listKeys(listing, prefix, orHintAt: start) }
+            if !target.isV2 || (try? listing.hasKeys(prefix: start.bytes, in: .v2)) != true,
+                (try? listing.hasKeys(prefix: prefix)) == true
+            {
+                Output.standardError("etcliteutl: there are also matching v3 keys; --v3 lists them")
+            }
+            try listing.visit(start, recursive: recursive, hidden: hidden) { path, node in
+                if common.json { return Output.print(json: NodeJSON(path, node)) }
+                Output.print(Output.escaped(path) + (node.isDirectory ? "/" : summary(node.value)))
             }
         }
     }
 
     private func listKeys(_ listing: KeyListing, _ prefix: [UInt8], orHintAt start: TreePath) throws {
-        try listing.visitKeys(prefix: prefix, withValues: common.json) { state in
-            if common.json { Output.print(json: KeyJSON(state)) } else { Output.print(KeyFormat.format(state.key)) }
+        var isEmpty = true
+        try listing.visitKeys(prefix: prefix, withValues: common.json || long) { state in
+            isEmpty = false
+            if common.json { return Output.print(json: KeyJSON(state)) }
+            Output.print(KeyFormat.format(state.key) + summary(state.value))
         }
-        if try !listing.hasKeys(prefix: prefix), try listing.node(at: start) != nil {
-            Output.standardError("etcliteutl: this key exists in the v2 store; omit --v3")
+        if isEmpty, (try? listing.hasKeys(prefix: start.bytes, in: .v2)) == true {
+            Output.standardError("etcliteutl: only the v2 store has matching keys; omit --v3")
         }
     }
+
+    private func summary(_ value: [UInt8]) -> String { long ? "  " + ValueDisplay(value).summary : "" }
 }
 
 struct GetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "Print the value of a v2 key, or of a v3 key with --v3.",
-        discussion:
-            "Prints the raw value and a newline; binary values are escaped on a terminal. With --json, also prints the key's metadata. Only writes that are known to be committed are included."
-    )
+        discussion: """
+            Kubernetes objects are shown as a tree of fields, and JSON is indented. Other values are printed as they are, with a \
+            newline; on a terminal, binary ones as a hexadecimal dump. With --json, also prints the key's metadata. Only writes \
+            that are known to be committed are included.
+            """)
 
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
@@ -79,31 +77,50 @@ struct GetCommand: ParsableCommand {
     @Argument(help: "The key to read.")
     var path: String
 
+    @Option(help: Moment.help("Read the key as it was at this moment"), transform: Moment.option)
+    var at: Moment?
+
+    @Flag(help: "Print the value byte for byte, without a newline.")
+    var raw = false
+
+    func validate() throws {
+        if raw, common.json { throw ValidationError("Give either --raw or --json.") }
+    }
+
     func run() throws {
-        let listing = try target.open(progress: common.progressReporter())
-        let (path, key) = (treePath(self.path), KeyFormat.parse(self.path))
+        try target.read(common) { view in
+            guard let value = try read(KeyListing(view, at: at)) else { return }
+            if raw { Output.write(value) } else { Output.print(value: value) }
+        }
+    }
+
+    /// Returns the value; nil if it was printed as JSON.
+    private func read(_ listing: KeyListing) throws -> [UInt8]? {
+        let (path, key) = (TreePath(clean: KeySpace.v2.key(self.path)), KeySpace.v3.key(self.path))
+        let notFound = "\(target.isV3 ? KeyFormat.format(key) : Output.escaped(path)): key not found"
         if target.isV3 {
             guard let state = try listing.state(of: key) else {
-                let hint = try listing.node(at: path) == nil ? "" : "; it exists in the v2 store: omit --v3"
-                throw RecoveryError.rejected("\(KeyFormat.format(key)): key not found\(hint)")
+                let hint = (try? listing.node(at: path)) == nil ? "" : "; it exists in the v2 store: omit --v3"
+                throw RecoveryError.rejected(notFound + hint)
             }
-            if common.json { return Output.print(json: KeyJSON(state)) }
-            return Output.print(value: state.value)
+            guard common.json else { return state.value }
+            Output.print(json: KeyJSON(state))
+            return nil
         }
         guard let node = try listing.node(at: path) else {
-            if try listing.state(of: key) != nil {
-                throw RecoveryError.rejected("\(KeyFormat.format(key)): key not found; it exists in the v3 store: add --v3")
+            if (try? listing.state(of: key)) != nil {
+                throw RecoveryError.rejected("\(notFound); it exists in the v3 store: add --v3")
             }
-            throw RecoveryError.rejected(path.isRoot ? "/: is a directory" : "\(path.text): key not found")
+            throw RecoveryError.rejected(path.isRoot ? "/: is a directory" : notFound)
         }
-        if common.json { return Output.print(json: NodeJSON(path, node)) }
+        if common.json {
+            Output.print(json: NodeJSON(path, node))
+            return nil
+        }
         guard !node.isDirectory else { throw RecoveryError.rejected("\(path.text): is a directory") }
-        Output.print(value: node.value)
+        return node.value
     }
 }
-
-/// `foo`, `/foo` and `/foo/` are the same key.
-private func treePath(_ text: String) -> TreePath { TreePath(text.hasPrefix("/") || text.isEmpty ? text : "/" + text) }
 
 private struct NodeJSON: Encodable {
     let path: String

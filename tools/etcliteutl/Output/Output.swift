@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import Presentation
 import Recovery
 import V2Store
 
@@ -7,10 +8,12 @@ import V2Store
 enum Output {
     static func print(_ text: String) { write(Array((text + "\n").utf8)) }
 
-    /// Prints the bytes and a newline. On a terminal, they are escaped unless they are printable text.
+    /// Prints a value for reading, and a newline. One without a known structure stays as it is, unless that is unsafe on a terminal.
     static func print(value: [UInt8]) {
-        if isatty(STDOUT_FILENO) != 0, !KeyFormat.isText(value, allowing: ["\n", "\t"]) { return print(escaped(value)) }
-        write(value + [UInt8(ascii: "\n")])
+        let display = ValueDisplay(value)
+        let isSafe = isatty(STDOUT_FILENO) == 0 || KeyFormat.isText(value, allowing: ["\n", "\t"])
+        if [.text, .binary].contains(display.format), isSafe { return write(value + [UInt8(ascii: "\n")]) }
+        print(display.text)
     }
 
     /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look complete.
