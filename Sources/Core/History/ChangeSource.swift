@@ -34,6 +34,15 @@ package struct RetainedWindow: Equatable, Sendable {
 
     /// Whether the state at `index` can be reconstructed.
     package func contains(_ index: UInt64) -> Bool { start.index <= index && index <= end.index }
+
+    /// Whether the whole window is later than `moment`.
+    package func starts(after moment: Moment, in space: KeySpace) -> Bool {
+        switch moment {
+        case .index(let index): start.index > index
+        case .revision(let revision): start.revision(of: space) > revision
+        case .time(let time): start.time > time
+        }
+    }
 }
 
 /// The reason why a query of the history has no result.

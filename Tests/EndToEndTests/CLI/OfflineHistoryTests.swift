@@ -89,6 +89,7 @@ struct OfflineHistoryTests {
         #expect(try output("get", backup, "k", "--v3", "--at", "@3") == "b\n")
         #expect(try failure("get", backup, "k", "--v3", "--at", "@2").contains("from @3 to @4"))
         #expect(try failure("get", backup, "k", "--v3", "--at", "5").contains("no log indexes"))
+        #expect(try objects(failure("history", backup, "k", "--since", "1h ago", "--json")).count == 1)
         let changes = try objects(output("history", backup, "k", "--json"))
         #expect(changes.count == 1 && changes.first?["index"] == nil && changes.first?["revision"] as? Int == 4)
         #expect(try output("ls", backup, "--v2", "-r", "--at", "@\(removal + 1)") == "/new/\n/new/k\n")

@@ -106,7 +106,7 @@ final class RecordingMember {
     }
 
     func closeEndedSegments() throws {
-        for file in writer.openSegments().ended { _ = try HistoryWriter.close(file, in: directory.history) }
+        for file in writer.endedSegments() { _ = try HistoryWriter.close(file, in: directory.history) }
     }
 
     /// Writes `log.db` with the entries up to `end`. Its hard state knows of no commit beyond the compaction point.

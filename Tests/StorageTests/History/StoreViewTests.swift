@@ -46,7 +46,7 @@ struct StoreViewTests {
             let (found, expected) = (view.changes(in: space), model.changes(of: .all(space), after: 0, upTo: model.last))
             #expect(try found.changes(of: .all(space), after: 0, upTo: model.last).canonical == expected)
             let activity = try view.activity(of: .all(space), after: 0, upTo: model.last, intervals: 7)
-            let total = activity.map(\.changes).reduce(0, +)
+            let total = activity.map { $0.written + $0.removed }.reduce(0, +)
             #expect(activity.count == 7 && total == expected.count)
         }
         #expect(throws: HistoryError.notYet(model[model.last].position)) { try view.keys(.all(.v3), at: model.last + 1) }

@@ -14,10 +14,10 @@ struct HistoryCommand: ParsableCommand {
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
 
-    @Argument(help: "The key, or with --prefix the start of the keys.")
+    @Argument(help: "The key.")
     var key: String
 
-    @Flag(help: "Show all keys that begin with the given one.")
+    @Flag(help: "Show all v3 keys that begin with the key, or a v2 node and its descendants.")
     var prefix = false
 
     @Option(help: Moment.help("Show the changes after this moment, instead of all that are retained"), transform: Moment.option)
@@ -32,34 +32,46 @@ struct HistoryCommand: ParsableCommand {
     func run() throws {
         try target.read(common) { view in
             let keys = selection(target.space { view.mentions(selection($0)) })
+            let (space, source) = (keys.space, view.changes(in: keys.space))
+            let end = try until.map { try view.index(at: $0, in: space) } ?? view.lastIndex(in: space)
+            var (windows, start) = (source.windows.filter { $0.start.index <= end }, UInt64(0))
+            // What is retained is printed even if the query reaches beyond it.
+            var shortfall: HistoryError?
+            if let since {
+                do throws(HistoryError) {
+                    start = try view.index(at: since, in: space)
+                    try source.windows.require(after: start, upTo: end)
+                } catch {
+                    shortfall = error
+                    if start == 0 { windows.removeAll { !$0.starts(after: since, in: space) } }
+                }
+                _ = try ordered(start, end, "--since", "--until")
+            } else {
+                noteExtent(of: windows, in: view, space)
+            }
             var remaining = limit == 0 ? UInt.max : limit
-            for (start, end) in try ranges(in: view, keys.space) where remaining > 0 {
-                try view.changes(in: keys.space).visitChanges(of: keys, after: start, upTo: end) { change in
-                    let change = view.printable(change)
+            for window in windows where remaining > 0 && window.end.index > start {
+                try source.visitChanges(of: keys, after: max(start, window.start.index), upTo: min(end, window.end.index)) {
+                    let change = view.printable($0)
                     Output.print(common.json ? change.json.line : change.text)
                     remaining -= 1
                     return remaining > 0
                 }
             }
+            if let shortfall { throw shortfall }
         }
     }
 
     private func selection(_ space: KeySpace) -> KeySelection {
-        prefix ? KeySelection(space, prefix: space.prefix(key)) : KeySelection(space, KeyRange(space.key(key)))
+        prefix ? space.keys(below: key) : KeySelection(space, KeyRange(space.key(key)))
     }
 
-    /// The one range that `--since` starts, or else every window. A note then says what is not retained.
-    private func ranges(in view: StoreView, _ space: KeySpace) throws -> [(start: UInt64, end: UInt64)] {
-        var end = view.lastIndex(in: space)
-        if let until { end = try view.index(at: until, in: space) }
-        if let since { return [try ordered(view.index(at: since, in: space), end, "--since", "--until")] }
-        let windows = view.changes(in: space).windows.filter { $0.start.index <= end }
+    private func noteExtent(of windows: [RetainedWindow], in view: StoreView, _ space: KeySpace) {
         if !view.hasLogIndexes, let start = windows.first?.start.index, start > (space == .v3 ? 1 : 0) {
             Output.standardError("note: this backup has only the changes after @\(start)")
         } else if view.hasLogIndexes, windows.count > 1 || windows.first?.start.index != 0 {
             Output.standardError("note: the retained history is only \(windows.text)")
         }
-        return windows.map { ($0.start.index, min(end, $0.end.index)) }
     }
 }
 
@@ -71,7 +83,7 @@ struct DiffCommand: ParsableCommand {
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
 
-    @Argument(help: "The start of the keys to compare (default: all keys).")
+    @Argument(help: "The v3 prefix or the v2 directory to compare (default: all keys).")
     var prefix: String?
 
     @Option(help: Moment.help("The earlier moment"), transform: Moment.option)
@@ -85,10 +97,9 @@ struct DiffCommand: ParsableCommand {
 
     func run() throws {
         try target.read(common) { view in
-            func selection(_ space: KeySpace) -> KeySelection { KeySelection(space, prefix: space.prefix(prefix ?? "")) }
-            let space = target.space { view.mentions(selection($0)) }
+            let space = target.space { view.mentions($0.keys(below: prefix)) }
             let (start, end) = try ordered(view.index(at: from, in: space), view.index(at: to, in: space), "--from", "--to")
-            var remaining: KeySelection? = selection(space)
+            var remaining: KeySelection? = space.keys(below: prefix)
             while let keys = remaining {
                 let page = try view.changes(in: space).differences(of: keys, after: start, upTo: end, limit: Self.pageLimit)
                 for var difference in page.differences where !difference.isUnchanged {
@@ -109,7 +120,7 @@ struct UsageCommand: ParsableCommand {
     @OptionGroup var target: KeySource
     @OptionGroup var common: CommonOptions
 
-    @Argument(help: "The start of the keys to count (default: all keys).")
+    @Argument(help: "The v3 prefix or the v2 directory to count (default: all keys).")
     var prefix: String?
 
     @Option(help: Moment.help("Count the keys as they were at this moment"), transform: Moment.option)
@@ -120,14 +131,13 @@ struct UsageCommand: ParsableCommand {
 
     func run() throws {
         try target.read(common) { view in
-            let listing = KeyListing(view, at: at)
             let space = target.space { space in
-                (try? listing.hasKeys(prefix: space.prefix(prefix ?? ""), in: space))
-                    ?? view.mentions(KeySelection(space, prefix: space.prefix(prefix ?? "")))
+                let keys = space.keys(below: prefix)
+                return (try? view.hasKeys(keys, at: view.index(at: at, in: space))) ?? view.mentions(keys)
             }
-            let (start, progress) = (space.prefix(prefix ?? ""), common.progressReporter())
-            var (usage, count) = (PrefixUsage(prefix: start, depth: Int(depth)), UInt64(0))
-            try listing.scan(KeySelection(space, prefix: start)) { key, state in
+            let (keys, progress) = (space.keys(below: prefix), common.progressReporter())
+            var (usage, count) = (PrefixUsage(prefix: keys.range.start, depth: Int(depth)), UInt64(0))
+            try view.scan(keys, at: view.index(at: at, in: space)) { key, state in
                 if !state.isDirectory { usage.add(key: key, valueBytes: state.value.count) }
                 count += 1
                 if count % 10_000 == 0 { progress("counting keys", count, nil) }

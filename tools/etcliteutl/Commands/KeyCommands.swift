@@ -33,7 +33,7 @@ struct ListCommand: ParsableCommand {
     func run() throws {
         try target.read(common) { view in
             let listing = KeyListing(view, at: at)
-            let (start, prefix) = (TreePath(clean: KeySpace.v2.key(path ?? "")), KeySpace.v3.prefix(path ?? ""))
+            let (start, prefix) = (TreePath(clean: KeySpace.v2.key(path ?? "")), KeySpace.v3.key(path ?? ""))
             if target.isV3 { return try listKeys(listing, prefix, orHintAt: start) }
             if !target.isV2 || (try? listing.hasKeys(prefix: start.bytes, in: .v2)) != true,
                 (try? listing.hasKeys(prefix: prefix)) == true

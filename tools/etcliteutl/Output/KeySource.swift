@@ -3,7 +3,6 @@ import FoundationEssentials
 import History
 import Presentation
 import Recovery
-import V2Store
 
 /// The arguments that select a data directory, a backup or an archive, and the store to read.
 struct KeySource: ParsableArguments {
@@ -50,12 +49,14 @@ struct KeySource: ParsableArguments {
 
 extension KeySpace {
     /// The key that an argument names. In v2, `foo`, `/foo` and `/foo/` are the same key.
-    func key(_ text: String) -> [UInt8] { self == .v3 ? prefix(text) : TreePath(trimming: prefix(text)[...]).bytes }
-
-    /// The prefix that an argument names. In v2 the leading slash is optional.
-    func prefix(_ text: String) -> [UInt8] {
+    func key(_ text: String) -> [UInt8] {
         let bytes = KeyFormat.parse(text)
-        return self == .v3 || bytes.first == UInt8(ascii: "/") ? bytes : [UInt8(ascii: "/")] + bytes
+        return self == .v3 ? bytes : bytes.split(separator: UInt8(ascii: "/")).flatMap { [UInt8(ascii: "/")] + $0 }
+    }
+
+    /// The keys that a prefix argument selects: in v2, a node and its descendants.
+    func keys(below text: String?) -> KeySelection {
+        self == .v3 ? KeySelection(.v3, prefix: key(text ?? "")) : KeySelection(subtree: key(text ?? ""))
     }
 }
 

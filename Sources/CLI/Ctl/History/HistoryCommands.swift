@@ -51,11 +51,7 @@ enum HistoryCommands {
         // A moment that cannot be resolved lies before a window, so the windows that start later are wanted whole.
         let windows = client.windows.filter { window in
             guard start == nil, let since else { return true }
-            return switch since {
-            case .index(let index): window.start.index > index
-            case .revision(let revision): window.start.revision(of: client.space) > revision
-            case .time(let time): window.start.time > time
-            }
+            return window.starts(after: since, in: client.space)
         }
         let ranges = windows.map { (start: max($0.start.index, start ?? 0), end: min($0.end.index, end.index)) }
         return (ranges.filter { $0.start < $0.end }, since == nil || isCovered)
