@@ -1,0 +1,111 @@
+import Foundation
+import TestCertificates
+import Testing
+
+@Suite("etclitectl history, diff, du and top with authentication", .blocking)
+struct LiveHistoryAccessTests {
+    private static let v3Accounts = [
+        "user add root:r", "user grant-role root root", "role add app", "role grant-permission app read /app/ --prefix",
+        "user add alice:a", "user grant-role alice app", "auth enable",
+    ].map { $0.split(separator: " ").map(String.init) }
+
+    private func member(_ flags: [String] = []) throws -> RevertFixture {
+        let member = try RevertFixture(flags: ["--bcrypt-cost", "4"] + flags)
+        for key in ["/a-secret", "/app/_hidden", "/app/k", "/z-secret"] {
+            _ = try member.v3.put(key, "1")
+            try member.v2.put(key, "1")
+        }
+        return member
+    }
+
+    @Test func aV3UserSeesOnlyWhatTheyMayReadNow() throws {
+        let member = try member()
+        for words in Self.v3Accounts {
+            try #require(try Run(Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words, environment: ["ETCDCTL_API": "3"]).succeeded)
+        }
+        try member.ctl("--user", "root:r", "del", "/", "--prefix")
+        try member.ctl("--user", "root:r", "put", "/z-secret", "2")
+
+        let history = try member.inspect("--user", "alice:a", "history", "/", "--prefix")
+        #expect(try history.changes() == ["put /app/_hidden - 1", "put /app/k - 1", "delete /app/_hidden 1 -", "delete /app/k 1 -"])
+        #expect(history.objects.last?["user"] as? String == "root" && history.run.text.contains("left out"))
+        let diff = try member.inspect("--user", "alice:a", "diff", "--from", "@5")
+        #expect(try diff.changes() == ["deleted /app/_hidden 1 -", "deleted /app/k 1 -"])
+        #expect(try member.inspect("--user", "alice:a", "du").rows("groups", "prefix").isEmpty)
+        #expect(try member.inspect("--user", "root:r", "du").rows("groups", "prefix") == ["/z-secret"])
+        #expect(try member.inspect("--user", "root:r", "top", "--duration", "1ms").run.succeeded)
+        for denied in [
+            ["history", "/app/k"], ["du"], ["status"], ["top"], ["--user", "alice:a", "top"],
+            ["--user", "alice:a", "history", "/z-secret"],
+            // The v2 keys are closed while only the v3 API has users.
+            ["--user", "root:r", "history", "/app/k", "--v2"],
+        ] {
+            #expect(try InspectOutput(port: member.server.port, denied).fails(saying: "permission denied"), "\(denied)")
+        }
+
+        // The cursor after the last visible key must not name the next key.
+        let token = try #require(try member.v3.call("auth/authenticate", ["name": "alice", "password": "a"])?["token"] as? String)
+        let (url, index) = ("http://127.0.0.1:\(member.server.port)", try #require(history.objects.last?["index"]))
+        let page = try Run(
+            "curl",
+            [
+                "-sS", "-H", "Authorization: \(token)", url + "/etclite/inspect/v3/differences", "-d",
+                #"{"key":"AA==","rangeEnd":"AA==","after":0,"upTo":\#(index),"limit":2}"#,
+            ])
+        #expect(page.text.contains("differences") && !page.text.contains("next"), "\(page.text)")
+
+        try member.ctl("--user", "root:r", "user", "revoke-role", "alice", "app")
+        #expect(try member.inspect("--user", "alice:a", "history", "/", "--prefix").changes().isEmpty)
+    }
+
+    @Test func aV2UserOrGuestSeesOnlyWhatTheyMayReadAndNoHiddenNames() throws {
+        let member = try member()
+        for (path, json) in [
+            ("users/root", #"{"user":"root","password":"r"}"#),
+            ("roles/app", #"{"role":"app","permissions":{"kv":{"read":["/app/*"]}}}"#),
+            ("roles/guest", #"{"role":"guest","permissions":{"kv":{"read":["/app/k"]}}}"#),
+            ("users/alice", #"{"user":"alice","password":"a","roles":["app"]}"#), ("enable", ""),
+        ] {
+            try #require(try member.v2.request("PUT", "/v2/auth/" + path, json: json).isSuccess)
+        }
+        func keys(_ arguments: String...) throws -> [String] {
+            try InspectOutput(port: member.server.port, arguments + ["--v2"]).changes().map { String($0.split(separator: " ")[1]) }
+        }
+        #expect(try keys("-u", "alice:a", "diff", "--from", "0") == ["/app", "/app/k"])
+        #expect(try keys("-u", "alice:a", "history", "/app/_hidden") == ["/app/_hidden"])
+        #expect(try keys("history", "/", "--prefix") == ["/app/k"])
+        #expect(try keys("-u", "root:r", "diff", "--from", "0") == ["/a-secret", "/app", "/app/_hidden", "/app/k", "/z-secret"])
+        #expect(try member.inspect("-u", "alice:a", "du", "--v2").rows("groups", "prefix", "keys") == ["/app/ 1"])
+        #expect(try member.inspect("-u", "root:r", "top", "--duration", "1ms").run.succeeded)
+        for denied in [["-u", "alice:wrong", "du", "--v2"], ["history", "/a-secret", "--v2"], ["-u", "root:r", "du"], ["top"]] {
+            #expect(try InspectOutput(port: member.server.port, denied).fails(saying: "permission denied"), "\(denied)")
+        }
+    }
+
+    @Test func aClientCertificateNamesTheUserUnlessTheRequestMayBeForged() throws {
+        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let member = try EncryptedMember("m", in: testDir)
+        try member.trust(authority)
+        try member.certify(by: authority)
+        member.flags = member.tlsFlags() + member.tlsFlags("peer-") + ["--bcrypt-cost", "4"]
+        for name in ["root", "alice"] { try authority.issue(name).write(to: member.certificates, as: name) }
+        try member.start()
+        func run(_ words: [String], as name: String, api: String = "3") throws -> Run {
+            let flags = api == "3" ? ["--cacert", "--cert", "--key"] : ["--ca-file", "--cert-file", "--key-file"]
+            let files = zip(flags, ["ca", name, name + "-key"]).flatMap { [$0, "\(member.certificates)/\($1).pem"] }
+            return try Run(Program.client, files + ["--endpoints", member.url] + words, environment: ["ETCDCTL_API": api])
+        }
+        for words in Self.v3Accounts + [["put", "/app/k", "1"], ["put", "/secret", "1"]] {
+            try #require(try run(words, as: "root").succeeded)
+        }
+        for api in ["2", "3"] {
+            let text = try run(["history", "/", "--prefix"], as: "alice", api: api).text
+            #expect(text.contains(/root from .* put  \/app\/k/) && !text.contains("secret"), "\(text)")
+        }
+        #expect(try run(["top", "--duration", "1ms"], as: "root").succeeded)
+        for field in ["Origin: https://other.example", "X-Forwarded-For: 192.0.2.1"] {
+            let flags = ["-H", "Content-Type: application/json", "-H", field, "-d", "{}"]
+            #expect(try member.curl("/etclite/inspect/v3/status", flags, as: "root").text.contains("permission denied"))
+        }
+    }
+}
