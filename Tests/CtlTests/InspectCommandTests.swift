@@ -7,7 +7,7 @@ import Testing
 struct InspectCommandTests {
     @Test(arguments: [["history", "k"], ["diff", "--from", "1"], ["du"], ["top"], ["status"]])
     func aServerWithoutTheRoutesIsExplained(words: [String]) async throws {
-        let outcome = try await StubServer.run({ _, _ in .json(404, "404 page not found") }) { server in
+        let outcome = try await StubServer.run(respond: { _, _ in .json(404, "404 page not found") }) { server in
             await etcdctl3(["--endpoints", server.url] + words)
         }
         #expect(outcome.status == 1 && outcome.err.contains("it is etcd, or an older etclite"), "\(outcome)")

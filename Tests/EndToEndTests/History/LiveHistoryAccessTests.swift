@@ -21,13 +21,17 @@ struct LiveHistoryAccessTests {
     @Test func aV3UserSeesOnlyWhatTheyMayReadNow() throws {
         let member = try member()
         for words in Self.v3Accounts {
-            try #require(try Run(Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words, environment: ["ETCDCTL_API": "3"]).succeeded)
+            try #require(
+                try Run(
+                    Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words, environment: ["ETCDCTL_API": "3"]
+                ).succeeded)
         }
         try member.ctl("--user", "root:r", "del", "/", "--prefix")
         try member.ctl("--user", "root:r", "put", "/z-secret", "2")
 
         let history = try member.inspect("--user", "alice:a", "history", "/", "--prefix")
-        #expect(try history.changes() == ["put /app/_hidden - 1", "put /app/k - 1", "delete /app/_hidden 1 -", "delete /app/k 1 -"])
+        #expect(
+            try history.changes() == ["put /app/_hidden - 1", "put /app/k - 1", "delete /app/_hidden 1 -", "delete /app/k 1 -"])
         #expect(history.objects.last?["user"] as? String == "root" && history.run.text.contains("left out"))
         let diff = try member.inspect("--user", "alice:a", "diff", "--from", "@5")
         #expect(try diff.changes() == ["deleted /app/_hidden 1 -", "deleted /app/k 1 -"])
@@ -44,7 +48,8 @@ struct LiveHistoryAccessTests {
         }
 
         // The cursor after the last visible key must not name the next key.
-        let token = try #require(try member.v3.call("auth/authenticate", ["name": "alice", "password": "a"])?["token"] as? String)
+        let token = try #require(
+            try member.v3.call("auth/authenticate", ["name": "alice", "password": "a"])?["token"] as? String)
         let (url, index) = ("http://127.0.0.1:\(member.server.port)", try #require(history.objects.last?["index"]))
         let page = try Run(
             "curl",
@@ -69,7 +74,9 @@ struct LiveHistoryAccessTests {
             try #require(try member.v2.request("PUT", "/v2/auth/" + path, json: json).isSuccess)
         }
         func keys(_ arguments: String...) throws -> [String] {
-            try InspectOutput(port: member.server.port, arguments + ["--v2"]).changes().map { String($0.split(separator: " ")[1]) }
+            try InspectOutput(port: member.server.port, arguments + ["--v2"]).changes().map {
+                String($0.split(separator: " ")[1])
+            }
         }
         #expect(try keys("-u", "alice:a", "diff", "--from", "0") == ["/app", "/app/k"])
         #expect(try keys("-u", "alice:a", "history", "/app/_hidden") == ["/app/_hidden"])

@@ -64,7 +64,8 @@ struct LiveHistoryClusterTests {
         }
 
         for member in [a, b, c] {
-            #expect(try InspectOutput(port: member.port, ["history", "/k"]).changes() == ["put /k - 1", "put /k 1 2", "put /k 2 3"])
+            #expect(
+                try InspectOutput(port: member.port, ["history", "/k"]).changes() == ["put /k - 1", "put /k 1 2", "put /k 2 3"])
             let diff = try InspectOutput(port: member.port, ["diff", "/", "--from", "1h ago"])
             #expect(try diff.changes() == ["added /early - 1", "added /k - 3", "added /late - 3"])
         }

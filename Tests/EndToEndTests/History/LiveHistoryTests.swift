@@ -5,7 +5,9 @@ import Testing
 struct LiveHistoryTests {
     @Test func v3OutcomesOutliveCompactionAndRestart() throws {
         let member = try RevertFixture()
-        for (key, value) in [("/app/a", "1"), ("/app/b", "2"), ("/app/a", "3"), ("/other", "4")] { _ = try member.v3.put(key, value) }
+        for (key, value) in [("/app/a", "1"), ("/app/b", "2"), ("/app/a", "3"), ("/other", "4")] {
+            _ = try member.v3.put(key, value)
+        }
         let failing: [String: Any] = [
             "compare": [["key": V3JSONClient.base64("/app/a"), "target": "VERSION", "version": "9"]],
             "success": [["request_put": ["key": V3JSONClient.base64("/app/never"), "value": ""]]],
@@ -24,9 +26,16 @@ struct LiveHistoryTests {
         #expect(try member.inspect("history", "/app/b").changes() == [expected[1], expected[4]])
         #expect(try member.inspect("history", "/app/", "--prefix", "--limit", "2").changes() == Array(expected[..<2]))
         #expect(
-            try member.inspect("history", "/app/", "--prefix", "--since", "@2", "--until", "@4").changes() == Array(expected[1...2]))
-        #expect(try member.inspect("diff", "/app/", "--from", "@2", "--to", "@4").changes() == ["changed /app/a 1 3", "added /app/b - 2"])
-        #expect(try member.inspect("diff", "/app/", "--prefix", "--from", "@3").changes() == ["deleted /app/a 1 -", "deleted /app/b 2 -"])
+            try member.inspect("history", "/app/", "--prefix", "--since", "@2", "--until", "@4").changes()
+                == Array(expected[1...2]))
+        #expect(
+            try member.inspect("diff", "/app/", "--from", "@2", "--to", "@4").changes() == [
+                "changed /app/a 1 3", "added /app/b - 2",
+            ])
+        #expect(
+            try member.inspect("diff", "/app/", "--prefix", "--from", "@3").changes() == [
+                "deleted /app/a 1 -", "deleted /app/b 2 -",
+            ])
         #expect(try member.inspect("diff", "--from", "10m ago").changes() == ["added /other - 4"])
         #expect(try member.inspect("diff", "/app/", "--from", "@99").fails(saying: "beyond the retained history"))
         #expect(try member.inspect("diff", "/app/", "--from", "@4", "--to", "@2").fails(saying: "exchange them"))
@@ -89,7 +98,8 @@ struct LiveHistoryTests {
         ] {
             #expect(try member.v2.request("POST", "/etclite/inspect/v3/" + query, json: body).status == 400, "\(body.prefix(60))")
         }
-        let extremes = #"{"key":"aw==","after":0,"upTo":\#(try member.index()),"skip":\#(Int.max),"limit":\#(Int.min),"depth":-1}"#
+        let extremes =
+            #"{"key":"aw==","after":0,"upTo":\#(try member.index()),"skip":\#(Int.max),"limit":\#(Int.min),"depth":-1}"#
         for query in ["changes", "differences", "usage"] {
             #expect(try member.v2.request("POST", "/etclite/inspect/v3/" + query, json: extremes).status == 200)
         }
@@ -127,7 +137,9 @@ struct LiveHistoryTests {
         _ = try V3JSONClient(port: member.server.port).put("k", "2")
         for since in ["1h ago", "1", "@1"] {
             let output = try member.inspect("history", "k", "--since", since)
-            #expect(output.fails(saying: "beyond the retained history") && output.printedChanges == ["put k 1 2"], "\(output.run.text)")
+            #expect(
+                output.fails(saying: "beyond the retained history") && output.printedChanges == ["put k 1 2"],
+                "\(output.run.text)")
             #expect(try member.inspect("diff", "k", "--from", since).fails(saying: "beyond the retained history"))
         }
         let all = try member.inspect("history", "k")

@@ -38,19 +38,22 @@ struct LiveLoadTests {
         let (a, b) = (try cluster["a"], try cluster["b"])
         let (reader, writer, v2) = (V3JSONClient(port: b.port), V3JSONClient(port: a.port), b.client())
         let top = try Child(
-            Program.client, ["top", "--endpoints", "127.0.0.1:\(a.port)", "--command-timeout", "60s", "--json"], output: testDir("top"))
+            Program.client, ["top", "--endpoints", "127.0.0.1:\(a.port)", "--command-timeout", "60s", "--json"],
+            output: testDir("top"))
         let hasGRPCClient = Program.isInstalled("etcdctl")
         while top.termination == nil {
             for number in 1...10 { _ = try reader.range("/hot/dir/sub/\(number)") }
             _ = try writer.put("/written/k", "12345")
             _ = try v2.get("/tree/k")
             if hasGRPCClient {
-                _ = try Run("etcdctl", ["--endpoints", "127.0.0.1:\(a.port)", "get", "/grpc/k"], environment: ["ETCDCTL_API": "3"])
+                _ = try Run(
+                    "etcdctl", ["--endpoints", "127.0.0.1:\(a.port)", "get", "/grpc/k"], environment: ["ETCDCTL_API": "3"])
             }
         }
         let first = #"{"milliseconds":3000,"members":2,"prefixes":[{"prefix":"/hot/dir/","api":"v3","reads":"#
         #expect(top.termination == .exit(0) && top.text.hasPrefix(first), "\(top.text)")
-        let writes = try #require(top.text.firstMatch(of: /"\/written\/","api":"v3","reads":0,"writes":(\d+),"writtenBytes":(\d+)/))
+        let writes = try #require(
+            top.text.firstMatch(of: /"\/written\/","api":"v3","reads":0,"writes":(\d+),"writtenBytes":(\d+)/))
         #expect(Int(writes.1).map { $0 * 5 } == Int(writes.2))
         #expect(top.text.contains(/"\/tree\/","api":"v2","reads":[1-9]/))
         #expect(top.text.contains(#""clients":[{"client":"127.0.0.1","api":"v3""#))
