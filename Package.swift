@@ -218,7 +218,7 @@ let targets: [Target] = [
         name: "FuzzTargets",
         dependencies: [
             "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport", "EtcdProto",
-            "Recovery",
+            "Recovery", "History",
             "EtcdFormats", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec", protobuf,
         ] + nio,
         path: "Tests/FuzzTargets", swiftSettings: settings),

@@ -50,15 +50,16 @@ struct EtcdFormatTests {
 
     init() throws { directory = try EtcdDirectory() }
 
-    @Test("The v3 database yields the live keys in revision order, the latest revision (a deletion) and the leases")
-    func v3DatabaseYieldsLiveKeysRevisionAndLeases() throws {
+    @Test("The v3 database yields its history in revision order, the latest revision (a deletion) and the leases")
+    func v3DatabaseYieldsHistoryRevisionAndLeases() throws {
         let database = try MVCCDatabase(directory.database)
         #expect(try database.keys().revision == 14)
         #expect(database.leases.map(\.seconds) == [500] && !database.isAuthEnabled && !database.hasAlarms)
         let keys = try directory.keys()
-        #expect(keys.map { String(decoding: $0.key, as: UTF8.self) } == ["k3", "k4", "k0", "k2", "k1"])
+        #expect(keys.map(\.modified) == Array(2...14))
+        #expect(keys.suffix(2).map { String(decoding: $0.key, as: UTF8.self) } == ["k2", "k1"])
         #expect(keys.last == KeyValue(key: Array("k1".utf8), modified: 14), "the deletion at the latest revision")
-        #expect(keys.first == KeyValue(key: Array("k3".utf8), value: Array("v8".utf8), created: 4, modified: 9, version: 2))
+        #expect(keys.contains(KeyValue(key: Array("k3".utf8), value: Array("v8".utf8), created: 4, modified: 9, version: 2)))
         #expect(!MVCCDatabase.isDatabaseFile(directory.log) && MVCCDatabase.isDatabaseFile(directory.database))
     }
 
@@ -169,9 +170,9 @@ struct EtcdFormatTests {
             #expect(try SnapshotSummary(path).revision == count * 3)
             let database = try MVCCDatabase(path)
             #expect(database.leases.map(\.id) == [5])
-            var keys = try database.keys()
-            let (key, none) = (try keys.next(), try keys.next())
-            #expect(key?.version == Int64(count * 3) && none == nil)
+            var (keys, versions) = (try database.keys(), [Int64]())
+            while let key = try keys.next() { versions.append(key.version) }
+            #expect(versions == Array(1...Int64(count * 3)) && keys.compacted == 1)
             // Bytes 8 and 10 of a page header are the page type and the element count.
             let branches = stride(from: 0, to: bytes.count, by: 4096).filter { bytes[$0 + 8] == 1 }
             #expect(branches.isEmpty == (count == 1) && branches.allSatisfy { bytes[$0 + 10] > 1 }, "\(count) leaves")

@@ -16,16 +16,8 @@ extension FuzzTarget {
         [[0, 0, 0] + bytes("SQLite format 3"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200]]
     } run: { input in
         try withScratchDirectory { path in
-            let (file, original) = (path + "/backup.db", try ValidBackup.shared.get())
-            try original.contents.write(to: URL(fileURLWithPath: file))
-            let edits = Records.split(input).filter { $0.count >= 3 }
-            try original.changeCells(edits.filter { $0[0] % 4 != 0 }, of: file)
-            let handle = try FileHandle(forWritingTo: URL(fileURLWithPath: file))
-            for edit in edits where edit[0] % 4 == 0 {
-                try handle.seek(toOffset: UInt64((Int(edit[1]) << 8 | Int(edit[2])) * 4 % original.contents.count))
-                try handle.write(contentsOf: edit.dropFirst(3))
-            }
-            try handle.close()
+            let file = path + "/backup.db"
+            try validBackup.get().write(to: file, editedBy: input)
             guard let findings = try restoreAndCheck(file, into: path + "/restored") else { return false }
             precondition(findings.isEmpty, "the restored directory does not pass the check: \(findings)")
             return true
@@ -40,14 +32,9 @@ func restoreAndCheck(_ source: String, into directory: String) throws -> [Findin
 }
 
 /// A small backup with keys of both stores, made once for each process.
-private struct ValidBackup: Sendable {
-    let contents: Data
-    /// All columns of all tables.
-    private let columns: [(table: String, name: String, key: String)]
-
-    static let shared = Result { try withScratchDirectory { try ValidBackup($0 + "/backup.db") } }
-
-    private init(_ path: String) throws {
+private let validBackup = Result {
+    try withScratchDirectory { directory in
+        let path = directory + "/backup.db"
         let identity = Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz")
         _ = try BackupFile.make(to: path, identity: identity) { (new: StateImport) throws(StorageError) in
             for path in ["/a", "/d/b"] {
@@ -64,6 +51,17 @@ private struct ValidBackup: Sendable {
             try new.apply(.operation(.delete(DeleteRequest(KeyRange(bytes("b"))))))
             try new.finish(at: LogPosition(index: 9, term: 2))
         }
+        return try EditableDatabase(path)
+    }
+}
+
+/// A valid SQLite file, of which a fuzz input makes an edited copy.
+struct EditableDatabase: Sendable {
+    private let contents: Data
+    /// All columns of all tables.
+    private let columns: [(table: String, name: String, key: String)]
+
+    init(_ path: String) throws {
         contents = try Data(contentsOf: URL(fileURLWithPath: path))
         let connection = try Connection(path, as: .immutable)
         defer { connection.close() }
@@ -77,8 +75,21 @@ private struct ValidBackup: Sendable {
         self.columns = columns
     }
 
+    /// - Parameter input: Records as described at `FuzzTarget.backup`.
+    func write(to file: String, editedBy input: [UInt8]) throws {
+        try contents.write(to: URL(fileURLWithPath: file))
+        let edits = Records.split(input).filter { $0.count >= 3 }
+        try changeCells(edits.filter { $0[0] % 4 != 0 }, of: file)
+        let handle = try FileHandle(forWritingTo: URL(fileURLWithPath: file))
+        for edit in edits where edit[0] % 4 == 0 {
+            try handle.seek(toOffset: UInt64((Int(edit[1]) << 8 | Int(edit[2])) * 4 % contents.count))
+            try handle.write(contentsOf: edit.dropFirst(3))
+        }
+        try handle.close()
+    }
+
     /// Kind 1 sets a cell to an integer, 2 to text or a blob, and 3 deletes the row. A row that does not exist is left alone.
-    func changeCells(_ edits: [[UInt8]], of path: String) throws {
+    private func changeCells(_ edits: [[UInt8]], of path: String) throws {
         let connection = try Connection(path, as: .scratch)
         defer { connection.close() }
         for edit in edits {

@@ -14,7 +14,8 @@ package struct FuzzTarget: Sendable, CustomStringConvertible {
     package var description: String { name }
 
     package static let all: [FuzzTarget] = [
-        .http1, .http2, .protobuf, .transaction, .json, .webSocket, .peerFrames, .peerMessages, .backup, .etcdFiles, .etcdImport,
+        .http1, .http2, .protobuf, .transaction, .json, .webSocket, .peerFrames, .peerMessages, .backup, .segment, .etcdFiles,
+        .etcdImport,
     ]
 }
 

@@ -11,14 +11,15 @@ import Testing
 @Suite("MVCC history of new, imported, restored and rebuilt stores")
 struct StoreOriginTests {
     enum Origin: CaseIterable {
-        case new, imported, importedThenRestored, restored, bumped, bumpedImport, snapshot, upgraded, compacted, replayed, forked
+        case new, imported, importedThenRestored, restored, bumped, bumpedImport, markedCompacted, snapshot, upgraded
+        case compacted, replayed, forked
     }
 
     private typealias Model = MVCCStore<MemoryMVCCTable>
 
     private let scratch = TestDirectory()
     private let commands = RandomCommands(keys: 8, valueBytes: 300)
-    private static let bump: Int64 = 1000
+    private static let bump: Int64 = 20
 
     @Test(arguments: Origin.allCases, Soak.seeds(1, soak: 2))
     func readsAndHistoryMatchModelAtEveryRevision(origin: Origin, seed: UInt64) throws {
@@ -81,7 +82,9 @@ struct StoreOriginTests {
         let new = DataDirectory(path: scratch("new"))
         var bump: Int64 = 0
         func restore(_ file: String, into path: String) throws {
-            _ = try Restore(name: nil, peerURLs: nil, token: "t", indexBump: UInt64(bump)).run(file, into: path)
+            var restore = Restore(name: nil, peerURLs: nil, token: "t", indexBump: UInt64(bump))
+            restore.marksCompacted = origin == .markedCompacted
+            _ = try restore.run(file, into: path)
         }
         switch origin {
         case .new: return source.directory.stateDatabase
@@ -102,8 +105,8 @@ struct StoreOriginTests {
             try SnapshotInstall.swap(in: new)
             return new.stateDatabase
         case .forked: _ = try Replay(to: UInt64(source.entries.count)).run(source.path, into: new.path)
-        case .restored, .bumped:
-            if origin == .bumped { bump = Self.bump }
+        case .restored, .bumped, .markedCompacted:
+            if origin != .restored { bump = Self.bump }
             _ = try Backup.make(of: source.path, to: scratch("backup"))
             try restore(scratch("backup"), into: new.path)
         case .imported, .bumpedImport:
@@ -117,8 +120,9 @@ struct StoreOriginTests {
             try restore(scratch("backup"), into: new.path)
         }
         #expect(try Check.run(new.path).findings == [])
-        model = Model(table: model.table, current: model.current + bump, compacted: model.compacted)
-        _ = model.apply(.compact(revision: model.current))
+        let skipped = bump == 0 ? 0..<0 : model.current + 1..<model.current + bump
+        model = Model(table: model.table, current: model.current + bump, compacted: model.compacted, skipped: skipped)
+        if origin == .markedCompacted { _ = model.apply(.compact(revision: model.current)) }
         return new.stateDatabase
     }
 

@@ -127,11 +127,11 @@ struct SampleDirectory {
         case 4: return MembershipCodec.encode(.clusterVersion("2.3.0"), time: time, request: 0)
         default:
             return CommandCodec.encode(
-                command(time, &generator), time: time, client: Array("127.0.0.1:\(4000 + number)".utf8), request: number)
+                Self.command(time, &generator), time: time, client: Array("127.0.0.1:\(4000 + number)".utf8), request: number)
         }
     }
 
-    private func command(_ time: Int64, _ generator: inout SeededGenerator) -> Command {
+    static func command(_ time: Int64, _ generator: inout SeededGenerator) -> Command {
         let names = ["a", "b", "_hidden", "c", "ü"]
         var path = ""
         for _ in 0...Int.random(in: 0...2, using: &generator) {

@@ -103,7 +103,7 @@ struct EtcdctlV3Tests {
     }
 
     @Test(
-        "A snapshot that etcdctl saves from etclite is restored with its revisions, and its history is compacted as in every restore"
+        "A snapshot that etcdctl saves from etclite is restored with its revisions and its history"
     )
     func snapshotSavedByEtcdctlIsRestored() throws {
         let testDir = try TestDirectory()
@@ -123,7 +123,7 @@ struct EtcdctlV3Tests {
         let client = V3JSONClient(port: member.port)
         let now = try client.range("/").states
         #expect(now == [V3JSONClient.KeyState(key: "/k", value: "new", created: 2, modified: 3)])
-        #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k"), "revision": "2"]) == nil)
+        #expect(try client.range("/", at: 2).states.map(\.value) == ["old"])
     }
 
     @Test("etcdctl make-mirror copies a prefix between two etclite servers, including later puts and deletes")

@@ -54,7 +54,8 @@ struct FailpointTests {
             $0
         }
         let others =
-            Self.clusterFailpoints + ForceNewClusterTests.failpoints + SpaceReclamationTests.failpoints
+            PointInTimeRestoreTests.failpoints + Self.clusterFailpoints + ForceNewClusterTests.failpoints
+            + SpaceReclamationTests.failpoints
             + V3CompactionTests.failpoints + HealingTests.failpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }

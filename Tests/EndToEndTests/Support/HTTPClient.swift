@@ -95,6 +95,14 @@ final class HTTPClient {
         return try receiveHead()
     }
 
+    /// Starts a streaming v3 call and reads the response head. Use `nextChunk` to read the responses.
+    func startStream(_ target: String, json: String) throws {
+        try send("POST", target, Body(type: "application/json", text: json))
+        _ = try receiveHead()
+    }
+
+    func nextChunk() throws -> String? { try receiveChunk().map { String(decoding: $0, as: UTF8.self) } }
+
     /// Reads the next event of a watch. Returns nil when the watch ends.
     func nextEvent() throws -> KeysResponseBody? {
         guard let chunk = try receiveChunk() else { return nil }

@@ -148,6 +148,13 @@ struct V3WatchHubTests {
         #expect(sink.calls == ["created 1@10", "cancelled 1 30"] && driver.queries.isEmpty)
     }
 
+    @Test("Only a watcher that has seen a revision which a restore skipped is cancelled", arguments: 6...10 as ClosedRange<Int64>)
+    func watcherIsCancelledIfItHasSeenASkippedRevision(since: Int64) {
+        driver.hub.skippedRevisions = 7..<10
+        watch(1, since: since, on: driver.hub.open(sink))
+        #expect(sink.calls == ["created 1@10"] + ([8, 9].contains(since) ? ["cancelled 1 10"] : []))
+    }
+
     @Test("The response to a query from before a snapshot is ignored")
     func responseToQueryBeforeSnapshotIsIgnored() {
         let stream = driver.hub.open(sink)

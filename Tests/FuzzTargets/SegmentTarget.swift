@@ -1,0 +1,52 @@
+import Codec
+import History
+import MVCC
+import Raft
+import Storage
+import V2Store
+
+extension FuzzTarget {
+    /// Input: records, as for `backup`, that each change a valid log segment, which is then queried and replayed.
+    static let segment = FuzzTarget(name: "segment") {
+        [[0, 0, 0] + bytes("SQLite format 3"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200]]
+    } run: { input in
+        try withScratchDirectory { path in
+            let (name, original) = try validSegment.get()
+            try original.write(to: path + "/" + name, editedBy: input)
+            guard let directory = try? HistoryDirectory(archived: path), let window = directory.windows.first else {
+                return false
+            }
+            for space in KeySpace.allCases {
+                let (history, keys) = (directory.history, KeySelection(space, prefix: []))
+                for moment in [Moment.revision(2), .time(2)] {
+                    _ = try? history.position(at: history.index(at: moment, in: space))
+                }
+                try? history.visitChanges(of: keys, after: window.start.index, upTo: window.end.index) { _ in true }
+                _ = try? history.differences(of: keys, after: window.start.index, upTo: window.end.index, limit: PageLimit())
+            }
+            return (try? HistoryReplay(history: directory).run(into: path + "/state.db")) != nil
+        }
+    }
+}
+
+/// The first segment of a cluster, with changes of both stores, made once for each process.
+private let validSegment = Result {
+    try withScratchDirectory { path -> (name: String, EditableDatabase) in
+        let store = try StateWriter(path + "/state.db", historyEvents: 10)
+        let machine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        let history = HistoryWriter(
+            directory: path, identity: Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz"))
+        (store.history, machine.isRecording) = (history, true)
+        let put = MVCCCommand.operation(.put(PutRequest(key: bytes("a"), value: bytes("v"))))
+        let payloads = [
+            CommandCodec.encode(Command(.set, TreePath("/d/b")), time: 1, client: bytes("root@10.0.0.1:1"), request: 1),
+            MVCCCodec.encode(put, time: 2, client: [], request: 2), MVCCCodec.encode(put, time: 3, client: [], request: 3),
+        ]
+        for payload in payloads { _ = try machine.apply(LogEntry(index: machine.applied.index.next, term: 2, payload: payload)) }
+        try machine.flush(to: store)
+        try store.close()
+        history.endSegment()
+        let name = try HistoryFile.all(in: path).compactMap { try HistoryWriter.close($0, in: path) }.first?.name ?? ""
+        return (name, try EditableDatabase(path + "/" + name))
+    }
+}
