@@ -17,6 +17,7 @@ struct BackupDownload {
         do {
             let url = try HTTPURL(parsing: endpoint).with(target: "/etclite/backup")
             let stateHash = try await receive(url, into: incoming, progress)
+            progress("verifying the backup", 0, nil)
             return try incoming.finish(stateHash: stateHash)
         } catch {
             incoming.abandon()

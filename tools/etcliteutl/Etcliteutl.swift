@@ -1,4 +1,5 @@
 import ArgumentParser
+import Manual
 import Recovery
 
 /// Runs one etcliteutl command line. It stays on the main thread, where SIGPIPE is not blocked.
@@ -37,11 +38,12 @@ struct Etcliteutl: ParsableCommand {
             A data directory can be inspected or backed up while a server is running on it.
             Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
             """,
+        version: "etcliteutl version: \(BuildVersion.etclite)",
         subcommands: [
             StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
             UsageCommand.self, CheckCommand.self, BackupCommand.self,
             VerifyCommand.self,
-            RestoreCommand.self, ExportCommand.self, ReplayCommand.self, CompactCommand.self, CompletionCommand.self,
+            RestoreCommand.self, ExportCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self, CompletionCommand.self,
             UICommand.self,
         ])
 }

@@ -44,6 +44,13 @@ static uint64_t checksum(const unsigned char *page, int bytes, uint64_t number) 
     return fold(first, second ^ 0x8ebc6af09c88c6e3ull) ^ first;
 }
 
+int etclite_page_checksum_is_valid(const unsigned char *page, int bytes, unsigned int number) {
+    if (bytes < 512 || bytes % 8 != 0) return 0;
+    uint64_t stored;
+    memcpy(&stored, page + bytes - CHECKSUM_BYTES, CHECKSUM_BYTES);
+    return stored == checksum(page, bytes, number);
+}
+
 /* Reads from the database header whether pages have checksums (sqlite.org/fileformat2.html#the_database_header). */
 static void learn(vfs_file *file, const unsigned char *header) {
     if (memcmp(header, "SQLite format 3", 16) != 0) return;

@@ -6,4 +6,33 @@ package enum Check {
     package static func run(_ path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> FullVerification {
         FullVerification(try ReadOnlyOpen.directory(path), progress: progress)
     }
+
+    /// The part of a data directory that most needs repair.
+    package enum Damage: Equatable, Sendable {
+        case diverged
+        case log
+        /// The state database is corrupt or missing.
+        case state(canReplay: Bool)
+        /// Only these files of `member/history` are damaged.
+        case history([String])
+
+        /// Nil without findings.
+        package init?(_ findings: [Finding], in path: String) {
+            guard !findings.isEmpty else { return nil }
+            let directory = DataDirectory(path: path)
+            let history = findings.map(\.file).filter { $0.hasPrefix(directory.history) }
+            if DamageMarker(in: directory).isDiverged {
+                self = .diverged
+            } else if findings.contains(where: { $0.file.hasPrefix(directory.log) }) {
+                self = .log
+            } else if history.count == findings.count {
+                self = .history(Set(history).sorted())
+            } else if let log = try? DirectoryReader.logOnly(directory) {
+                let files = history.isEmpty ? try? HistoryDirectory(of: directory, cluster: log.identity.cluster) : nil
+                self = .state(canReplay: log.compactionPoint == .origin || files?.reachesStart(of: log) == true)
+            } else {
+                self = .log
+            }
+        }
+    }
 }

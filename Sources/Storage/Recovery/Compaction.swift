@@ -33,6 +33,7 @@ package enum Compaction {
                 let before = try StateSummary(source.stateReader) { progress?("reading the state database", UInt64($0), nil) }
                 try before.require(source.stateReader.state(), file: directory.stateDatabase)
                 let expected = try source.currentState(progress).state
+                progress?("copying the state database", 0, nil)
                 if source.hasStateDatabase { try StateCopy.make(of: directory, to: target.stateDatabase) }
                 let state = try StateCopy.catchUp(
                     target.stateDatabase, with: source.log, upTo: source.committed, historyEvents: source.historyEvents,
@@ -47,6 +48,7 @@ package enum Compaction {
                 try LogCopy.make(
                     of: source.log, after: source.log.link(at: source.committed), upTo: source.tail.position.index,
                     to: target.log, origin: source.log.identity.origin, progress: progress)
+                progress?("syncing \(new)", 0, nil)
                 try LogCopy.shrink(target.log)
                 try DivergenceMarker.carryOver(from: directory, to: target)
                 try ForceMarker.carryOver(from: directory, to: target)

@@ -11,6 +11,7 @@ extension Restore {
         var notices: [String] = []
         _ = try Backup.make(
             of: directory, to: staging.path, progress: progress, onOmittedTail: { notices.append($0.omissionNotice) })
+        progress?("creating \(path)", 0, nil)
         var report = try asNewMember().run(staging.path, into: path)
         report.notices += notices
         return report

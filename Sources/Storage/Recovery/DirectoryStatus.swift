@@ -14,6 +14,8 @@ package struct DirectoryStatus: Sendable {
     package let identity: Identity
     package let members: [Member]
     package let clusterVersion: String
+    package let timeline: Timeline
+    package let history: HistorySummary
     package let holder: DataDirectory.LockHolder
 
     package let term: Term
@@ -67,6 +69,12 @@ package struct DirectoryStatus: Sendable {
             )
         }
         let state = found.current.state
+        let cluster = identity.cluster
+        timeline = Timeline(cluster: cluster, number: found.current.timeline)
+        progress?("reading the history", 0, nil)
+        history = HistorySummary(directory.history) { () throws(StorageError) in
+            try HistoryDirectory(of: directory, cluster: cluster)
+        }
         stored = found.stored
         applied = state.applied
         keysIndex = state.keysIndex

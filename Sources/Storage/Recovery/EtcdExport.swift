@@ -28,12 +28,13 @@ package enum EtcdExport {
                 backup = workDirectory + "/backup.db"
                 manifest = try Backup.make(of: source, to: backup, progress: progress, onOmittedTail: { omittedTail = $0 })
             } else {
+                progress?("verifying the backup", 0, nil)
                 (backup, manifest) = (source, try Backup.inspect(of: source).manifest)
             }
             let staged = workDirectory + "/snapshot.db"
             let (revision, summary) = try mappingStorageErrors { () throws(StorageError) in
                 let revisions = try BackupRevisions(backup: backup)
-                try write(revisions, to: staged)
+                try write(revisions, to: staged, progress)
                 let summary = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotSummary(staged) }
                 try FileOperations.renameWithoutReplacing(staged, to: path)
                 return (revisions.latestRevision, summary)
@@ -42,7 +43,7 @@ package enum EtcdExport {
         }
     }
 
-    private static func write(_ revisions: BackupRevisions, to path: String) throws(StorageError) {
+    private static func write(_ revisions: BackupRevisions, to path: String, _ progress: ProgressReport?) throws(StorageError) {
         let descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .failed("cannot create \(path): \(FileOperations.errorText(errno))") }
         defer { close(descriptor) }
@@ -53,7 +54,10 @@ package enum EtcdExport {
             }
         }
         var snapshot = SnapshotWriter()
+        var count: UInt64 = 0
         try revisions.forEachChange { (state, isDeletion) throws(StorageError) in
+            count += 1
+            progress?("writing revisions", count, nil)
             try append(mappingFormatErrors { () throws(EtcdFormatError) in try snapshot.add(state, isDeletion: isDeletion) })
         }
         let (end, beginning) = try mappingFormatErrors { () throws(EtcdFormatError) in
@@ -62,6 +66,7 @@ package enum EtcdExport {
         try append(end)
         try seek(to: SEEK_SET)
         try append(beginning)
+        progress?("hashing and verifying the snapshot", 0, nil)
         let digest = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotDigest.make(for: path) }
         try seek(to: SEEK_END)
         try append(digest)

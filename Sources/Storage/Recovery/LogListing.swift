@@ -1,21 +1,25 @@
 import Auth
 import Codec
+import History
 import MVCC
 import Raft
 import Storage
 import V2Store
 
-/// Lists the entries of a Raft log, with optional filters.
+/// Lists the entries of a Raft log and of its history, with their outcomes and optional filters.
 package struct LogListing: Sendable {
     /// The first and last index to list; nil leaves that end of the range open.
     package var from: UInt64?
     package var to: UInt64?
-    /// Lists only changes to keys with this prefix, in both stores. For v2 keys the leading slash is optional.
+    /// Lists only entries that changed keys with this prefix, in both stores, and other entries that asked to. For v2 keys the
+    /// leading slash is optional.
     package var pathPrefix: [UInt8]?
     /// Lists only this user's requests.
     package var user: [UInt8]?
     /// Lists only entries proposed at or after this time, in nanoseconds since the Unix epoch.
     package var since: Int64?
+    /// Selects one timeline of an archive.
+    package var timeline: String?
 
     package init(from: UInt64? = nil, to: UInt64? = nil, pathPrefix: [UInt8]? = nil, since: Int64? = nil, user: [UInt8]? = nil) {
         self.from = from
@@ -25,7 +29,7 @@ package struct LogListing: Sendable {
         self.user = user
     }
 
-    /// A log entry with its decoded kind and operation.
+    /// A log entry with its decoded kind and operation, and its outcome.
     package struct Line: Sendable {
         package let entry: LogEntry
         /// `empty`, `keys`, `membership`, `access`, `revisions` or `rangeAccess`; `kind 7` for an unknown kind.
@@ -36,61 +40,139 @@ package struct LogListing: Sendable {
         package let command: Command?
         /// False if the directory does not show whether the cluster committed the entry.
         package let isKnownCommitted: Bool
-    }
+        /// Nil if the history does not have the entry.
+        package fileprivate(set) var outcome: EntryOutcome?
+        /// The recorded changes; with `pathPrefix`, only those of matching keys.
+        package fileprivate(set) var changes = EntryChanges()
 
-    /// Passes the matching entries to `body` in order, until it returns false. Verifies the checksum chain while reading.
-    ///
-    /// - Returns: The number of entries passed to `body`.
-    @discardableResult
-    package func visit(_ path: String, _ body: (Line) -> Bool) throws(RecoveryError) -> Int {
-        let directory = try ReadOnlyOpen.directory(path)
-        return try mappingStorageErrors { () throws(StorageError) in
-            // The log is listed even if the state database is unreadable, although fewer entries are then known to be committed.
-            let tree = try? DirectoryReader.storedState(directory)
-            let log = try DirectoryReader.logOnly(directory)
-            let committed = try log.knownCommitIndex(stored: tree)
-            let compactedIndex = log.compactionPoint.position.index
-            // The index before the first requested entry. If that entry was compacted, the listing starts at the first index of
-            // the log.
-            let before = Index(max(compactedIndex.value, (from ?? 1) == 0 ? 0 : (from ?? 1) - 1))
-            let tail = try log.verifiedTail(rows: 1)
-            guard before < tail.position.index else { return 0 }
-            var visited = 0
-            try log.visit(from: log.link(at: before)) { (entry: LogEntry, _: UInt32) throws(StorageError) in
-                if let to, entry.index.value > to { return false }
-                guard matchesFilters(entry.payload) else { return true }
-                visited += 1
-                return body(Line(entry, isKnownCommitted: entry.index <= committed))
-            }
-            return visited
+        /// Whether the entry is a request to either key store.
+        package var isKeyRequest: Bool {
+            command != nil || kind == "revisions" && !["compact", "grant", "checkpoint"].contains(operation)
+        }
+        /// Whether `value` is a key's value rather than a description of the request.
+        package var hasKeyValue: Bool { command != nil || ["put", "txn"].contains(operation) }
+
+        /// The entry's value, without password hashes.
+        package var value: [UInt8] {
+            guard kind == "access" || kind == "rangeAccess" else { return entry.payload.value }
+            let lines = entry.payload.value.split(separator: UInt8(ascii: "\n"))
+            let shown = lines.map { $0.starts(with: "password ".utf8) ? ArraySlice("password (hidden)".utf8) : $0 }
+            return Array(shown.joined(separator: [UInt8(ascii: "\n")]))
         }
     }
 
-    private func matchesFilters(_ payload: EntryPayload) -> Bool {
-        if let pathPrefix, !modifiesKeys(payload, pathPrefix) { return false }
+    /// Passes the matching entries to `body` in order, until it returns false. They come from the history where it has them, and
+    /// otherwise from the log, whose checksum chain is verified while reading.
+    ///
+    /// - Parameters:
+    ///   - path: A data directory or an archive.
+    ///   - onNotice: Receives what the operator should know about the completeness of the listing.
+    package func visit(
+        _ path: String, progress: ProgressReport? = nil, onNotice: (String) -> Void = { _ in }, _ body: (Line) -> Bool
+    ) throws(RecoveryError) {
+        let source = try Source(path, timeline: timeline, progress: progress)
+        source.notices.forEach(onNotice)
+        var index = max(from ?? 1, 1) - 1
+        var isFirst = true
+        var shouldContinue = true
+        func offer(_ line: Line) -> Bool {
+            let number = line.entry.index.value
+            let isCutOff = from != nil || since.map { $0 < line.entry.payload.time } == true
+            if number > index + 1, !isFirst || isCutOff { onNotice("the entries \(index + 1) to \(number - 1) are not retained") }
+            if number % 1024 == 0 { progress?("reading entries", number, nil) }
+            (index, isFirst) = (number, false)
+            if matchesFilters(line) { shouldContinue = body(line) }
+            return shouldContinue
+        }
+        let last = to ?? .max
+        for window in source.windows where shouldContinue && window.upperBound > index && index < last {
+            try source.visitLog(after: index, upTo: min(window.lowerBound, last), offer)
+            let (start, end) = (max(index, window.lowerBound), min(window.upperBound, last))
+            guard shouldContinue, start < end else { continue }
+            try mappingHistoryErrors { () throws(HistoryError) in
+                try source.recorded?.visitEntries(after: start, upTo: end, changesOf: selections) { recorded, changes in
+                    var line = Line(recorded.entry, isKnownCommitted: true)
+                    (line.outcome, line.changes) = (recorded.outcome, changes)
+                    return offer(line)
+                }
+            }
+        }
+        if shouldContinue { try source.visitLog(after: index, upTo: last, offer) }
+        if isFirst, from != nil, index < last, last < source.lastIndex {
+            onNotice("the entries \(index + 1) to \(last) are not retained")
+        }
+    }
+
+    /// `pathPrefix` in both stores.
+    private var selections: [KeySelection]? {
+        pathPrefix.map { prefix in
+            let slash = [UInt8(ascii: "/")]
+            return [
+                KeySelection(.v2, prefix: prefix.starts(with: slash) ? prefix : slash + prefix),
+                KeySelection(.v3, prefix: prefix),
+            ]
+        }
+    }
+
+    private func matchesFilters(_ line: Line) -> Bool {
+        let payload = line.entry.payload
         if let user, Requester(payload.client).user != user { return false }
         if let since, payload.time < since { return false }
-        return true
+        guard let selections, line.changes.count == 0 else { return true }
+        // The other branch of a transaction that succeeded, or a wider deletion that found no such key, is of no interest.
+        let isApplied = line.outcome == .applied
+        if isApplied, line.operation == "txn" { return false }
+        return payload.requestedKeys.contains { requested in
+            selections.contains { prefix in
+                prefix.space == requested.space
+                    && (prefix.contains(requested.range.start) || !isApplied && requested.contains(prefix.range.start))
+            }
+        }
     }
 }
 
-/// Returns true if the entry requests a change to a key that begins with `prefix`.
-private func modifiesKeys(_ payload: EntryPayload, _ prefix: [UInt8]) -> Bool {
-    switch EntryKind(rawValue: payload.kind) {
-    case .keys: payload.path.starts(with: prefix) || payload.path.dropFirst().starts(with: prefix)
-    case .revisions:
-        if case .operation(let operation) = MVCCCodec.decode(payload) { operation.modifiesKeys(prefix) } else { false }
-    default: false
-    }
-}
+/// The log and the history of a data directory, or the history of an archive.
+private struct Source {
+    private(set) var recorded: RecordedHistory?
+    /// Each has the entries after its lower bound, up to its upper bound.
+    private(set) var windows: [ClosedRange<UInt64>] = []
+    private(set) var notices: [String] = []
+    private(set) var lastIndex: UInt64 = 0
+    private var log: (contents: LogContents, committed: Index)?
 
-extension Operation {
-    fileprivate func modifiesKeys(_ prefix: [UInt8]) -> Bool {
-        switch self {
-        case .range: false
-        case .put(let request): request.key.starts(with: prefix)
-        case .delete(let request): request.range.start.starts(with: prefix) || request.range.contains(prefix)
-        case .txn(let txn): (txn.success + txn.failure).contains { $0.modifiesKeys(prefix) }
+    init(_ path: String, timeline: String?, progress: ProgressReport?) throws(RecoveryError) {
+        if timeline == nil, DataDirectory(path: path).isInitialised || Archive(path) == nil {
+            let directory = try ReadOnlyOpen.directory(path)
+            try mappingStorageErrors { () throws(StorageError) in
+                // The log is listed even if the state database is unreadable, although fewer entries are then known to be committed.
+                let tree = try? DirectoryReader.storedState(directory)
+                let contents = try DirectoryReader.logOnly(directory)
+                (log, lastIndex) = ((contents, try contents.knownCommitIndex(stored: tree)), try contents.last().value)
+            }
+        }
+        // The history is opened after the log, so it has the entries that a server has compacted meanwhile.
+        do throws(RecoveryError) {
+            let view = try StoreView(path, timeline: timeline, progress: progress)
+            let end = view.lastIndex(in: .v3)
+            (recorded, lastIndex) = (view.recorded, max(lastIndex, end))
+            windows = (recorded?.windows ?? []).filter { $0.start.index < min($0.end.index, end) }
+                .map { $0.start.index...min($0.end.index, end) }
+            notices = view.notices.filter { $0 != view.uncommittedTail?.omissionNotice }
+        } catch {
+            guard log != nil else { throw error }
+            notices = ["the outcomes are unknown: \(error)"]
+        }
+    }
+
+    /// Visits those of the entries that the log still has.
+    func visitLog(after index: UInt64, upTo end: UInt64, _ body: (LogListing.Line) -> Bool) throws(RecoveryError) {
+        guard let (contents, committed) = log else { return }
+        try mappingStorageErrors { () throws(StorageError) in
+            let start = max(Index(index), contents.compactionPoint.position.index)
+            guard start.value < end, start < (try contents.last()) else { return }
+            try contents.visit(from: contents.link(at: start)) { entry, _ in
+                body(LogListing.Line(entry, isKnownCommitted: entry.index <= committed)) && entry.index.value < end
+            }
         }
     }
 }

@@ -21,7 +21,7 @@ package enum ConnectionProfile: Sendable {
     var opensReadOnly: Bool { self == .reader || self == .copier || self == .immutable }
 
     /// Takes effect only on a file without tables; later it requires a `VACUUM`.
-    static let incrementalVacuumPragma = "PRAGMA auto_vacuum=INCREMENTAL"
+    package static let incrementalVacuumPragma = "PRAGMA auto_vacuum=INCREMENTAL"
 
     /// The pragmas to run, in order, when the connection is opened.
     var pragmas: [String] {

@@ -25,3 +25,10 @@ extension Connection {
         }
     }
 }
+
+/// Verifies pages that were read without SQLite.
+package enum PageChecksum {
+    package static func isValid(_ page: [UInt8], number: UInt32) -> Bool {
+        etclite_page_checksum_is_valid(page, Int32(clamping: page.count), number) != 0
+    }
+}

@@ -7,7 +7,8 @@ struct CheckCommand: ParsableCommand {
         commandName: "check", abstract: "Verify the integrity of a data directory.",
         discussion: """
             Verifies the checksum chain of the Raft log, SQLite's structure and page checksums, the schema, every node, the \
-            state hash, the event history and the log positions. If the log has never been compacted, also replays it and \
+            state hash, the event history, the log positions, and the segments and base snapshots of the history. \
+            If the log has never been compacted, also replays it and \
             compares the result with the state database. Exits with status 1 if it finds a problem.
             """)
 
@@ -16,18 +17,20 @@ struct CheckCommand: ParsableCommand {
 
     func run() throws {
         let result = try Check.run(target.directory, progress: common.progressReporter())
+        let remedy = Check.Damage(result.findings, in: target.directory).map { Remedy($0, of: target.directory) }
         if common.json {
-            Output.print(json: CheckJSON(result, directory: target.directory))
+            Output.print(json: CheckJSON(result, directory: target.directory, remedy: remedy))
         } else {
             for finding in result.findings { Output.print("error: " + Output.escaped(Array(finding.description.utf8))) }
             for note in result.notes { Output.print("note: " + note) }
-            if result.findings.isEmpty { Output.print(summary(result)) }
+            Output.print(remedy.map { (["next: " + $0.text] + $0.commands).joined(separator: "\n  ") } ?? summary(result))
         }
         if !result.findings.isEmpty { throw ExitCode(1) }
     }
 
     private func summary(_ result: FullVerification) -> String {
         var text = "clean: \(result.entries) entries, \(result.nodes) nodes, \(result.keys) v3 keys, \(result.events) events"
+        if result.historyFiles > 0 { text += ", \(result.historyFiles) history files" }
         if let applied = result.applied { text += ", applied \(applied)" }
         if let hash = result.stateHash { text += ", state hash \(hash.hex)" }
         return text + (result.isVerifiedByReplay ? ", matches a replay of the log" : "")
@@ -47,8 +50,11 @@ private struct CheckJSON: Encodable {
     let firstIndex, lastIndex, commitIndex, appliedIndex: UInt64?
     let stateHash: String?
     let provenByLog: Bool
+    let historyFiles: Int
+    let commands: [String]?
 
-    init(_ result: FullVerification, directory: String) {
+    init(_ result: FullVerification, directory: String, remedy: Remedy?) {
+        (historyFiles, commands) = (result.historyFiles, remedy?.commands)
         self.directory = directory
         clean = result.findings.isEmpty
         findings = result.findings.map { FindingJSON(file: $0.file, place: $0.location, problem: $0.problem) }

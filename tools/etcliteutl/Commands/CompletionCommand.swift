@@ -17,7 +17,8 @@ struct CompletionCommand: ParsableCommand {
     /// The manual page, which consists of the unmodified help texts.
     private static var manual: ProgramManual {
         ProgramManual(
-            name: "etcliteutl", summary: "inspect, back up, restore and rebuild etclite data directories", version: "1",
+            name: "etcliteutl", summary: "inspect, back up, restore and rebuild etclite data directories",
+            version: BuildVersion.etclite,
             chapter: 1,
             synopsis: ["etcliteutl <subcommand> [options]"],
             sections: [ProgramManual.Section("Description", [Etcliteutl.helpMessage(columns: 78)], isPreformatted: true)]

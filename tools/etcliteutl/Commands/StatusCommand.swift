@@ -1,20 +1,52 @@
 import ArgumentParser
+import GoCompat
+import Presentation
 import Recovery
 import Storage
 
 struct StatusCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Show identity, indexes and sizes of a data directory.",
-        discussion: "Log entries that are not yet in the state database are applied in memory, if they are known to be committed."
-    )
+        commandName: "status",
+        abstract: "Show the state of a data directory or an archive, or choose the best of several directories.",
+        discussion: """
+            For one data directory, shows identity, indexes, sizes and the history window. Log entries that are not yet in the \
+            state database are applied in memory, if they are known to be committed.
+            For an archive, shows its timelines, windows and gaps.
+            For several data directories, verifies each, names the best survivor after a lost quorum, and prints the commands to \
+            run next. Exits with status 1 if none is usable.
+            """)
 
-    @OptionGroup var target: DirectoryArgument
+    @Argument(help: ArgumentHelp("A data directory or an archive, or several data directories.", valueName: "dir"))
+    var directories: [String]
+
     @OptionGroup var common: CommonOptions
 
     func run() throws {
-        let status = try DirectoryStatus(target.directory, progress: common.progressReporter())
-        if common.json { return Output.print(json: StatusJSON(status)) }
+        guard directories.count == 1, let path = directories.first else { return try compare() }
+        if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return show(archive) }
+        let status = try DirectoryStatus(path, progress: common.progressReporter())
+        if common.json { return Output.print(json: StatusJSON(status), adding: [("history", status.history.json)]) }
         Output.print(table: rows(status))
+    }
+
+    private func compare() throws {
+        let report = SurvivorReport(choice: SurvivorChoice(directories, progress: common.progressReporter()))
+        Output.print(common.json ? report.json.line : report.text)
+        if report.choice.best == nil { throw ExitCode(1) }
+    }
+
+    private func show(_ archive: Archive) {
+        let timelines = HistorySummary.timelines(of: archive, progress: common.progressReporter())
+        guard !common.json else {
+            let fields: [JSONField] = [("archive", JSONValue(archive.path)), ("timelines", .array(timelines.map(\.json)))]
+            return Output.print(JSONValue(fields: fields).line)
+        }
+        Output.print("archive: \(archive.path)")
+        for summary in timelines {
+            Output.print("")
+            Output.print(
+                table: [("timeline", summary.timeline?.description ?? "unknown")] + summary.rows(restorable: "restore window"))
+        }
     }
 
     private func rows(_ status: DirectoryStatus) -> [(String, String)] {
@@ -23,7 +55,8 @@ struct StatusCommand: ParsableCommand {
         let uncommitted = status.uncommittedTail.map { "; \($0)" } ?? ""
         var rows = [
             ("directory", status.path), ("member", status.identity.member.description),
-            ("cluster", status.identity.cluster.description), ("origin", status.identity.origin),
+            ("cluster", status.identity.cluster.description), ("timeline", status.timeline.description),
+            ("origin", status.identity.origin),
             ("server", describeServer(status.holder)), ("cluster version", status.clusterVersion),
             ("term", "\(status.term)"), ("log", "\(status.entries) entries, \(first) to \(status.last)"),
             ("committed", "at least \(status.commit)\(uncommitted)"),
@@ -36,6 +69,7 @@ struct StatusCommand: ParsableCommand {
             ("v3 keys", "\(status.keys) keys, \(status.leases) leases"), ("events", "\(status.events)"),
             ("schema", "log.db \(status.logSchema), tree.db \(status.treeSchema)"),
         ]
+        rows += status.history.rows(restorable: "replay window")
         for member in status.members where !member.isRemoved {
             let name = member.name.isEmpty ? "not started" : Output.escaped(Array(member.name.utf8))
             rows.append(("member \(member.id)", "\(name), \(member.peerURLs.joined(separator: ","))"))
@@ -79,7 +113,7 @@ private struct StatusJSON: Encodable {
         let pid: Int?
     }
 
-    let directory, memberID, clusterID, origin, clusterVersion, stateHash: String
+    let directory, memberID, clusterID, origin, clusterVersion, stateHash, timeline: String
     let server: ServerJSON
     let members: [MemberJSON]
     let term, commitIndex, lastIndex, storedIndex, appliedIndex, appliedTerm, keysIndex: UInt64
@@ -96,6 +130,7 @@ private struct StatusJSON: Encodable {
         memberID = status.identity.member.description
         clusterID = status.identity.cluster.description
         origin = status.identity.origin
+        timeline = status.timeline.description
         clusterVersion = status.clusterVersion
         stateHash = status.stateHash.hex
         switch status.holder {

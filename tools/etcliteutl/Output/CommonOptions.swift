@@ -10,11 +10,24 @@ struct CommonOptions: ParsableArguments {
     @Flag(help: "Report progress on standard error even if it is not a terminal.")
     var progress = false
 
-    func progressReporter() -> ProgressReport { ProgressPrinter(isEnabled: progress).report }
+    func progressReporter() -> ProgressReport {
+        ProgressPrinter("reading", isForced: progress, write: Output.standardError).report
+    }
 }
 
 /// The argument that names the input data directory.
 struct DirectoryArgument: ParsableArguments {
     @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
     var directory: String
+}
+
+/// Parses `--initial-advertise-peer-urls`.
+enum PeerURLs {
+    static func parse(_ list: String?) throws(ValidationError) -> [String]? {
+        guard let urls = list?.split(separator: ",").map(String.init) else { return nil }
+        guard !urls.isEmpty, urls.allSatisfy({ $0.hasPrefix("http://") || $0.hasPrefix("https://") }) else {
+            throw ValidationError("--initial-advertise-peer-urls: URLs must begin with http:// or https://")
+        }
+        return urls
+    }
 }

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import GoCompat
 import Presentation
 import Recovery
 import V2Store
@@ -18,6 +19,7 @@ enum Output {
 
     /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look complete.
     static func write(_ bytes: [UInt8]) {
+        ProgressPrinter.pause()
         let code = write(bytes, to: STDOUT_FILENO)
         guard code != 0 else { return }
         standardError("etcliteutl: cannot write to standard output: \(String(cString: strerror(code)).lowercased())")
@@ -46,11 +48,14 @@ enum Output {
     }
 
     /// Prints one JSON object on one line, with sorted keys.
-    static func print(json value: some Encodable) {
+    ///
+    /// - Parameter fields: Appended to the object, which must not be empty.
+    static func print(json value: some Encodable, adding fields: [JSONField] = []) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         guard let data = try? encoder.encode(value) else { return standardError("etcliteutl: cannot encode the output as JSON") }
-        write(Array(data) + [UInt8(ascii: "\n")])
+        let added = JSONValue(fields: fields).line.utf8.dropFirst()
+        write((added.count == 1 ? Array(data) : data.dropLast() + [UInt8(ascii: ",")] + added) + [UInt8(ascii: "\n")])
     }
 
     static func fail(_ error: RecoveryError) -> Never {

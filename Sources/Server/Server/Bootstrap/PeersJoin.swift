@@ -2,6 +2,7 @@ import Codec
 import FoundationEssentials
 import GoCompat
 import HTTPTransport
+import Manual
 import NIOCore
 import ReplicaCore
 

@@ -1,5 +1,6 @@
 import Discovery
 import GoCompat
+import Manual
 import NIOCore
 import ReplicaCore
 

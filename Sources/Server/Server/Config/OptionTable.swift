@@ -1,3 +1,5 @@
+import Manual
+
 /// All server flags, one row each: those of every etcd release, and etclite's own.
 enum OptionTable {
     static let all: [Option] = member + clustering + history + limits + security + logging + proxy + experimental + legacy

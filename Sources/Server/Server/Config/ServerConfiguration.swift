@@ -1,6 +1,7 @@
 import ClientAPI
 import Discovery
 import GoCompat
+import Manual
 import ReplicaCore
 import Storage
 import TLS

@@ -5,6 +5,7 @@ import GRPCTransport
 import Glibc
 import HTTPTransport
 import Logging
+import Manual
 import NIOCore
 import NIOPosix
 import PeerTransport

@@ -43,6 +43,9 @@ void etclite_page_checksum_seal(struct sqlite3 *db);
  * VFS learns that the file has checksums. Returns 0, or -1 with errno set. */
 int etclite_page_checksum_stamp(const char *path);
 
+/* True when a page, as stored in the file, has the checksum that belongs to its 1-based number. */
+int etclite_page_checksum_is_valid(const unsigned char *page, int bytes, unsigned int number);
+
 /* The 1-based number of the last page that failed its checksum on this thread; 0 if none has. */
 unsigned int etclite_page_checksum_damaged_page(void);
 

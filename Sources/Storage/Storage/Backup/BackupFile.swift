@@ -50,6 +50,8 @@ package enum BackupFile {
         of reader: DirectoryReader, to path: String, progress: ProgressReport?
     ) throws(StorageError) -> BackupManifest {
         try write(to: path, identity: reader.log.identity) { (partial: String) throws(StorageError) in
+            progress?("copying the state database", 0, nil)
+            defer { progress?("verifying the backup", 0, nil) }
             if reader.hasStateDatabase { try StateCopy.make(of: reader.directory, to: partial) }
             _ = try StateCopy.catchUp(
                 partial, with: reader.log, upTo: reader.committed, historyEvents: reader.historyEvents, progress: progress)
@@ -71,6 +73,8 @@ package enum BackupFile {
             .identity
         return try write(to: path, identity: identity ?? Identity(member: .none, cluster: .none, origin: "unknown")) {
             (partial: String) throws(StorageError) in
+            progress?("copying the state database", 0, nil)
+            defer { progress?("verifying the backup", 0, nil) }
             try StateCopy.make(of: directory, to: partial)
             _ = try StateCopy.catchUp(
                 partial, with: nil, upTo: 0, historyEvents: StateReader.defaultHistoryEvents, progress: progress)

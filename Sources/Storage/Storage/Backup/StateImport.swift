@@ -1,3 +1,5 @@
+import Auth
+import Codec
 import MVCC
 import Raft
 import V2Store
@@ -43,6 +45,12 @@ package final class StateImport {
     }
 
     package func grant(lease id: Int64, seconds: Int64) { keys.table.grant(lease: id, seconds: seconds) }
+
+    /// Sets the users and roles of both APIs, and the members.
+    func set(_ access: V2AuthStore, members: [Member]) {
+        tree.table.setAccess(access)
+        tree.table.setMembers(members)
+    }
 
     /// Sets the current revision and the compaction revision.
     package func advance(toRevision revision: Int64, compacted: Int64 = 0) {
@@ -93,6 +101,9 @@ package final class StateImport {
         _ = tree.table.dropFrozen(removedHash: try store.write(buffer))
         _ = keys.table.dropFrozen()
     }
+
+    /// The applied position of the file. `finish` raises it if it was given an index below the number of flushes.
+    var applied: LogPosition { store.state.applied }
 
     /// Flushes the remaining changes and leaves a single file without a WAL.
     ///

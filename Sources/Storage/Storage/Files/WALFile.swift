@@ -127,6 +127,21 @@ package enum WALFile {
 
     private static let pageChecksumBytes = 8
 
+    /// The offset of the last committed version of each page, and the size of the database in pages. Nil without a valid commit.
+    static func committedPages(_ path: String, pageBytes: Int) -> (offsets: [UInt32: Int], count: UInt32)? {
+        guard let wal = OpenFile(path), case .success(let header?) = Header.parse(wal.read(0, headerBytes)),
+            header.pageBytes == pageBytes
+        else { return nil }
+        let bytes = frameHeaderBytes + pageBytes
+        func frame(_ number: Int) -> Frame? { wal.read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) } }
+        var (offsets, count) = ([UInt32: Int](), UInt32(0))
+        for number in 0..<scanValidPrefix(header, frame).committed {
+            guard let next = frame(number) else { return nil }
+            (offsets[next.page], count) = (headerBytes + number * bytes + frameHeaderBytes, word(next.bytes, 4))
+        }
+        return count == 0 ? nil : (offsets, count)
+    }
+
     /// Allows one differing byte, which may be the corruption.
     private static func isNearlyEqual(_ one: [UInt8], _ other: ArraySlice<UInt8>) -> Bool {
         guard one.count == other.count else { return false }

@@ -268,7 +268,7 @@ package final class Segment {
 
     private static let maxChangesToScan: Int64 = 16
 
-    private func lastChange(upTo index: UInt64) throws(StorageError) -> Int64 {
+    func lastChange(upTo index: UInt64) throws(StorageError) -> Int64 {
         guard index > header.start.index else { return 0 }
         guard let number = try integer("SELECT last_change FROM log WHERE \"index\" = \(index)"), number >= 0 else {
             throw .corrupted(file: connection.path, location: "table log, index \(index)", reason: "the entry is missing")

@@ -39,6 +39,12 @@ package struct StoredState {
         configuration = try reader.configuration()
         historyEvents = try reader.historyEvents()
     }
+
+    init(applied: LogPosition, members: [Member]) {
+        state = StateMetadata(applied: applied)
+        configuration = MembershipRules.configuration(of: members)
+        historyEvents = StateReader.defaultHistoryEvents
+    }
 }
 
 /// The entries at the end of a log that are not known to be committed.

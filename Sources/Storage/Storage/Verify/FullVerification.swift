@@ -32,6 +32,7 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
 ///
 /// - Log: WAL frames, SQLite's structure, the schema, the checksum chain over every row, every payload, and the hard state.
 /// - State database: every page checksum, SQLite's structure, the schema, every node, the state hash, events and members.
+/// - History: every segment and base snapshot.
 /// - Both: positions, the identity, and applying the rest of the log. If the log was never compacted, the whole state is rebuilt
 ///   from it in memory and compared.
 package final class FullVerification {
@@ -49,6 +50,8 @@ package final class FullVerification {
     package internal(set) var last: Index?
     /// Recomputed from the stored nodes and keys.
     package internal(set) var stateHash: StateHash?
+    /// The number of segments and base snapshots that were checked.
+    package internal(set) var historyFiles = 0
     /// Whether replaying the log reproduced the stored state.
     package internal(set) var isVerifiedByReplay = false
 
@@ -86,6 +89,7 @@ package final class FullVerification {
             }
         }
         let isStateValid = state.map { checkState($0) } ?? (FileOperations.kind(directory.stateDatabase) == nil)
+        defer { checkHistory(cluster: isLogValid ? log.flatMap { try? LogContents($0).identity.cluster } : nil) }
         // Comparing files that are known to be corrupt would only repeat the findings.
         guard isLogValid, isStateValid, let log else { return }
         attempt(directory.stateDatabase) { () throws(StorageError) in try checkConsistency(log, state) }

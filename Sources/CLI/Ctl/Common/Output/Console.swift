@@ -1,3 +1,5 @@
+import Recovery
+
 #if canImport(Glibc)
     import Glibc
 #elseif canImport(Musl)
@@ -22,6 +24,9 @@ struct Console: Sendable {
 
     func line(_ text: String) { out(text + "\n") }
     func errorLine(_ text: String) { err(text + "\n") }
+
+    /// Reports progress on standard error, if that is a terminal, for as long as the result exists.
+    func progress(_ stage: String) -> ProgressPrinter { ProgressPrinter(stage) { errorLine($0) } }
 
     /// Returns the next line of stdin without its newline; nil if there is no newline-terminated line.
     func readCompleteLine() -> [UInt8]? {

@@ -13,7 +13,10 @@ enum BackupCommand {
         guard !target.isEmpty else { throw CommandError(lines: "no backup directory provided (use --backup-dir)") }
         let report: Restore.Report
         do {
-            report = source.isEmpty ? try await download(invocation, into: target) : try Restore.backUp(source, into: target)
+            report =
+                source.isEmpty
+                ? try await download(invocation, into: target)
+                : try Restore.backUp(source, into: target, progress: invocation.console.progress("reading \(source)").report)
         } catch let error as RecoveryError {
             throw CommandError(lines: error.description)
         } catch let failure as ClusterError {
@@ -29,12 +32,20 @@ enum BackupCommand {
     /// Downloads from the first reachable endpoint. There is no timeout, because the duration is unpredictable.
     private static func download(_ invocation: Invocation, into target: String) async throws -> Restore.Report {
         let client = try await invocation.connectWithoutSync()
+        let progress = invocation.console.progress("waiting for the server's copy")
+        defer { withExtendedLifetime(progress) {} }
         return try await Restore.backUp(into: target) { incoming in
             try await client.withStreamedResponse(to: "/etclite/backup") { head, body in
                 guard head.status == 200 else {
                     throw CommandError(lines: "backup request failed: the server returned \(head.status) \(head.reason)")
                 }
-                for try await chunk in body { try incoming.append(chunk) }
+                var received: UInt64 = 0
+                for try await chunk in body {
+                    try incoming.append(chunk)
+                    received += UInt64(chunk.count)
+                    progress.report("bytes received", received, nil)
+                }
+                progress.report("verifying the backup and creating \(target)", 0, nil)
                 return head.headers["X-Etclite-State-Hash"]
             }
         }

@@ -29,15 +29,20 @@ extension V3 {
             let options = invocation.options
             do {
                 let target = SnapshotSink(path)
-                var remainingBytes: UInt64?
+                var (remainingBytes, received): (UInt64?, UInt64) = (nil, 0)
+                let progress = invocation.console.progress("waiting for the server's copy")
+                defer { withExtendedLifetime(progress) {} }
                 try await gateway.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil)
                 {
                     chunk in
                     try target.append(Array(chunk.blob))
                     remainingBytes = chunk.remainingBytes
+                    received += UInt64(chunk.blob.count)
+                    progress.report("bytes received", received, received &+ chunk.remainingBytes)
                     return true
                 }
                 guard remainingBytes == 0 else { throw CommandError(v3: "unexpected EOF", status: CommandError.interrupted) }
+                progress.report("verifying the snapshot", 0, nil)
                 try target.finish()
             } catch let failure as CallError {
                 throw CommandError(v3: failure.description, status: CommandError.interrupted)
@@ -127,7 +132,9 @@ extension V3 {
             guard invocation.arguments.count == 1 else {
                 throw AuthCommands.usageError("snapshot status requires exactly one argument")
             }
-            let (hash, revision, keys, bytes) = try summary(of: invocation.arguments[0])
+            let (hash, revision, keys, bytes) = try withExtendedLifetime(invocation.console.progress("verifying the snapshot")) {
+                try summary(of: invocation.arguments[0])
+            }
             let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
             try invocation.printer.print(
                 Printer.Renderers(
@@ -182,7 +189,9 @@ extension V3 {
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")
             let path = invocation.arguments[0]
-            let report = try mappingRecoveryErrors { () throws(RecoveryError) in try plan.run(path, into: directory) }
+            let report = try withExtendedLifetime(invocation.console.progress("restoring the snapshot")) {
+                try mappingRecoveryErrors { () throws(RecoveryError) in try plan.run(path, into: directory) }
+            }
             for notice in report.notices { invocation.console.errorLine("note: \(notice)") }
             invocation.console.errorLine(
                 "restored snapshot \(path), made at index \(report.backup.applied.index) of member \(report.backup.member), to \(directory)"

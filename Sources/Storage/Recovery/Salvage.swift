@@ -1,0 +1,107 @@
+import Codec
+import Raft
+import Storage
+
+/// Creates a new single-member cluster from what is readable in a damaged data directory or backup.
+package struct Salvage: Sendable {
+    /// Above any revision that clients can have seen; the amount that etcd's documentation recommends for a restore.
+    package static let defaultIndexBump: UInt64 = 1_000_000_000
+
+    /// The member's name and peer URLs. Nil keeps those of the damaged member, if they are readable.
+    package var name: String?
+    package var peerURLs: [String]?
+    package var indexBump = Salvage.defaultIndexBump
+    /// Turns authentication off if the root user is lost. Otherwise that is an error.
+    package var mayDropAuth = false
+
+    package init() {}
+
+    package struct Report: Sendable {
+        /// The state database or backup that was read.
+        package let file: String
+        package var salvaged: StateSalvage.Report
+        package let restored: Restore.Report
+        package let name: String
+        /// Whether `replay` can rebuild the source without a loss.
+        package let canReplay: Bool
+        package let notices: [String]
+    }
+
+    package func run(_ path: String, into new: String, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
+        try DirectoryBuilder.requireAvailable(new)
+        let source = try Source(path, progress: progress)
+        return try PrivateDirectory.with(nextTo: new) { (work) throws(RecoveryError) in
+            let backup = work + "/backup.db"
+            var salvaged: StateSalvage.Report
+            do throws(StorageError) {
+                salvaged = try StateSalvage(
+                    source.file, log: source.log, history: source.history, scratch: work + "/rows.db", progress: progress
+                ).write(to: backup, mayDropAuth: mayDropAuth)
+                try FileOperations.remove(work + "/rows.db")
+            } catch {
+                guard source.canReplay else { throw RecoveryError(error) }
+                throw .rejected("\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
+            }
+            salvaged.losses.problems += source.problems
+            progress?("creating \(new)", 0, nil)
+            let name = name ?? salvaged.member.flatMap { $0.name.isEmpty ? nil : $0.name } ?? "default"
+            let restore = Restore(
+                name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
+            return Report(
+                file: source.file, salvaged: salvaged, restored: try restore.run(backup, into: new), name: name,
+                canReplay: source.canReplay, notices: source.notices)
+        }
+    }
+}
+
+/// The files that a salvage reads.
+private struct Source {
+    let file: String
+    private(set) var log: LogContents?
+    private(set) var history: RecordedHistory?
+    private(set) var canReplay = false
+    private(set) var problems: [String] = []
+    private(set) var notices: [String] = []
+
+    init(_ path: String, progress: ProgressReport?) throws(RecoveryError) {
+        guard FileOperations.isDirectory(path) || !FileOperations.exists(path) else {
+            file = path
+            return
+        }
+        let directory = try ReadOnlyOpen.directory(path)
+        if case .process = directory.lockHolder {
+            throw .rejected("a server is running on \(path), so its files keep changing; stop it, and run this command again")
+        }
+        let marker = DamageMarker(in: directory)
+        file = marker.stateDatabase ?? directory.stateDatabase
+        if marker.isDiverged { problems.append("this member's state differed from the majority's, so any key may be wrong") }
+        do { log = try DirectoryReader.logOnly(directory) } catch {
+            problems.append("the log is unreadable, so the last writes may be missing: \(error)")
+        }
+        do { try openHistory(directory, progress) } catch { notices.append("the history is not used: \(error)") }
+        canReplay = canReplay || log?.compactionPoint == .origin
+    }
+
+    private mutating func openHistory(_ directory: DataDirectory, _ progress: ProgressReport?) throws(StorageError) {
+        let files = try HistoryDirectory(of: directory, cluster: log?.identity.cluster)
+        var errors = files.unreadable.map(\.error)
+        var intact: [SegmentCatalog.Item] = []
+        for (offset, item) in files.segments.enumerated() {
+            progress?("checking the history files", UInt64(offset), UInt64(files.segments.count))
+            do {
+                try item.open().verify()
+                intact.append(item)
+            } catch { errors.append(error) }
+        }
+        notices += errors.map { "a history file is not used: \($0)" }
+        history = try RecordedHistory(intact)
+        if let log { canReplay = errors.isEmpty && files.reachesStart(of: log) }
+    }
+}
+
+extension HistoryDirectory {
+    /// Whether a base snapshot and the segments after it lead to the entries that the log still has.
+    func reachesStart(of log: LogContents) -> Bool {
+        restorable.contains { $0.end.index >= log.compactionPoint.position.index.value }
+    }
+}

@@ -1,0 +1,129 @@
+import ArgumentParser
+import History
+import Presentation
+import Recovery
+import Storage
+
+import enum GoCompat.JSONValue
+
+struct SalvageCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "salvage", abstract: "Save what is readable in a damaged data directory or backup, and list what is not.",
+        discussion: """
+            The last resort, for when neither another member nor replay can rebuild tree.db. It reads every page with a valid \
+            checksum, completes the keys from the history and the log, and creates the only member of a new cluster with the \
+            keys, leases, users and roles of both APIs. Old revisions and events are not kept. The server must be stopped.
+            Exits with status 1 if anything was lost; the new directory is created all the same.
+            """)
+
+    @Argument(help: ArgumentHelp("The damaged data directory or backup.", valueName: "source"))
+    var source: String
+
+    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
+    var into: String
+
+    @Option(help: "The member name. Defaults to that of the damaged member, or else \"default\".")
+    var name: String?
+
+    @Option(help: "Comma-separated peer URLs. Defaults to those of the damaged member, or else http://localhost:2380.")
+    var initialAdvertisePeerUrls: String?
+
+    @Option(
+        name: [.customLong("bump-revision"), .customLong("bump-index")],
+        help: "Add this amount to the v3 revision and the v2 index, so that clients read the keys again.")
+    var bump = Salvage.defaultIndexBump
+
+    @Flag(help: "If the root user is unreadable, turn authentication off instead of failing.")
+    var withoutAuth = false
+
+    @OptionGroup var common: CommonOptions
+
+    func validate() throws { _ = try PeerURLs.parse(initialAdvertisePeerUrls) }
+
+    func run() throws {
+        var salvage = Salvage()
+        (salvage.name, salvage.peerURLs) = (name, try PeerURLs.parse(initialAdvertisePeerUrls))
+        (salvage.indexBump, salvage.mayDropAuth) = (bump, withoutAuth)
+        let report = try salvage.run(source, into: into, progress: common.progressReporter())
+        for notice in report.notices { Output.standardError("note: " + SafeText.escaped(notice.utf8)) }
+        if common.json { Output.print(json(report).line) } else { printText(report) }
+        if !report.salvaged.losses.isEmpty { throw ExitCode(1) }
+    }
+
+    private func printText(_ report: Salvage.Report) {
+        let (salvaged, backup, losses) = (report.salvaged, report.restored.backup, report.salvaged.losses)
+        for key in losses.keys { Output.print("\(key.reason.rawValue): \(key.space.name) \(KeyFormat.format(key.key))") }
+        for range in losses.ranges {
+            let (after, before) = (range.after.map(KeyFormat.format), range.before.map(KeyFormat.format))
+            Output.print("missing range: \(range.space.name) after \(after ?? "(the start)") and before \(before ?? "(the end)")")
+        }
+        for problem in losses.problems { Output.print("lost: " + SafeText.escaped(problem.utf8)) }
+        if !losses.isEmpty { Output.print("") }
+        let pages = salvaged.damagedPages
+        var rows = [
+            ("salvaged", into),
+            ("from", "\(report.file), " + (salvaged.stored.map { "at index \($0)" } ?? "at an unknown index")),
+            (
+                "unreadable pages",
+                pages.isEmpty ? "none that hold data" : "\(pages.count): " + SafeText.shortened("\(pages)", to: 100)
+            ),
+            ("member", "\(report.restored.identity.member) (new)"), ("cluster", "\(report.restored.identity.cluster) (new)"),
+            ("applied", "\(salvaged.reached)"), ("v2 keys", "\(backup.nodes) nodes, at index \(report.restored.keysIndex)"),
+            ("v3 keys", "\(backup.keys), at revision \(revision(report))"),
+        ]
+        for reason in LostKey.Reason.allCases where losses.keys.contains(where: { $0.reason == reason }) {
+            rows.append((reason.rawValue, "\(losses.keys.count { $0.reason == reason }) \(meaning(of: reason))"))
+        }
+        if !losses.ranges.isEmpty {
+            rows.append(("missing ranges", "\(losses.ranges.count), in which keys with unknown names may be lost"))
+        }
+        rows.append(
+            ("result", losses.isEmpty ? "nothing was lost: the keys match the state hash" : "DATA WAS LOST, as listed above"))
+        Output.print(table: rows)
+        let (from, new) = (SafeText.shellQuoted(source), SafeText.shellQuoted(into))
+        if report.canReplay {
+            Output.print(
+                "\nReplay can rebuild this member without a loss, and keeps its identity and old revisions. Prefer it:\n"
+                    + "  etcliteutl replay \(from) --into \(SafeText.shellQuoted(DataDirectory(path: into).path + "-replayed"))")
+        }
+        Output.print(
+            "\nTo use the salvaged directory, keep all members of the old cluster stopped, and run with the usual flags:\n"
+                + "  etclite --name \(SafeText.shellQuoted(report.name)) --data-dir \(new)")
+    }
+
+    private func revision(_ report: Salvage.Report) -> Int64 { report.restored.backup.revision + Int64(clamping: bump) }
+
+    private func meaning(of reason: LostKey.Reason) -> String {
+        switch reason {
+        case .unreadable: "keys were not restored, because their values are unreadable"
+        case .unconfirmed: "keys were not restored: they existed once, but their last state is unknown"
+        case .outdated: "keys are as they were before log entries that were not applied and may have changed them"
+        case .recreated: "v2 directories were created again, without their TTLs"
+        }
+    }
+
+    private func json(_ report: Salvage.Report) -> JSONValue {
+        let (salvaged, restored, losses) = (report.salvaged, report.restored, report.salvaged.losses)
+        let keys = losses.keys.map { key in
+            JSONValue(
+                fields: [("api", JSONValue(key.space.name)), ("reason", JSONValue(key.reason.rawValue))]
+                    + JSONValue.fields("key", bytes: key.key))
+        }
+        let ranges = losses.ranges.map { range in
+            let bounds = [("after", range.after), ("before", range.before)].flatMap { name, key in
+                key.map { JSONValue.fields(name, bytes: $0) } ?? []
+            }
+            return JSONValue(fields: [("api", JSONValue(range.space.name))] + bounds)
+        }
+        return JSONValue(fields: [
+            ("directory", JSONValue(into)), ("source", JSONValue(report.file)),
+            ("memberID", JSONValue("\(restored.identity.member)")), ("clusterID", JSONValue("\(restored.identity.cluster)")),
+            ("storedIndex", salvaged.stored.map { JSONValue($0.value) }), ("appliedIndex", JSONValue(salvaged.reached.value)),
+            ("keysIndex", JSONValue(restored.keysIndex)), ("revision", JSONValue(revision(report))),
+            ("nodes", JSONValue(restored.backup.nodes)), ("keys", JSONValue(restored.backup.keys)),
+            ("damagedPages", .array(salvaged.damagedPages.map { JSONValue($0) })), ("lossless", .bool(losses.isEmpty)),
+            ("verified", .bool(salvaged.isVerified)), ("canReplay", .bool(report.canReplay)), ("lostKeys", .array(keys)),
+            ("lostRanges", .array(ranges)), ("problems", .array(losses.problems.map { JSONValue($0) })),
+        ])
+    }
+}

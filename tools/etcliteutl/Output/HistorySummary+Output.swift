@@ -1,0 +1,27 @@
+import GoCompat
+import Presentation
+import Recovery
+
+extension HistorySummary {
+    /// - Parameter restorable: The name of the row with the states that can be built.
+    func rows(restorable name: String) -> [(String, String)] {
+        var rows = windows.isEmpty ? [("history window", "none")] : windows.map { ("history window", $0.text) }
+        rows += gaps.map { ("history gap", $0.text) }
+        rows.append(("history size", "\(bytes) bytes in \(segments) segments and \(bases.count) base snapshots"))
+        rows += bases.map { ("base snapshot", $0.text) }
+        rows += restorable.isEmpty ? [(name, "none")] : restorable.map { (name, $0.text) }
+        return rows + problems.map { ("unreadable", SafeText.escaped($0.utf8)) }
+    }
+
+    var json: JSONValue {
+        let missing = gaps.map {
+            JSONValue(fields: [("first", JSONValue($0.start.index + 1)), ("last", JSONValue($0.end.index))])
+        }
+        return JSONValue(fields: [
+            ("directory", JSONValue(path)), ("timeline", timeline.map { JSONValue($0.description) }), ("windows", windows.json),
+            ("gaps", .array(missing)), ("restorable", restorable.json), ("bases", .array(bases.map(\.json))),
+            ("segments", JSONValue(segments)), ("bytes", JSONValue(bytes)),
+            ("unreadable", .array(problems.map { JSONValue($0) })),
+        ])
+    }
+}

@@ -1,0 +1,34 @@
+import Presentation
+import Recovery
+import Storage
+
+/// What to do about a damaged data directory.
+struct Remedy {
+    /// A sentence that leads to the commands.
+    let text: String
+    let commands: [String]
+
+    init(_ damage: Check.Damage, of path: String) {
+        let path = DataDirectory(path: path).path
+        let (directory, new) = (SafeText.shellQuoted(path), SafeText.shellQuoted(path + ".new"))
+        let heal = "a member with healthy peers heals when it runs; otherwise stop it and"
+        switch damage {
+        case .diverged:
+            text = "start the member with its usual flags, so that it fetches the state from the leader:"
+            commands = ["etclite --data-dir \(directory)"]
+        case .log:
+            let backup = SafeText.shellQuoted(path + ".db")
+            text = "replace this member if the others have a majority; otherwise save its keys, possibly without the last writes:"
+            commands = ["etcliteutl backup --tree-only \(directory) \(backup)", "etcliteutl restore \(backup) --data-dir \(new)"]
+        case .state(canReplay: true):
+            text = "\(heal) rebuild its state database without a loss:"
+            commands = ["etcliteutl replay \(directory) --into \(new)"]
+        case .state(canReplay: false):
+            text = "\(heal) restore a backup, or save what is readable:"
+            commands = ["etcliteutl salvage \(directory) --into \(new)"]
+        case .history(let files):
+            text = "the keys are intact; set the damaged history aside, which leaves a gap in it:"
+            commands = files.map { "mv \(SafeText.shellQuoted($0)) \(SafeText.shellQuoted($0 + ".damaged"))" }
+        }
+    }
+}
