@@ -43,7 +43,8 @@ struct Etcliteutl: ParsableCommand {
             StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
             UsageCommand.self, CheckCommand.self, BackupCommand.self,
             VerifyCommand.self,
-            RestoreCommand.self, ExportCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self, CompletionCommand.self,
+            RestoreCommand.self, ExportCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self,
+            CompletionCommand.self,
             UICommand.self,
         ])
 }

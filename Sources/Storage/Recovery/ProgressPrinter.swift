@@ -25,6 +25,7 @@ package final class ProgressPrinter: Sendable {
     ///   - isForced: Whether to print although standard error is not a terminal.
     ///   - write: Writes a line to standard error.
     package init(_ stage: String, isForced: Bool = false, write: @escaping @Sendable (String) -> Void) {
+        ProgressPrinter.pause()
         state = Mutex(State(stage: stage))
         self.write = write
         guard isForced || isatty(STDERR_FILENO) != 0 else { return }

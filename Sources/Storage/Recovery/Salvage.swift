@@ -45,8 +45,9 @@ package struct Salvage: Sendable {
             salvaged.losses.problems += source.problems
             progress?("creating \(new)", 0, nil)
             let name = name ?? salvaged.member.flatMap { $0.name.isEmpty ? nil : $0.name } ?? "default"
-            let restore = Restore(
+            var restore = Restore(
                 name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
+            restore.marksCompacted = true
             return Report(
                 file: source.file, salvaged: salvaged, restored: try restore.run(backup, into: new), name: name,
                 canReplay: source.canReplay, notices: source.notices)

@@ -92,10 +92,7 @@ struct RestoreCommand: ParsableCommand {
     }
 
     private func member() throws -> Restore {
-        let peerURLs = initialAdvertisePeerUrls?.split(separator: ",").map(String.init)
-        if let peerURLs, peerURLs.isEmpty || !peerURLs.allSatisfy({ $0.hasPrefix("http://") || $0.hasPrefix("https://") }) {
-            throw ValidationError("--initial-advertise-peer-urls: URLs must begin with http:// or https://")
-        }
+        let peerURLs = try PeerURLs.parse(initialAdvertisePeerUrls)
         let token = initialClusterToken ?? (initialCluster == nil ? Restore.randomToken() : "etcd-cluster")
         var member = Restore(name: name, peerURLs: peerURLs, token: token, indexBump: bump ?? 0)
         (member.skipsDigest, member.marksCompacted) = (skipHashCheck, markCompacted)
@@ -119,7 +116,8 @@ struct RestoreCommand: ParsableCommand {
         if let archive { return try restore(archive: archive) }
         guard let file, let dataDir else { return }
         let report = try StandardStreams.withInput(file, in: FileOperations.directoryOf(DataDirectory(path: dataDir).path)) {
-            try member().run($0, into: dataDir)
+            file in
+            try withExtendedLifetime(common.progressPrinter("verifying and restoring")) { try member().run(file, into: dataDir) }
         }
         for notice in report.notices { Output.standardError("note: \(notice)") }
         if common.json { return Output.print(json: RestoreJSON(report)) }

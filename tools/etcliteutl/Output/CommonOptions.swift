@@ -10,9 +10,11 @@ struct CommonOptions: ParsableArguments {
     @Flag(help: "Report progress on standard error even if it is not a terminal.")
     var progress = false
 
-    func progressReporter() -> ProgressReport {
-        ProgressPrinter("reading", isForced: progress, write: Output.standardError).report
+    func progressPrinter(_ stage: String) -> ProgressPrinter {
+        ProgressPrinter(stage, isForced: progress, write: Output.standardError)
     }
+
+    func progressReporter() -> ProgressReport { progressPrinter("reading").report }
 }
 
 /// The argument that names the input data directory.

@@ -27,6 +27,8 @@ struct KeySource: ParsableArguments {
         let view = try StoreView(source, timeline: timeline, progress: common.progressReporter())
         let reported = view.notices
         for notice in reported { Output.standardError("note: \(notice)") }
+        let progress = common.progressPrinter("searching")
+        defer { withExtendedLifetime(progress) {} }
         do { try body(view) } catch let error as HistoryError { throw RecoveryError(error) }
         for notice in view.notices where !reported.contains(notice) { Output.standardError("note: \(notice)") }
     }
