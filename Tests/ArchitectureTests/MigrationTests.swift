@@ -8,7 +8,7 @@ struct MigrationTests {
             String.init)
         #expect(!files.isEmpty)
         for (position, file) in files.enumerated() {
-            #expect(file.wholeMatch(of: /\d{4}_(log|tree)_[a-z0-9_]+/) != nil, "\(file)")
+            #expect(file.wholeMatch(of: /\d{4}_(log|tree|history)_[a-z0-9_]+/) != nil, "\(file)")
             #expect(Int(file.prefix(4)) == position + 1, "\(file)")
         }
 
@@ -29,7 +29,7 @@ struct MigrationTests {
     @Test("Each migration is listed for the database that its name gives")
     func migrationIsListedForItsDatabase() throws {
         let catalogue = try SourceTree.text("migrations/Migrations.swift")
-        for kind in ["log", "tree"] {
+        for kind in ["log", "tree", "history"] {
             let list =
                 try #require(catalogue.firstMatch(of: try Regex("static let \(kind): \\[File\\] = \\[([^\\]]*)\\]"))).output[1]
                 .substring ?? ""

@@ -42,6 +42,7 @@ struct WatchAndLeaseTests {
             case .fastClock: "no lease ends early"
             case .lostRevokes: "no lease comes back"
             case .stalledApply: "progress"
+            case .unrecordedFlushes: "no history gap"
             case .longLeases: "abandoned leases end"
             }
         // Another checker may be the first to notice the bug in one seed.

@@ -70,6 +70,11 @@ int etclite_disk_has_failed(const char *name) {
     return result;
 }
 
+int etclite_disk_has_fault(const char *name) {
+    volume *volume = etclite_volume_of(name);
+    return volume->has_failed || volume->has_crashed;
+}
+
 void etclite_disk_set_full(const char *name, int is_full) { etclite_volume_of(name)->is_full = is_full; }
 
 uint64_t etclite_disk_calls(const char *name) { return etclite_volume_of(name)->calls; }

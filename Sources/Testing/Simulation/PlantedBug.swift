@@ -21,6 +21,8 @@ package enum PlantedBug: CaseIterable, Sendable {
     case longLeases
     /// The apply thread stops working after three seconds.
     case stalledApply
+    /// The flush thread does not pass every tenth buffer to the history.
+    case unrecordedFlushes
 
     /// Returns the outcome that the apply thread reports instead of the true one.
     func distort(_ outcome: AppliedOutcome) -> AppliedOutcome {
@@ -57,5 +59,8 @@ extension SimulationSettings {
         // A stall is reported only after 30 s.
         safetyPhase = bug == .stalledApply ? 40_000_000 : 10_000_000
         livenessPhase = 10_000_000
+        guard bug == .unrecordedFlushes else { return }
+        (members, safetyPhase) = (1, 4_000_000)
+        enableHistory(retention: 60_000_000, archiveInterval: 60_000_000)
     }
 }

@@ -13,6 +13,7 @@ package final class SafetyChecks {
     private var acknowledgements = Acknowledgements()
     private(set) var revisions = MVCCAgreement()
     var v2Events = V2WatchHistory()
+    var history = HistorySafety()
     var leases = LeaseSafety()
     package private(set) var violation: Violation? { didSet { isPassing = violation == nil } }
     package private(set) var isPassing = true

@@ -60,6 +60,9 @@ package final class SimulatedDisk {
     /// Returns whether the scheduled failure has occurred, and resets that flag.
     package func hasFailed(_ volume: String) -> Bool { etclite_disk_has_failed(volume) != 0 }
 
+    /// Whether `hasCrashed` or `hasFailed` would return true.
+    func hasUnreportedFault(_ volume: String) -> Bool { etclite_disk_has_fault(volume) != 0 }
+
     package func setFull(_ volume: String, _ isFull: Bool) { etclite_disk_set_full(volume, isFull ? 1 : 0) }
     package func wipe(_ volume: String) { etclite_disk_wipe(volume) }
     package func calls(_ volume: String) -> UInt64 { etclite_disk_calls(volume) }

@@ -1,4 +1,5 @@
 import Raft
+import Storage
 
 /// The parameters of a run: sizes, speeds and enabled faults. They are drawn once from the seed, so that each seed explores a
 /// different corner (swarm testing).
@@ -38,6 +39,8 @@ package struct SimulationSettings: Sendable {
     package var entriesKept: UInt64 = 50
     /// A small value for `ReplicaSettings.maxForwardsPerIncarnation`, so that a run reaches it. Nil keeps the default.
     package var maxForwardsPerIncarnation: UInt64?
+    /// Nil turns the history and the archive off. See `enableHistory`.
+    var history: HistorySettings?
     /// The time between two faults.
     package var faultPause: ClosedRange<UInt64> = 500_000...20_000_000
     package var faults: [FaultKind] = []
@@ -121,6 +124,20 @@ package struct SimulationSettings: Sendable {
         if random.happens(25) { maxForwardsPerIncarnation = random.pick([2, 10, 100]) }
         (v3Watchers, v2Watchers, leaseHolders) = (random.pick([1, 2, 4]), random.pick([0, 1, 2]), random.pick([0, 1, 2, 4]))
         checkpointsLeases = random.happens(40)
+        // A quarter of the runs, because recording makes a run slower.
+        if random.happens(25), bytesPerSecond == nil {
+            enableHistory(
+                retention: safetyPhase / 8 * random.pick([0, 1, 100]), archiveInterval: safetyPhase / random.pick([10, 30]),
+                maxBytes: random.pick([nil, nil, 300_000, 2_000_000]))
+        }
+    }
+
+    /// Makes all members record their history and feed one archive.
+    package mutating func enableHistory(retention: UInt64, archiveInterval: UInt64, maxBytes: Int? = nil) {
+        var settings = HistorySettings(retention: Int64(retention) * 1000)
+        (settings.archiveDirectory, settings.archiveInterval) = (SimulatedArchiver.volume, Int64(archiveInterval) * 1000)
+        settings.maxBytes = maxBytes
+        history = settings
     }
 }
 

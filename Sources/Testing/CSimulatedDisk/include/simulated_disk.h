@@ -51,6 +51,8 @@ enum etclite_disk_call { ETCLITE_DISK_READ = 1, ETCLITE_DISK_WRITE = 2, ETCLITE_
 void etclite_disk_fail_after(const char *volume, int calls, uint64_t count, int code);
 /* Returns whether the scheduled failure has happened, and clears the flag. */
 int etclite_disk_has_failed(const char *volume);
+/* Returns whether either of the two flags is set, and clears neither. */
+int etclite_disk_has_fault(const char *volume);
 /* While set, growing a file fails with SQLITE_FULL. Existing contents can still be overwritten. */
 void etclite_disk_set_full(const char *volume, int is_full);
 

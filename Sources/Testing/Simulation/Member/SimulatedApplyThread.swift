@@ -65,6 +65,7 @@ final class SimulatedApplyThread: StateQueue {
             if batch.count > 0, loop.random.happens(10) { loop.post(.applied(batch.takeBatch(of: machine, nanoseconds: 0))) }
             let outcome = try applyOrDiverge(entry, to: machine)
             world.checks.applied(entry, hash: machine.state.hash, by: loop.id)
+            if machine.isRecording { world.checks.history.applied(entry, outcome, hash: machine.state.hash) }
             world.applied(entry, outcome, on: member)
             batch.add(entry, world.settings.plantedBug?.distort(outcome) ?? outcome, of: machine)
         }

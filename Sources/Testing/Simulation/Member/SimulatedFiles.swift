@@ -79,6 +79,7 @@ final class SimulatedFiles: ReplicaFiles {
         try FileOperations.synchronize(path)
         verified[path] = try SnapshotFile.verify(path, cluster: World.cluster)
         loop.world.count("snapshots received")
+        loop.host.history.gapEnds.insert(sent.position.index.value)
         let announced = SnapshotCopy(
             path: path, position: sent.position, configuration: sent.configuration, stateHash: sent.stateHash)
         replica.snapshots.receive(announced, from: sender, term: transfer.term) { reply($0.map { .rejected($0) } ?? .delivered) }

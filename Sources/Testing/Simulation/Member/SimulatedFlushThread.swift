@@ -35,14 +35,14 @@ final class SimulatedFlushThread {
         guard !isScheduled else { return }
         isScheduled = true
         loop.run(after: microseconds) { [self] (member) throws(StorageError) in
-            try step(member.stateMachine, member.stateWriter)
+            try step(member.stateMachine, member.stateWriter, member.archiver)
         }
     }
 
-    private func step(_ machine: StateMachine, _ writer: StateWriter) throws(StorageError) {
+    private func step(_ machine: StateMachine, _ writer: StateWriter, _ archiver: SimulatedArchiver?) throws(StorageError) {
         isScheduled = false
         do {
-            try flush(machine, writer)
+            try flush(machine, writer, archiver)
             try maintain(writer)
         } catch .diskFull {
             if try writer.reclaimSpace() { loop.post(.stateDurable(writer.durable.index)) }
@@ -52,10 +52,10 @@ final class SimulatedFlushThread {
         if machine.hasChanges { schedule(after: 200_000) }
     }
 
-    private func flush(_ machine: StateMachine, _ writer: StateWriter) throws(StorageError) {
+    private func flush(_ machine: StateMachine, _ writer: StateWriter, _ archiver: SimulatedArchiver?) throws(StorageError) {
         if buffer == nil { buffer = machine.freeze() }
         if let buffer {
-            try writer.write(buffer)
+            if let archiver { try archiver.write(buffer, to: writer) } else { try writer.write(buffer) }
             discardBuffer()
             _ = machine.completeFlush()
         }

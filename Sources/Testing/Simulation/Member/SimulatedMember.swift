@@ -14,6 +14,8 @@ final class SimulatedMember {
     let logThread: SimulatedLogThread
     let applyThread: SimulatedApplyThread
     let flushThread: SimulatedFlushThread
+    /// Nil if the history is off.
+    let archiver: SimulatedArchiver?
     let files: SimulatedFiles
     let links: SimulatedLinks
 
@@ -49,6 +51,8 @@ final class SimulatedMember {
         stateReader = stores.stateReader
         stateMachine = stores.stateMachine
         term = stores.log.hardState.term
+        archiver = loop.world.settings.history.map { SimulatedArchiver($0, stores, on: loop) }
+        archiver?.attach(stores.stateMachine, stores.stateWriter)
         files = SimulatedFiles(loop)
         links = SimulatedLinks(loop)
         logThread = SimulatedLogThread(loop, stores.termRuns, files)
@@ -67,6 +71,7 @@ final class SimulatedMember {
     func start() {
         replica.start { [weak self] in self?.isPublished = true }
         links.connect()
+        if archiver != nil { loop.run(after: 0) { (member) throws(StorageError) in try member.archiver?.run() } }
     }
 
     /// Fails the requests and ends the watches of a process that has ended. Nothing that it sends or queues has any effect.
@@ -89,6 +94,7 @@ final class SimulatedMember {
         stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
         stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents)
         (stateMachine.watched, stateMachine.wantsPrevious) = (old.watched, old.wantsPrevious)
+        archiver?.attach(stateMachine, stateWriter)
     }
 
     // MARK: Checks

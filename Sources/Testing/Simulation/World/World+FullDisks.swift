@@ -7,6 +7,7 @@ extension World {
     func fillDisk(_ id: MemberID, for microseconds: UInt64, _ kind: FaultKind) {
         let slot = hostIndex(of: id)
         hosts[slot].isFull = true
+        hosts[slot].history.wasFull = true
         disk.setFull(hosts[slot].volume, true)
         schedule(after: microseconds, .heal(kind, id))
     }

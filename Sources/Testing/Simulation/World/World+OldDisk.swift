@@ -63,6 +63,7 @@ extension World {
             return schedule(after: isSafe ? OldDisk.pause : 1_000_000, .heal(.oldDisk, old.member))
         }
         disk.restore(host.volume, old.image)
+        host.history.hasLostSegments = true
         checks.forgetVotes(old.member)
         faults.count(.oldDisk)
         traceEvent("fault: oldDisk \(old.member), which had \(lost.tail.index) in term \(lost.term)")

@@ -59,6 +59,7 @@ extension World {
             checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
         }
         if checks.isPassing { checks.checkFinalState() }
+        if checks.isPassing { checkArchive() }
         if checks.isPassing {
             // Operations that are still pending may have taken effect and been observed by other clients.
             for client in workload.clients.indices { workload.end(client, .unknown, at: now) }

@@ -187,6 +187,7 @@ final class SimulatedHost {
     var isSuspect = false
     /// Stands in for the divergence marker file.
     var isDiverged = false
+    var history = HistorySafety.Host()
 
     let volume: String
     var directory: DataDirectory { DataDirectory(path: volume) }

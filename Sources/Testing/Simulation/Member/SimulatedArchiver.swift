@@ -1,0 +1,178 @@
+import Raft
+import Storage
+
+/// The history thread, with the real `Archiver`. Its long work runs in later steps, so that other events come in between.
+final class SimulatedArchiver {
+    /// The volume of the archive that all members share.
+    static let volume = "/sim/archive"
+
+    /// Collects the archiver's requests during a step.
+    private final class Outbox {
+        var work: [ArchiverWork] = []
+        var events: [ArchiverEvent] = []
+    }
+
+    let writer: HistoryWriter
+    private let archiver: Archiver
+    private let loop: SimulatedLoop
+    private let outbox = Outbox()
+    private var pending: [ArchiverWork] = []
+    private var flushes = 0
+
+    private var world: World { loop.world }
+
+    init(_ settings: HistorySettings, _ stores: OpenedMember, on loop: SimulatedLoop) {
+        self.loop = loop
+        writer = HistoryWriter(directory: stores.directory.history, identity: stores.log.identity)
+        let host = ArchiverHost(
+            start: { [outbox] in outbox.work.append($0) }, runCommand: { _, _, _ in },
+            report: { [outbox] in outbox.events.append($0) })
+        archiver = Archiver(
+            stores.directory, settings, writer: writer, logEnd: stores.log.tail.position.index, lock: StateFileLock(), host: host)
+    }
+
+    func attach(_ machine: StateMachine, _ store: StateWriter) { (machine.isRecording, store.history) = (true, writer) }
+
+    // MARK: Recording
+
+    /// Flushes a buffer, and checks that it is recorded unless a fault prevents that.
+    func write(_ buffer: WriteBuffer, to store: StateWriter) throws(StorageError) {
+        flushes += 1
+        let isSkipped = world.settings.plantedBug == .unrecordedFlushes && flushes % 10 == 0
+        if isSkipped { store.history = nil }
+        defer {
+            if isSkipped { store.history = writer }
+            if writer.progress.isInterrupted { checkInterruption(upTo: buffer.state.applied.index.value) }
+        }
+        try store.write(buffer)
+        // The history has absorbed an injected failure, so it excuses no later one.
+        if !writer.progress.isInterrupted { _ = world.disk.hasFailed(loop.host.volume) }
+    }
+
+    private func checkInterruption(upTo index: UInt64) {
+        guard loop.host.history.gapEnds.insert(index).inserted, let error = writer.progress.lastInterruption?.error else {
+            return
+        }
+        world.count("flushes not recorded")
+        let wasFull = loop.host.history.wasFull && error.writeStall == .diskFull
+        if !wasFull, !world.disk.hasUnreportedFault(loop.host.volume) {
+            world.checks.report("no history gap", "\(loop.id): \(error)")
+        }
+    }
+
+    // MARK: Steps
+
+    /// Runs a step, and schedules the next one and the new work.
+    func run() throws(StorageError) {
+        try step(skipping: 0)
+        for _ in 0..<takeWork() {
+            loop.run(after: loop.random.skewed(1_000...3_000_000)) { (member) throws(StorageError) in
+                try member.archiver?.runWork()
+            }
+        }
+        loop.run(after: world.isQuiet ? 30_000_000 : loop.random.within(250_000...1_000_000)) { (member) throws(StorageError) in
+            try member.archiver?.run()
+        }
+    }
+
+    /// Closes and archives everything at the end of a run. Time jumps past each back-off.
+    func drain() throws(StorageError) {
+        writer.endSegment()
+        var (rounds, idleRounds): (Int64, Int) = (0, 0)
+        while idleRounds < 2 {
+            while !pending.isEmpty { try runWork() }
+            rounds += 1
+            try step(skipping: rounds * 601 * HistorySettings.second)
+            idleRounds = takeWork() == 0 ? idleRounds + 1 : 0
+            guard rounds < 1000 else {
+                return world.checks.report("restorable archive", "the archiver of \(loop.id) never finishes")
+            }
+        }
+    }
+
+    private func takeWork() -> Int {
+        defer { outbox.work = [] }
+        pending += outbox.work
+        return outbox.work.count
+    }
+
+    private func step(skipping nanoseconds: Int64) throws(StorageError) {
+        archiver.step(at: ArchiverTime(monotonic: loop.monotonic + nanoseconds, wall: loop.systemTime))
+        let events = outbox.events
+        outbox.events = []
+        for event in events { observe(event) }
+        try endIfPowerWasLost()
+    }
+
+    /// Runs any of the pending work. The archive's host may lose power during a copy or after it, or be full.
+    private func runWork() throws(StorageError) {
+        guard !pending.isEmpty else { return }
+        let (work, disk) = (pending.remove(at: loop.random.below(pending.count)), world.disk)
+        let hasFaults = !world.isCalm && !world.settings.faults.isEmpty
+        if hasFaults, work.kind == .archive, loop.random.happens(10) {
+            disk.crash(Self.volume, afterCalls: loop.random.within(1...2), seed: loop.random.next())
+        }
+        disk.setFull(Self.volume, hasFaults && loop.random.happens(5))
+        work.run()
+        disk.setFull(Self.volume, false)
+        disk.crash(Self.volume, afterCalls: 0, seed: 0)
+        if hasFaults, loop.random.happens(10) { disk.crash(Self.volume, seed: loop.random.next()) }
+        try endIfPowerWasLost()
+    }
+
+    /// The archiver handles every error itself, but no process survives a power loss.
+    private func endIfPowerWasLost() throws(StorageError) {
+        _ = world.disk.hasFailed(loop.host.volume)
+        if world.disk.hasUnreportedFault(loop.host.volume) { throw .failed("power loss in the archiver") }
+    }
+
+    private func observe(_ event: ArchiverEvent) {
+        let host = loop.host
+        if let text = event.text { world.traceEvent("\(loop.id): \(text)") }
+        switch event {
+        case .segmentClosed(let file):
+            world.count("segments closed")
+            world.checks.check { () throws(Violation) in
+                try world.checks.history.closed(file, in: writer.directory, by: &host.history)
+            }
+        case .baseMade: world.count("base snapshots")
+        case .shippingFailed: world.count("archiving failures")
+        case .droppedUnarchived:
+            world.count("segments dropped unarchived")
+            host.history.hasLostSegments = true
+        case .archiveGap(_, let first, let last):
+            world.count("archive gaps")
+            if !host.history.gapEnds.contains(last), !host.history.hasLostSegments {
+                world.checks.report("no history gap", "\(loop.id) has not archived the entries \(first) to \(last)")
+            }
+        case .setAside(let path, let reason):
+            if !host.isSuspect { world.checks.report("history files", "\(path): \(reason)") }
+        default: break
+        }
+    }
+}
+
+extension World {
+    /// Lets the running members archive everything, then checks their histories and the archive.
+    func checkArchive() {
+        var archived: [(history: HistorySafety.Host, index: UInt64)] = []
+        for member in runningMembers {
+            guard let archiver = member.archiver else { return }
+            disk.fail(member.loop.host.volume, .write, afterCalls: 0)
+            step(member.process) { (_) throws(StorageError) in try archiver.drain() }
+            let (history, progress) = (member.loop.host.history, archiver.writer.progress)
+            checks.check { () throws(Violation) in
+                try checks.history.checkGaps(of: history, member.id, upTo: progress.state.index)
+            }
+            if progress.timeline != Timeline.unassigned { archived.append((history, progress.state.index)) }
+        }
+        guard let number = runningMembers.compactMap({ $0.archiver?.writer.progress.timeline }).max(), !archived.isEmpty else {
+            return
+        }
+        let path = "\(SimulatedArchiver.volume)/\(Timeline(cluster: World.cluster, number: number))"
+        checks.check { () throws(Violation) in
+            try checks.history.checkArchive(path, hosts: archived, scratch: "/sim/replay/tree.db")
+        }
+        count("archives replayed")
+    }
+}

@@ -1,0 +1,154 @@
+import Foundation
+import Testing
+
+@Suite("The archive directory", .blocking)
+struct ArchiverTests {
+    static let failpoints = [
+        "history.before-commit", "history.before-index-commit", "history.before-rename", "history.after-remove",
+        "history.base-before-rename", "archive.before-sync", "archive.before-rename", "archive.after-rename",
+        "archive.after-command",
+    ]
+
+    private func flags(_ testDir: TestDirectory) -> [String] {
+        ["--archive-dir", testDir("archive"), "--archive-interval", "1s"]
+    }
+
+    private func expectVerified(_ archive: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
+        let run = try Program.etcliteutl("verify", archive)
+        #expect(run.succeeded, "\(run.text)", sourceLocation: sourceLocation)
+    }
+
+    @Test("Three members feed one archive, which restores every archived write after all of them are destroyed")
+    func archiveOutlivesAllMembers() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags(testDir))
+        try cluster.start()
+        let ledger = Ledger()
+        let load = Load(on: cluster.ports, ledger, .init(writers: 3, isPersistent: true))
+        try #require(eventually { ledger.acknowledged > 100 })
+        try cluster.leader().kill()
+        let before = ledger.acknowledged
+        try #require(eventually { ledger.acknowledged > before + 100 })
+        try load.stop()
+        // The archive gets the last writes without a shutdown and without further writes.
+        let client = try cluster.leader().client()
+        try client.awaitArchived()
+        #expect(try eventually { try client.metric("etclite_archive_lag_seconds{destination=\"dir\"}") == 0 })
+        for member in cluster.members {
+            member.kill()
+            Files.remove(member.directory)
+        }
+        let timelines = HistoryFiles.timelines(in: testDir("archive"))
+        try #require(timelines.count == 1)
+        #expect(Set(timelines[0].closed.compactMap { $0.split(separator: "-").last }).count == 3)
+        try expectVerified(testDir("archive"))
+        try ledger.expectNoViolations(on: HistoryFiles.restore(testDir("archive"), into: testDir("restored")))
+    }
+
+    @Test("After a kill at any step of the archiver, the archive gets every write", arguments: failpoints)
+    func killAtFailpointLosesNothing(failpoint: String) throws {
+        let testDir = try TestDirectory()
+        let more = ["--history-retention", "1s", "--archive-command", "install -D %p \(testDir("remote"))/%f"]
+        let server = try Server(
+            spawning: testDir("data"), flags: flags(testDir) + more, environment: ["ETCLITE_FAILPOINT": failpoint + ":2"])
+        let ledger = Ledger()
+        if (try? server.waitUntilReady()) != nil {
+            let load = Load(on: server.port, ledger, .init(writers: 1))
+            load.throttle()
+            _ = server.child.wait(seconds: 40)
+            try load.stop()
+        }
+        try #require(server.child.termination == .signal(SIGKILL), "the failpoint was never reached: \(server.log.suffix(500))")
+        try server.restart()
+        try server.client().awaitArchived("command")
+        server.kill()
+        #expect(!server.log.contains(" W | history"), "\(server.log)")
+        try expectVerified(testDir("remote"))
+        try ledger.expectNoViolations(on: HistoryFiles.restore(testDir("archive"), into: testDir("restored")))
+    }
+
+    @Test("Without a retention, the archive gets a base when it is turned on later, and local files go once they are archived")
+    func archiveWithoutLocalHistoryIsRestorable() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
+        try #require(try server.client().put("/early", "1").isSuccess)
+        try server.stop()
+        try server.restart(moreFlags: flags(testDir))
+        try #require(try server.client().put("/late", "2").isSuccess)
+        try server.client().awaitArchived()
+        let history = HistoryFiles(of: server)
+        #expect(eventually { (history.open + history.closed + history.bases).isEmpty })
+
+        Files.remove(testDir("archive"))
+        try #require(try server.client().put("/last", "3").isSuccess)
+        try server.client().awaitArchived()
+        #expect(server.log.contains("has disappeared"))
+        server.kill()
+        #expect(try HistoryFiles.restore(testDir("archive"), into: testDir("restored")).files().files.count == 3)
+    }
+
+    @Test("A forced, a restored and a re-created cluster each get a restorable timeline of their own")
+    func forksGetOwnTimelines() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b"], in: testDir, flags: flags(testDir))
+        var seen: Set<String> = []
+        func expectNewTimeline(_ client: HTTPClient, _ name: String) throws -> String {
+            try #require(try client.put("/" + name, "1").isSuccess)
+            try client.awaitArchived()
+            let new = HistoryFiles.timelines(in: testDir("archive")).map(\.path).filter { seen.insert($0).inserted }
+            try #require(new.count == 1, "\(name): \(new)")
+            return new[0]
+        }
+        try cluster.start()
+        let member = try cluster["a"]
+        let first = try expectNewTimeline(member.client(), "first")
+        for member in cluster.members { member.kill() }
+        member.flags.append("--force-new-cluster")
+        try member.start()
+        let forced = try expectNewTimeline(member.client(), "forced")
+        member.kill()
+
+        let restored = try HistoryFiles.restore(forced, into: testDir("restored"), flags: flags(testDir))
+        let third = try expectNewTimeline(restored.client(), "restored")
+        restored.kill()
+
+        member.flags.removeLast()
+        for member in cluster.members { Files.remove(member.directory) }
+        try cluster.start()
+        let again = try expectNewTimeline(member.client(), "again")
+        for member in cluster.members { member.kill() }
+        for (number, (timeline, keys)) in [
+            (first, ["/first"]), (third, ["/first", "/forced", "/restored"]), (again, ["/again"]),
+        ].enumerated() {
+            #expect(try HistoryFiles.restore(timeline, into: testDir("copy\(number)")).files().files.keys.sorted() == keys)
+        }
+    }
+
+    @Test("A member whose data directory was rolled back does not mix its new history into the archive")
+    func rolledBackMemberIsRefused() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--archive-dir", testDir("archive")])
+        try server.stop()
+        try Files.copy(testDir("data"), to: testDir("old"))
+        try server.restart()
+        try #require(try server.client().put("/key", "archived at shutdown").isSuccess)
+        try server.stop()
+        Files.remove(testDir("data"))
+        try Files.copy(testDir("old"), to: testDir("data"))
+        try server.restart()
+        try #require(try server.client().put("/key", "another history").isSuccess)
+        try server.stop()
+        #expect(server.log.contains("has a different history for the same indexes"), "\(server.log)")
+        let restored = try HistoryFiles.restore(testDir("archive"), into: testDir("restored"))
+        #expect(try restored.files().files["/key"]?.value == "archived at shutdown")
+    }
+
+    @Test("An unusable archive directory fails the start")
+    func unusableDirectoryFailsStart() throws {
+        let testDir = try TestDirectory()
+        try Files.write([], to: testDir("archive"))
+        let server = try Server(spawning: testDir("data"), flags: flags(testDir))
+        #expect(server.child.wait(seconds: Server.startSeconds) == .exit(1))
+        #expect(server.log.contains("choose another --archive-dir"), "\(server.log)")
+    }
+}

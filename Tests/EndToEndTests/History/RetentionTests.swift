@@ -1,0 +1,113 @@
+import Foundation
+import Testing
+
+@Suite("History: retention", .blocking)
+struct RetentionTests {
+    private let value = String(repeating: "v", count: 50_000)
+
+    @Test("A deleted secret leaves the history after the retention, and the state can still be rebuilt")
+    func deletedSecretExpires() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--history-retention", "3s"])
+        let (client, history) = (V3JSONClient(port: server.port), HistoryFiles(of: server))
+        try #require(try client.put("secret", "swordfish") != nil)
+        let revision = try #require(
+            try client.call("kv/deleterange", ["key": V3JSONClient.base64("secret")]).flatMap(V3JSONClient.revision))
+        try #require(try client.call("kv/compaction", ["revision": "\(revision)", "physical": true]) != nil)
+        #expect(eventually { history.contains("swordfish") })
+        #expect(
+            eventually { history.open.isEmpty && history.closed.isEmpty && history.bases.count == 1 },
+            "\(Files.names(history.path))")
+        #expect(!history.contains("swordfish"))
+        #expect(
+            try server.client().metric("etclite_history_oldest_index") == server.client().metric("etclite_history_base_index"))
+        #expect(try server.client().metric("etclite_backup_age_seconds")?.isFinite == true)
+    }
+
+    @Test("The history stays within its size limit, keeps the newest changes, and has a base for them")
+    func sizeLimitKeepsNewestChanges() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--history-max-bytes", "3000000", "--history-events", "1"])
+        let (client, history) = (server.client(), HistoryFiles(of: server))
+        for number in 0..<60 {
+            try #require(try client.putWithoutEcho("/key", "value \(number) " + value).isSuccess)
+            if number % 5 == 4 { try #require(eventually { history.contains("value \(number) ") }) }
+        }
+        #expect(eventually { history.bytes <= 3_000_000 && !history.bases.isEmpty }, "\(history.bytes) \(server.log)")
+        #expect(history.contains("value 55 ") && !history.contains("value 0 "))
+        #expect(try client.metric("etclite_history_oldest_index") ?? 0 > 0)
+        #expect(try client.metric("etclite_history_gaps_total") == 0)
+    }
+
+    @Test("A base that does not fit is reported once with the size that it needs")
+    func missingBaseIsReported() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--history-max-bytes", "400000"])
+        let client = server.client()
+        for number in 0..<20 { try #require(try client.putWithoutEcho("/\(number)", value).isSuccess) }
+        #expect(try eventually { try client.metric("etclite_history_base_needed_bytes") ?? 0 > 3_000_000 }, "\(server.log)")
+        try server.stop()
+        #expect(server.messages.count { $0.contains("set --history-max-bytes to at least") } == 1, "\(server.log)")
+    }
+
+    @Test("Turning the history off removes it, and turning it on again makes a base at once")
+    func turningOffRemovesHistory() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let history = HistoryFiles(of: server)
+        try #require(try server.client().put("/a", "1").isSuccess)
+        try server.stop()
+        #expect(history.closed.count == 1 && history.open.isEmpty && history.bases.isEmpty, "a clean shutdown closes the segment")
+        try server.restart(environment: ["ETCD_HISTORY_RETENTION": "0"])
+        try #require(try server.client().put("/a", "2").isSuccess)
+        #expect(eventually { !Files.exists(history.path) })
+        try server.stop()
+        #expect(!Files.exists(history.path))
+        try server.restart()
+        #expect(eventually { history.bases.count == 1 })
+    }
+
+    @Test("The history gives up its space when the disk fills, and no write fails")
+    func historyGivesWayOnSmallDisk() throws {
+        let testDir = try TestDirectory()
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 64) else { return print("not tested: a small disk") }
+        let server = try Server(disk.path + "/data", flags: ["--history-events", "1"])
+        let (client, history) = (server.client(), HistoryFiles(of: server))
+        for _ in 0..<20 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
+        try #require(eventually { history.bytes > 1 << 20 })
+        var status = statvfs()
+        statvfs(disk.path, &status)
+        try Files.write(
+            [UInt8](repeating: 1, count: Int(status.f_bavail * status.f_frsize) - (8 << 20)), to: disk.path + "/filler")
+        #expect(eventually { history.bytes == 0 })
+        try #require(try client.put("/key", "unrecorded").isSuccess)
+        #expect(try eventually { try client.metric("etclite_history_gaps_total") == 1 })
+        Files.remove(disk.path + "/filler")
+        #expect(
+            try eventually {
+                try client.put("/key", "recorded").isSuccess && history.contains("recorded") && !history.bases.isEmpty
+            })
+        #expect(eventually { server.log.contains("the history has a gap") && server.log.contains("the history continues") })
+        #expect(!server.log.contains("writes are refused"))
+    }
+
+    @Test("Files that are damaged, or left from replaced databases, are set aside")
+    func staleAndDamagedFilesAreSetAside() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let history = HistoryFiles(of: server)
+        try #require(try server.client().put("/old", "from the first cluster").isSuccess)
+        try server.stop()
+        let stale = try #require(history.closed.first)
+        for name in Files.names(server.directory + "/member") where name != "history" {
+            Files.remove(server.directory + "/member/" + name)
+        }
+        try Files.write([UInt8](repeating: 7, count: 8192), to: history.path + "/log-0000000000000001-open1-1.db")
+        try server.restart(moreFlags: ["--archive-dir", testDir("archive")])
+        try server.stop()
+        #expect(Files.names(history.path).filter { $0.hasSuffix(".rejected") }.count == 2, "\(server.log)")
+        #expect(server.log.contains("\(stale).rejected aside: it is ahead of the Raft log"))
+        let timelines = HistoryFiles.timelines(in: testDir("archive"))
+        #expect(timelines.count == 1 && !timelines[0].contains("from the first cluster"))
+    }
+}

@@ -1,0 +1,28 @@
+import Simulation
+import TestSupport
+import Testing
+
+@Suite("Simulated clusters: history and archive")
+struct ArchiverSimulationTests {
+    @Test("Under crashes, full disks and snapshots the archive holds what was applied, and can be replayed")
+    func archiveSurvivesFaults() {
+        var missing: Set = [
+            "segments closed", "base snapshots", "archiving failures", "archive gaps", "flushes not recorded",
+            "snapshots installed", "power lost in a write", "archives replayed",
+        ]
+        for seed in UInt64(1)...8 where Soak.isEnabled || !missing.isEmpty {
+            var settings = SimulationSettings()
+            settings.safetyPhase = 20_000_000
+            settings.thinkTime = 1_000...600_000
+            (settings.v3Watchers, settings.v2Watchers, settings.leaseHolders) = (1, 0, 1)
+            (settings.entriesBetweenCompactions, settings.entriesKept) = (30, 0)
+            settings.faultPause = 500_000...2_000_000
+            settings.faults = [.kill, .crash, .crashInWrite, .crashInWrite, .fullDisk, .failedWrite, .clockJump]
+            settings.enableHistory(retention: seed % 2 == 1 ? 24_000_000 : 0, archiveInterval: 4_000_000)
+            let outcome = World.run(seed: seed, settings: settings)
+            #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
+            missing.subtract(outcome.counts.keys)
+        }
+        #expect(missing.isEmpty, "\(missing.sorted())")
+    }
+}
