@@ -25,6 +25,8 @@ struct ConfigFileTests {
             log-level: debug
             proxy: off
             history-events: 5000
+            history-retention: 90m
+            archive-command: cp %p /a/%f
             max-headers: 10
             client-transport-security:
               cert-file:
@@ -33,6 +35,8 @@ struct ConfigFileTests {
             """)
         #expect(yaml.code == nil)
         #expect(yaml.configuration.name == "solo")
+        #expect(yaml.configuration.history.retention == 5_400_000_000_000)
+        #expect(yaml.configuration.history.archiveCommand == "cp %p /a/%f")
         #expect(yaml.configuration.dataDirectory == "solo.etcd")
         #expect(yaml.configuration.listenClientURLs.map(\.text) == ["http://127.0.0.1:1", "http://127.0.0.1:2"])
         #expect(yaml.configuration.heartbeatMilliseconds == 50)

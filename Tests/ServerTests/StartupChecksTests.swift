@@ -68,6 +68,8 @@ struct StartupChecksTests {
                 "--max-request-body-bytes (1000) and --max-header-bytes (67108864) allow a write of 67109864 bytes, "
                     + "but members can replicate at most 67104568"
             ),
+            (["--history-retention=-1h"], "--history-retention must be 0 or between 1s and 876000h (set to -1h)"),
+            (["--archive-interval=0"], "--archive-interval must be between 1s and 876000h (set to 0)"),
             (
                 ["--history-events=18446744073709551615"],
                 "--history-events must be between 1 and 100000000 (set to 18446744073709551615)"

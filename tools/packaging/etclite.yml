@@ -13,6 +13,11 @@ data-dir: /var/lib/etclite
 #initial-cluster-state: new
 #initial-cluster-token: etcd-cluster-1
 
+# Every change is kept this long, deleted secrets included; 0 turns the history off.
+#history-retention: 24h
+# For point-in-time recovery. The directory must also be in ReadWritePaths= of the service.
+#archive-dir: /mnt/archive
+
 # debug, info, warn or error; applied on reload.
 #log-level: info
 # text (etcd's classic format) or json.

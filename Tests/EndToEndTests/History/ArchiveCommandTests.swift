@@ -3,8 +3,13 @@ import Testing
 
 @Suite("The archive command", .blocking)
 struct ArchiveCommandTests {
-    private static let s3Programs = Repository.root + "/.build-clients/s3/bin/"
-    private static var hasS3: Bool { ["weed", "rclone"].allSatisfy { access(s3Programs + $0, X_OK) == 0 } }
+    /// A program that `tools/setup` has installed, or else one in `PATH`.
+    private static func program(_ name: String) -> String? {
+        let path = Repository.root + "/.build-clients/s3/bin/" + name
+        return access(path, X_OK) == 0 ? path : Program.isInstalled(name) ? name : nil
+    }
+
+    private static var hasS3: Bool { program("weed") != nil && program("rclone") != nil }
 
     private func flags(_ command: String) -> [String] { ["--archive-interval", "1s", "--archive-command", command] }
     private func metric(_ name: String) -> String { "etclite_archive_\(name){destination=\"command\"}" }
@@ -85,6 +90,8 @@ struct ArchiveCommandTests {
         let port = try Ports.free()
         var arguments = [
             "server", "-dir=\(testDir("s3"))", "-ip=127.0.0.1", "-s3", "-s3.port=\(port)", "-master.volumeSizeLimitMB=16",
+            "-s3.port.iceberg=0", "-master.telemetry=false", "-filer.localSocket=\(testDir("filer.sock"))",
+            "-s3.localSocket=\(testDir("s3.sock"))",
         ]
         for name in [
             "master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc",
@@ -92,12 +99,12 @@ struct ArchiveCommandTests {
             arguments.append("-\(name)=\(try Ports.free())")
         }
         let keys = ["AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"]
-        let weed = try Child(Self.s3Programs + "weed", arguments, environment: keys, output: testDir("weed.log"))
+        let weed = try Child(try #require(Self.program("weed")), arguments, environment: keys, output: testDir("weed.log"))
         let environment = keys.merging([
             "RCLONE_CONFIG": "/dev/null", "RCLONE_CONFIG_S3_TYPE": "s3", "RCLONE_CONFIG_S3_PROVIDER": "SeaweedFS",
             "RCLONE_CONFIG_S3_ENV_AUTH": "true", "RCLONE_CONFIG_S3_ENDPOINT": "http://127.0.0.1:\(port)",
         ]) { $1 }
-        let rclone = Self.s3Programs + "rclone"
+        let rclone = try #require(Self.program("rclone"))
         try #require(eventually(within: 90) { (try? Socket(connectingTo: port)) != nil }, "\(weed.text.suffix(2000))")
 
         let server = try Server(testDir("data"), flags: flags("\(rclone) copyto %p s3:etclite/%f"), environment: environment)
