@@ -57,7 +57,7 @@ struct LiveHistoryTests {
         #expect(try member.inspect("diff", "/", "--v2", "--from", "0").changes() == ["added /d2 - v"])
         let expired = try member.inspect("history", "/l/", "--prefix").changes().dropFirst(2)
         #expect(expired.sorted() == ["expire /l/1 x -", "expire /l/2 x -"])
-        #expect(try member.inspect("history", "/d2").run.text.contains("add --v2"))
+        #expect(try member.ctl("history", "/d2").contains("add --v2"))
     }
 
     @Test func pagesContinueWithinOneLargeDelete() throws {
@@ -144,6 +144,23 @@ struct LiveHistoryTests {
         }
         let all = try member.inspect("history", "k")
         #expect(try all.changes() == ["put k 1 2"] && all.run.text.contains("The retained history is"))
+    }
+
+    @Test func anUnreadableSegmentIsAnErrorAndNotAShorterResult() throws {
+        let member = try RevertFixture()
+        _ = try member.v3.put("k", "1")
+        try member.server.stop()
+        try member.server.restart()
+        let directory = member.server.directory + "/member/history/"
+        func closed() -> String? { Files.names(directory).sorted().first { $0.wholeMatch(of: /log-0+1-\d+-\w+\.db/) != nil } }
+        try #require(eventually { closed() != nil })
+        let path = directory + (closed() ?? "")
+        try Files.overwrite(path, at: 0, [UInt8](repeating: 7, count: Files.size(path)))
+        for query in [["history", "k"], ["diff", "k", "--from", "1h ago"]] {
+            let output = try InspectOutput(port: member.server.port, query)
+            #expect(output.run.termination == .exit(1) && output.objects.isEmpty, "\(output.run.text)")
+        }
+        #expect(try V3JSONClient(port: member.server.port).put("k", "2") != nil)
     }
 
     @Test func aFullDiskStillAnswersDuAndSerializableQueries() throws {

@@ -54,7 +54,9 @@ enum HistoryCommands {
             return window.starts(after: since, in: client.space)
         }
         let ranges = windows.map { (start: max($0.start.index, start ?? 0), end: min($0.end.index, end.index)) }
-        return (ranges.filter { $0.start < $0.end }, since == nil || isCovered)
+        // Without `since`, the query is for all that is retained, which includes the files that cannot be read.
+        let hasAllRetained = since == nil && client.members.allSatisfy(\.status.problems.isEmpty)
+        return (ranges.filter { $0.start < $0.end }, isCovered || hasAllRetained)
     }
 
     @Sendable static func diff(_ invocation: V3.Invocation) async throws {

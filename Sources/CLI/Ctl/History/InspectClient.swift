@@ -64,7 +64,12 @@ struct InspectClient: Sendable {
     /// Describes a response that did not come from the route's handler.
     private static func failure(_ response: HTTPClientResponse, path: String) -> Inspect.Failure {
         switch response.status {
-        case 401, 403: return .denied
+        case 401 where path == Inspect.trafficPath, 403: return .denied
+        case 401:
+            return Inspect.Failure(
+                .denied,
+                "permission denied: the keys of this API are closed while only the other API has authentication on; "
+                    + "turn it on in both, or start the members with --open-v2-keys or --open-v3-keys")
         case 200, 404, 405:
             let v2 = path.hasPrefix(Inspect.pathPrefix + "v2/") ? ", and do not turn off --enable-v2" : ""
             return Inspect.Failure(

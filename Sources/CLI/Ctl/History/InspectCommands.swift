@@ -131,6 +131,8 @@ extension V3.Invocation {
     /// Says on stderr why a result may be shorter than expected.
     func explainResult(isFiltered: Bool, isEmpty: Bool, _ emptyText: String) {
         if isFiltered { console.errorLine("Keys that you may not read are left out.") }
-        if isEmpty { console.errorLine(emptyText + (keySpace == .v3 ? " For the v2 key tree, add --v2." : "")) }
+        if isEmpty, options.format != .json {
+            console.errorLine(emptyText + (keySpace == .v3 ? " For the v2 key tree, add --v2." : ""))
+        }
     }
 }
