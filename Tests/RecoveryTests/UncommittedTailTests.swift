@@ -1,4 +1,5 @@
 import Codec
+import History
 import Raft
 import Recovery
 import Storage
@@ -34,6 +35,13 @@ struct UncommittedTailTests {
             return true
         }
         #expect(flagged == [6, 7])
+    }
+
+    @Test func historyEndsAtCommitIndex() throws {
+        let view = try StoreView(deposedLeader().path)
+        #expect(view.uncommittedTail == tail && view.changes(in: .v3).windows.last?.end.index == 5)
+        #expect(try view.index(at: .time(.max - 1), in: .v3) == 5)
+        #expect(throws: HistoryError.self) { try view.index(at: .index(6), in: .v3) }
     }
 
     @Test func backupsOmitAndReportUncommittedTail() throws {

@@ -70,7 +70,9 @@ package final class StoreView {
     package var notices: [String] {
         guard let store else { return [] }
         var notices = (store.skipped + store.states.failures).map { "not used: \($0)" }
-        if let staleness = store.staleness { notices.append("changes after index \(store.lastIndex) are missing: \(staleness)") }
+        if let staleness = store.staleness {
+            notices.append("changes after index \(store.lastIndex) may be missing: \(staleness)")
+        }
         if isDiverged { notices.append("the state in \(path) differs from the majority's; prefer another member") }
         return notices + [uncommittedTail?.omissionNotice].compactMap { $0 }
     }

@@ -98,6 +98,28 @@ struct OfflineHistoryTests {
         #expect(try output("get", data, "/old/child", "--at", "@\(beforeRemoval)") == "gone\n")
     }
 
+    @Test func archiveWithTwoTimelinesIsReadByTimeline() throws {
+        let archive = testDir("archive")
+        var timelines: [String] = []
+        for name in ["first", "second"] {
+            let server = try Server(testDir(name), flags: ["--archive-dir", archive, "--archive-interval", "1s"])
+            for value in [name, "later"] { _ = try V3JSONClient(port: server.port).put("k", value) }
+            var new: String?
+            let isArchived = try eventually {
+                new = Files.names(archive).first { !timelines.contains($0) }
+                return try Program.etcliteutl("get", archive, "k", "--v3", "--timeline", new ?? "none").text == "later\n"
+            }
+            try #require(isArchived)
+            timelines.append(try #require(new))
+        }
+        #expect(try failure("history", archive, "k").contains("--timeline"))
+        #expect(
+            try timelines.map { try output("get", archive, "k", "--v3", "--at", "@2", "--timeline", $0) } == [
+                "first\n", "second\n",
+            ])
+        #expect(try objects(output("history", archive, "k", "--timeline", timelines[0], "--json")).count == 2)
+    }
+
     @Test func withoutHistoryOnlyThePresentIsReadable() throws {
         let data = testDir("data")
         let server = try Server(data, flags: ["--history-retention", "0"])

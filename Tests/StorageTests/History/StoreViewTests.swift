@@ -30,7 +30,7 @@ struct StoreViewTests {
         }
     }
 
-    @Test(arguments: seeds)
+    @Test(arguments: Soak.seeds(2, soak: 100))
     func directoryHasTheStateAtEveryIndexAndIsNotModified(seed: UInt64) throws {
         let member = try makeMember(seed)
         func files() throws -> [[UInt8]] {
@@ -188,12 +188,18 @@ struct StoreViewTests {
         let member = try RecordingMember(HistoryModel(seed: seed, count: 240), seed: seed, .init(hasCrashes: false))
         let model = member.model
         var compared = 0
-        for end in stride(from: 40, through: model.last, by: 40) {
+        let removals = model.steps.flatMap(\.changes).filter { $0.before?.isDirectory == true && $0.after == nil }
+        // The v2 history is longest just before a directory is removed.
+        let ends =
+            space == .v3 ? Array(stride(from: 40, through: model.last, by: 40)) : Set(removals.map { $0.index - 1 }).sorted()
+        for end in ends.prefix(8) {
             try member.run(upTo: end)
             while try member.fixture.store.compactStep() {}
             let view = try StoreView(member.makeBase())
             let source = view.changes(in: space)
             let window = try #require(source.windows.first)
+            let lastRemoval = removals.last { $0.index <= end }?.revision ?? 0
+            #expect(window.start.index == (space == .v2 ? lastRemoval : max(1, member.fixture.stateMachine.revisions.compacted)))
             for index in 0...end {
                 let position = model[index].position
                 let resolved = try? view.index(at: .revision(position.revision(of: space)), in: space)

@@ -49,16 +49,18 @@ struct HistoryCommand: ParsableCommand {
             } else {
                 noteExtent(of: windows, in: view, space)
             }
-            var remaining = limit == 0 ? UInt.max : limit
-            for window in windows where remaining > 0 && window.end.index > start {
+            let maxCount = limit == 0 ? UInt.max : limit
+            var count: UInt = 0
+            for window in windows where count < maxCount && window.end.index > start {
                 try source.visitChanges(of: keys, after: max(start, window.start.index), upTo: min(end, window.end.index)) {
                     let change = view.printable($0)
                     Output.print(common.json ? change.json.line : change.text)
-                    remaining -= 1
-                    return remaining > 0
+                    count += 1
+                    return count < maxCount
                 }
             }
             if let shortfall { throw shortfall }
+            if count == 0 { Output.standardError("No changes." + (prefix ? "" : " For the keys below it, add --prefix.")) }
         }
     }
 

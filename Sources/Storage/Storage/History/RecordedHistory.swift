@@ -73,11 +73,16 @@ package final class RecordedHistory: ChangeSource {
 
     /// Runs `body` for each segment that has entries after `start` and up to `end`, with that part of the range, until it
     /// returns false.
+    ///
+    /// - Parameter space: Skips the segments in which this store did not change, without opening them.
     package func visitSegments(
-        after start: UInt64, upTo end: UInt64, _ body: (Segment, _ start: UInt64, _ end: UInt64) throws(StorageError) -> Bool
+        changing space: KeySpace? = nil, after start: UInt64, upTo end: UInt64,
+        _ body: (Segment, _ start: UInt64, _ end: UInt64) throws(StorageError) -> Bool
     ) throws(HistoryError) {
         try windows.require(after: start, upTo: end)
         for part in parts where start < end && part.end > start && part.start < end {
+            let header = part.segment.header
+            if let space, header.start.position.revision(of: space) == header.end.position.revision(of: space) { continue }
             let shouldContinue = try read(part) { (segment) throws(StorageError) in
                 try body(segment, max(start, part.start), min(end, part.end))
             }
@@ -143,7 +148,7 @@ package final class RecordedHistory: ChangeSource {
     package func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Bool)
         throws(HistoryError)
     {
-        try visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+        try visitSegments(changing: keys.space, after: start, upTo: end) { (segment, start, end) throws(StorageError) in
             for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end) {
                 guard body(try segment.change(number)) else { return false }
             }
@@ -176,7 +181,7 @@ package final class RecordedHistory: ChangeSource {
         -> DifferencePage
     {
         var page = DifferencePage()
-        try visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+        try visitSegments(changing: keys.space, after: start, upTo: end) { (segment, start, end) throws(StorageError) in
             var remaining = keys
             if let next = page.next { remaining.range.end = .before(next) }
             let count = limit.items == .max ? .max : limit.items + 1

@@ -241,8 +241,6 @@ package final class Segment {
     private func select(
         _ columns: String, _ keys: KeySelection, _ start: UInt64, _ end: UInt64, _ clauses: String, _ body: (Statement) -> Bool
     ) throws(StorageError) {
-        // Most clusters use one store only.
-        guard header.start.position.revision(of: keys.space) != header.end.position.revision(of: keys.space) else { return }
         let (first, last) = (try lastChange(upTo: start), try lastChange(upTo: end))
         guard first < last, !keys.range.isEmpty else { return }
         let condition =
