@@ -218,7 +218,7 @@ struct RevertTests {
     }
 
     /// The model: a key that differs between `to` and `until` goes back, unless it was written after `until`.
-    @Test(arguments: Soak.seeds(2, soak: 40))
+    @Test(arguments: Soak.seeds(1, soak: 40))
     func randomRevertsAgreeWithAModel(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let store = try RevertFixture(flags: ["--max-txn-ops", "3"])

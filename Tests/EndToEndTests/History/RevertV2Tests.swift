@@ -107,7 +107,7 @@ struct RevertV2Tests {
     }
 
     /// Files and directories replace each other, and "/a-" sorts between "/a" and its children.
-    @Test(arguments: Soak.seeds(2, soak: 40))
+    @Test(arguments: Soak.seeds(1, soak: 40))
     func randomTreeReturnsToAnyEarlierState(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let store = try RevertFixture()

@@ -181,7 +181,7 @@ struct RunbookTests {
         for _ in 0..<2 where prefix != "/jobs/logs/" { prefix = try largestPrefix(in: runbook.run("2.", ["PREFIX": prefix])) }
         try #require(prefix == "/jobs/logs/")
         let clients = try runbook.run("3.")
-        #expect(clients.contains("127.0.0.1  put  /jobs/logs/"), "\(clients)")
+        #expect(clients.contains(/127.0.0.1:\d+  put  \/jobs\/logs\//), "\(clients)")
         try runbook.run("4.", ["UNWANTED": prefix])
         try runbook.run("5.")
         try put("/jobs/state/2", value, on: member)

@@ -17,7 +17,9 @@ final class Runbook {
                 isInBlock = line == "```sh"
             } else if isInBlock {
                 guard !sections.isEmpty else { throw Failure("a command before the first section: \(line)") }
-                sections[sections.count - 1].commands.append(line)
+                // A failed command ends the section, as `&&` requires.
+                sections[sections.count - 1].commands += line.replacing(" && systemctl", with: "\nsystemctl").components(
+                    separatedBy: "\n")
             } else if line.hasPrefix("## ") {
                 sections.append((String(line.dropFirst(3)), []))
             }

@@ -45,7 +45,8 @@ struct RevertCommand {
         switch command.history.space {
         case .v3:
             try await command.run {
-                V3RevertWriter(connection.gateway, restoresExpired: command.pass.options.restoresExpired)
+                V3RevertWriter(
+                    connection.gateway, timeout: connection.queryTimeout, restoresExpired: command.pass.options.restoresExpired)
             }
         case .v2:
             let options = try GlobalOptions(
@@ -171,13 +172,10 @@ struct RevertCommand {
                     + "then run: \(resumeCommand)")
         }
         guard report[.conflict] > 0 else { return }
-        let remedy =
-            flags.bool("deleted-only")
-            ? "run it without --deleted-only and with --force" : "run it with --force in place of any --force-until"
+        let force = commandLine(["v2", "exact", "restore-expired"].filter(flags.bool).map { "--" + $0 } + ["--force"])
         throw CommandError(
-            v3:
-                "\(Self.count(report[.conflict], "conflict")) left alone; see the later changes with `etclitectl history`, or, to "
-                + "overwrite them, \(remedy): \(resumeCommand)")
+            v3: "\(Self.count(report[.conflict], "conflict")) left alone. `etclitectl history` shows the later changes. "
+                + "To preview overwriting them, run: \(force)")
     }
 
     private func interruption(_ error: any Error, after report: RevertReport) -> CommandError {
@@ -191,14 +189,15 @@ struct RevertCommand {
 
     /// The command with log indexes for all moments, so that a later run undoes the same changes and no others.
     private var resumeCommand: String {
-        var words = [
-            "etclitectl", "revert", "--endpoints", history.connection.gateway.endpoints.map(\.text).joined(separator: ","),
-        ]
-        words += ["v2", "exact", "deleted-only", "restore-expired"].filter(flags.bool).map { "--" + $0 }
-        words += ["--to", "\(to.index)", "--until", "\(until.index)"]
-        if pass.options.lastOverwritableIndex > until.index {
-            words += ["--force-until", "\(pass.options.lastOverwritableIndex)"]
-        }
+        let limit = pass.options.lastOverwritableIndex
+        let options = ["v2", "exact", "deleted-only", "restore-expired"].filter(flags.bool).map { "--" + $0 }
+        return commandLine(options + (limit > until.index ? ["--force-until", "\(limit)"] : []))
+    }
+
+    private func commandLine(_ options: [String]) -> String {
+        let endpoints = history.connection.gateway.endpoints.map(\.text).joined(separator: ",")
+        let words =
+            ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to.index)", "--until", "\(until.index)"] + options
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
         return (words + (key.hasPrefix("-") ? ["--", key] : [key])).map(SafeText.shellQuoted).joined(separator: " ")
     }

@@ -8,13 +8,17 @@ struct V3RevertWriter: RevertWriter {
     private static let maxKnownLeases = 100_000
 
     private let gateway: V3.Gateway
+    /// For one transaction, which may be much larger than an ordinary call.
+    private let timeout: Duration
     private let restoresExpired: Bool
     private var batcher = TransactionBatcher()
     /// Whether each lease existed when the server was last asked.
     private var knownLeases: [Int64: Bool] = [:]
     private(set) var writeCount = 0
 
-    init(_ gateway: V3.Gateway, restoresExpired: Bool) { (self.gateway, self.restoresExpired) = (gateway, restoresExpired) }
+    init(_ gateway: V3.Gateway, timeout: Duration, restoresExpired: Bool) {
+        (self.gateway, self.timeout, self.restoresExpired) = (gateway, timeout, restoresExpired)
+    }
 
     mutating func liveLeases(among leases: Set<Int64>) async throws -> Set<Int64> {
         if knownLeases.count > Self.maxKnownLeases { knownLeases = [:] }
@@ -37,7 +41,7 @@ struct V3RevertWriter: RevertWriter {
     private mutating func commit(_ batch: [RevertStep], _ report: (RevertStep) -> Void) async throws {
         let response: Etcdserverpb_TxnResponse
         do {
-            response = try await gateway.call(.transaction, Self.transaction(batch))
+            response = try await gateway.call(.transaction, Self.transaction(batch), timeout: timeout)
         } catch V3.CallError.rejected(_, "etcdserver: too many operations in txn request") where batch.count > 1 {
             return batcher.handleTooManyOperations(in: batch)
         } catch V3.CallError.rejected(_, let message) where Self.isSizeError(message) {

@@ -138,7 +138,8 @@ enum ConfigFile {
             return text
         case .duration:
             // etclite's own durations may have a unit, as on the command line.
-            if option.group == .history, jsonType(node) == "string", GoLiteral.duration(text) != nil { return text }
+            let isOwn = option.group == .history || option.name == "scrub-interval"
+            if isOwn, jsonType(node) == "string", GoLiteral.duration(text) != nil { return text }
             // The file has integer nanoseconds, whereas a flag needs a unit.
             guard jsonType(node) == "number", let nanoseconds = OptionValue.signed(text) else {
                 throw wrongType(node, target)
