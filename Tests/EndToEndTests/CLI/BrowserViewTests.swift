@@ -87,7 +87,7 @@ struct BrowserViewTests {
         #expect(try view.list("search?text=%27s&at=\(before)", "label") == ["/app/it's/b"])
         #expect(try view.query("value?key=/app/a&at=\(view.index("@2"))")["text"] as? String == "one")
         #expect(try view.list("history?key=/app/a", "summary") == [#""two" -> (none)"#, #""one" -> "two""#, #"(none) -> "one""#])
-        #expect(try view.list("deleted?prefix=", "summary") == [#""two" -> (none)"#, #""three" -> (none)"#])
+        #expect(try view.list("deleted?prefix=&at=\(before)", "summary") == [#""two" -> (none)"#, #""three" -> (none)"#])
         #expect(try view.list("since?prefix=&at=\(before)", "label") == ["deleted", "deleted"])
         #expect(try view.query("seek?step=earlier&key=/app/a")["index"] as? Int == last - 1)
         #expect((try view.query("space?at=\(before)")["total"] as? String)?.hasSuffix("25 B.") == true)

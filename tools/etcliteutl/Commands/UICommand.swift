@@ -35,8 +35,9 @@ struct UICommand: ParsableCommand {
         do {
             let bound = try loop.flatSubmit { listener.value.bind(.tcp(host: "127.0.0.1", port: requested)) }.wait()
             Output.print("http://127.0.0.1:\(bound ?? requested)/\(token)/")
-        } catch {
-            Output.fail(.inaccessible("cannot listen on 127.0.0.1:\(requested): \(error); choose another --port"))
+        } catch let error as IOError {
+            let reason = String(cString: strerror(error.errnoCode)).lowercased()
+            throw RecoveryError.inaccessible("cannot listen on 127.0.0.1:\(requested): \(reason); choose another --port")
         }
         Output.standardError("Open this address in a browser. Press Ctrl-C to stop.")
         withExtendedLifetime(listener) { while true { pause() } }

@@ -60,9 +60,9 @@ struct ChangeQueries {
         try page(after: scope.index, upTo: scope.window.upperBound, from: start) { $0.isUnchanged ? nil : row($0, $0.kind) }
     }
 
-    /// The keys whose last change up to the moment removed them.
+    /// The keys whose last change in the window removed them.
     func deletedKeys(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
-        try page(after: scope.window.lowerBound, upTo: scope.index, from: start) {
+        try page(after: scope.window.lowerBound, upTo: scope.window.upperBound, from: start) {
             $0.after == nil ? row(KeyDifference(before: $0.last.before, last: $0.last), $0.last.action.name) : nil
         }
     }

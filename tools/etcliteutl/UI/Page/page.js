@@ -43,11 +43,12 @@ function showError(error) {
 
 const selection = () => (view.key != null ? { key: view.key } : { prefix: view.prefix ?? "" });
 const target = (item) => (item.isPrefix ? { prefix: item.id, key: null } : { key: item.id, prefix: null });
-const currentTab = () => (view.tab && (view.key != null || view.tab !== "value") ? view.tab : view.key != null ? "value" : "history");
+const tabs = () => (view.key != null ? ["value", "history", "since"] : ["history", "since", "deleted", "space"]);
+const currentTab = () => (tabs().includes(view.tab) ? view.tab : tabs()[0]);
+const readFragment = () => Object.fromEntries(location.hash.slice(1).split("&").filter(Boolean).map((pair) => pair.split("=")));
 
 function go(changes, method = "pushState") {
-  Object.assign(view, changes);
-  history[method](null, "", "#" + encode(view));
+  history[method](null, "", "#" + encode({ api: view.api, ...readFragment(), ...changes }));
   draw();
 }
 
@@ -69,14 +70,16 @@ async function draw() {
 }
 
 async function drawParts() {
-  view = Object.fromEntries(location.hash.slice(1).split("&").filter(Boolean).map((pair) => pair.split("=")));
+  view = readFragment();
   if (!view.api) {
     const isEmpty = (api) => get("children", { api }).then(({ items }) => !items.length, () => false);
     view.api = (await isEmpty("v3")) && !(await isEmpty("v2")) ? "v2" : "v3";
   }
   for (const button of $("apis").children) button.ariaPressed = button.value === view.api;
-  for (const button of $("tabs").children) button.ariaPressed = button.value === currentTab();
-  $("tabs").firstElementChild.hidden = view.key == null;
+  for (const button of $("tabs").children) {
+    Object.assign(button, { ariaPressed: button.value === currentTab(), hidden: !tabs().includes(button.value) });
+  }
+  for (const row of $("tree").children) row.ariaSelected = isChosen(row.item);
   const selected = encode({ api: view.api, ...selection() });
   const part = async (name, parameters, body, ...nodes) => {
     if (drawn[name] === parameters) return;
@@ -88,7 +91,6 @@ async function drawParts() {
       showError(error);
     });
   };
-  if (view.at != null && (+view.at < +$("slider").min || +view.at > +$("slider").max)) drawn.timeline = null;
   await part("timeline", selected, drawTimeline, "bars", "ticks");
   await part("moment", [selected, view.at, view.tab].join(), drawMoment, "time", "position", "selection", "purpose", "command");
   await part("panel", [selected, view.at, view.tab].join(), drawPanel, "panel");
@@ -114,6 +116,7 @@ async function drawTimeline() {
     return column;
   }));
   $("ticks").replaceChildren(...timeline.ticks.map((time) => element("span", "", clock(time) || "start")));
+  if (timeline.start === timeline.end) $("ticks").replaceChildren(element("div", "", "No changes are retained around this state."));
   $("windows").hidden = timeline.windows.length < 2;
   $("windows").replaceChildren(...timeline.windows.map(({ start, end }) =>
     new Option(`index ${start.index} to ${end.index}`, end.index, false, end.index === timeline.end)));
@@ -121,6 +124,8 @@ async function drawTimeline() {
 
 async function drawMoment() {
   const moment = await get("moment", { ...selection(), tab: currentTab() });
+  // The moment lies in another window, or the member has applied more.
+  if (moment.index < +$("slider").min || moment.index > +$("slider").max) await drawTimeline();
   if (!isStale) $("slider").value = moment.index;
   $("time").textContent = moment.time ? clock(moment.time) + " UTC" : "Start";
   $("position").textContent = moment.position + (view.at == null ? " · latest" : "");
@@ -130,7 +135,6 @@ async function drawMoment() {
   $("notices").textContent = moment.notices.join("\n");
   $("purpose").textContent = moment.purpose;
   $("command").textContent = moment.command ?? "";
-  $("command").parentNode.hidden = !moment.command;
   $("copy").textContent = "Copy";
 }
 
@@ -141,6 +145,7 @@ const jump = (name, fields) => get(name, { ...selection(), ...fields }).then(({ 
 async function treeRows(prefix, level, from) {
   const page = await (view.search ? get("search", { text: view.search, from }) : get("children", { prefix, from }));
   const chosen = view.key ?? view.prefix ?? "";
+  if (level === 1 && page.items.length === 1) expanded.add(page.items[0].id);
   const rows = [];
   for (const item of page.items) {
     const row = treeRow(item, level);
@@ -236,22 +241,25 @@ $("tree").onkeydown = (event) => {
 
 const note = (text) => element("p", "dim", text);
 
-function changeRow(change, isOpen) {
+function changeRow(change) {
   const lines = change.diff.map((line) => element("div", { "+": "added", "-": "deleted", "@": "dim" }[line[0]], line));
-  const row = element("details", "",
+  const row = element("details", change.index > +(view.at ?? Infinity) ? "later" : "",
     element("summary", "row",
       element("span", "tag " + change.kind, change.label),
-      element("span", "grow", view.key == null && link(change.key.label, () => go({ ...target(change.key), tab: "history" }))),
+      element("span", "grow mono",
+        view.key == null && link(change.key.label, () => go({ ...target(change.key), tab: "history" })),
+        (view.key != null || !lines.length) && element("span", "", change.summary)),
       element("span", "dim", `${change.author} · ${clock(change.time)} · ${change.position}`),
       link("Go to before", () => go({ at: change.index - 1 }), "")),
-    element("div", "mono", change.summary), element("pre", "", ...lines));
-  row.open = isOpen;
+    view.key == null && lines.length && element("div", "mono", change.summary), element("pre", "", ...lines));
+  row.classList.toggle("brief", !lines.length);
+  row.open = view.key != null && change.kind === "changed";
   return row;
 }
 
 async function changeRows(name, from) {
   const page = await get(name, { ...selection(), from });
-  const rows = page.items.map((change, offset) => changeRow(change, view.key != null || (offset === 0 && from == null)));
+  const rows = page.items.map(changeRow);
   if (page.next == null) return rows;
   const more = element("button", "", "More");
   more.onclick = () => {
@@ -272,10 +280,11 @@ const panels = {
     return [note(value.facts), element("pre", "", value.text)];
   },
   history: () => changeList("history",
-    view.key != null ? "All changes of this key on the timeline, newest first." : "Changes up to this moment, newest first.",
+    view.key != null ? "The changes of this key, newest first. A blue edge marks those after this moment." : "Changes up to this moment, newest first.",
     "No change on this part of the timeline."),
   since: () => changeList("since", "Differences between this moment and the end of the timeline.", "Nothing differs since this moment."),
-  deleted: () => changeList("deleted", "Keys that were deleted and are absent at this moment.", "No deleted key up to this moment."),
+  deleted: () => changeList("deleted",
+    "Keys that are absent at the end of the timeline. A blue edge marks those deleted after this moment.", "No deleted key."),
   async space() {
     const { groups, total } = await get("space", selection());
     const cells = (tag, ...contents) => element("tr", "", ...contents.map((content) => element(tag, "", content)));
@@ -289,7 +298,12 @@ const panels = {
 };
 
 async function drawPanel() {
-  $("panel").replaceChildren(...(await panels[Object.hasOwn(panels, currentTab()) ? currentTab() : "history"]()));
+  const nodes = await panels[currentTab()]();
+  if ($("panel").contains(document.activeElement)) $("panel").focus();
+  $("panel").replaceChildren(...nodes);
+  const subject = encode({ ...selection(), tab: currentTab() });
+  if (drawn.subject !== subject) $("panel").scrollTop = 0;
+  drawn.subject = subject;
 }
 
 // Controls
@@ -301,7 +315,7 @@ for (const button of $("tabs").children) button.onclick = () => go({ tab: button
 $("slider").oninput = () => go({ at: $("slider").value }, "replaceState");
 $("windows").onchange = () => go({ at: $("windows").value });
 $("search").oninput = () => go({ search: encodeURIComponent($("search").value) || null }, "replaceState");
-$("search").onkeydown = (event) => { if (event.key === "ArrowDown") markTree($("tree").children[1]); };
+$("search").onkeydown = (event) => { if (event.key === "ArrowDown") { event.preventDefault(); markTree($("tree").children[1]); } };
 $("jump").onsubmit = (event) => { event.preventDefault(); jump("resolve", { when: encodeURIComponent($("when").value), at: null }); };
 $("earlier").onclick = () => jump("seek", { step: "earlier" });
 $("later").onclick = () => jump("seek", { step: "later" });
