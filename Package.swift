@@ -204,7 +204,10 @@ let targets: [Target] = [
         "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Codec"], exclude: ["etcd-3.4.tar.gz"]),
     tests(
         "RecoveryTests",
-        ["TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Codec"]),
+        [
+            "Presentation", "TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC",
+            "Codec",
+        ]),
     tests(
         "CtlTests", ["GoCompat", "TestCertificates", "Ctl", "Discovery", "History", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
     tests(

@@ -1,5 +1,6 @@
 import Codec
 import MVCC
+import Presentation
 import Raft
 import Recovery
 import SQLite
