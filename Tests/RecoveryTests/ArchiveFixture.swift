@@ -53,8 +53,10 @@ struct ModelLog {
     /// Entry `index` has this time, unless it is a leader's first.
     static func time(_ index: Int) -> Int64 { SampleDirectory.startTime + Int64(index) * 1_000_000_000 }
 
-    /// - Parameter fork: From this index on, the entries are those of another seed.
-    init(seed: UInt64 = 1, count: Int = 60, fork: Int? = nil) {
+    /// - Parameters:
+    ///   - fork: From this index on, the entries are those of another seed.
+    ///   - forcedAt: The index of a membership entry without a time, with which `--force-new-cluster` starts a new timeline.
+    init(seed: UInt64 = 1, count: Int = 60, fork: Int? = nil, forcedAt: Int? = nil) {
         var (tree, store) = (KeyTree(table: MemoryNodeTable(), index: 0), MVCCStore(table: MemoryMVCCTable()))
         var (random, term) = (SeededGenerator(seed: seed), UInt64(2))
         let commands = RandomCommands(keys: 6, valueBytes: 300)
@@ -64,8 +66,8 @@ struct ModelLog {
             // Two clusters never have the same times.
             let time = ModelLog.time(index) - Int64(seed - 1)
             let payload: EntryPayload
-            if index == 1 {
-                payload = MemberFixture.add(1)
+            if index == 1 || index == forcedAt {
+                payload = MemberFixture.add(UInt64(index), isLearner: index > 1)
                 _ = tree.skipIndex()
             } else if index % 17 == 0 {
                 (payload, term) = (.empty, term + 1)

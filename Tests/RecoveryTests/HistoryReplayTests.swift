@@ -43,6 +43,16 @@ struct HistoryReplayTests {
         #expect(try RestoreVerification(history.path).problems == [])
     }
 
+    @Test func historyContinuesAcrossAForcedNewCluster() throws {
+        let log = ModelLog(forcedAt: 40)
+        let directory = try ArchivingMember(scratch("data"), log, compactedUpTo: 50).directory
+        try #require(try Set(HistoryDirectory(of: directory, cluster: nil).segments.map(\.header.timeline)).count > 1)
+        #expect(try RestoreVerification(directory.history).problems == [])
+        try removeState(of: directory)
+        _ = try Replay().run(directory.path, into: scratch("new"))
+        #expect(try ModelLog.State(of: scratch("new")) == log.states[60])
+    }
+
     @Test func damagedBaseIsSkippedAndNamed() throws {
         let directory = try member()
         try ArchivingMember.damage(table: "revisions", of: directory.history + ArchivingMember.base(30))

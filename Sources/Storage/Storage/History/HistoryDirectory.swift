@@ -37,8 +37,13 @@ package final class HistoryDirectory {
     /// A base snapshot that no segment reaches forms an empty window.
     package let history: RecordedHistory
 
-    /// Opens a directory of an archive, whose files must all belong to one timeline.
+    /// Opens a directory of an archive, whose files must all belong to one timeline. A member's history directory may be given too.
     package convenience init(archived path: String) throws(StorageError) {
+        let owner = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path)))
+        if [path, "./" + path].contains(owner.history) {
+            try self.init(of: owner, cluster: nil)
+            return
+        }
         let listing = Listing(path)
         let found = listing.timelines.map(\.timeline)
         if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned }) ?? found.first {
