@@ -55,11 +55,7 @@ package final class Archiver {
             for shipper in shippers { shipper.load(logEnd: logEnd) }
         }
         collectResults(at: time)
-        if let open = inventory.open,
-            now - open.createdAt >= settings.segmentSpan || open.bytes > budget.allowedBytes || budget.allowedBytes == 0
-        {
-            writer.endSegment()
-        }
+        if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
         let progress = inventory.update(at: time)
         reportInterruption(progress, at: now)
         applyRetention(at: now, neededBytes: neededBytes)
@@ -70,6 +66,12 @@ package final class Archiver {
             }
         }
         updateStatus(progress, at: time)
+    }
+
+    /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a restart.
+    private func mustEnd(_ open: HistoryItem, at now: Int64) -> Bool {
+        now - open.createdAt >= settings.segmentSpan || open.bytes > budget.allowedBytes
+            || inventory.contents.segments.last?.file != open.file
     }
 
     private func collectResults(at time: ArchiverTime) {
