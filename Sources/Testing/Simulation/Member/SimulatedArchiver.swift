@@ -6,10 +6,11 @@ final class SimulatedArchiver {
     /// The volume of the archive that all members share.
     static let volume = "/sim/archive"
 
-    /// Collects the archiver's requests during a step.
+    /// Receives the archiver's requests during a step.
     private final class Outbox {
         var work: [ArchiverWork] = []
-        var events: [ArchiverEvent] = []
+        /// Sees each event at once, because retention may remove a segment in the step that closed it.
+        weak var observer: SimulatedArchiver?
     }
 
     let writer: HistoryWriter
@@ -26,9 +27,10 @@ final class SimulatedArchiver {
         writer = HistoryWriter(directory: stores.directory.history, identity: stores.log.identity)
         let host = ArchiverHost(
             start: { [outbox] in outbox.work.append($0) }, runCommand: { _, _, _ in },
-            report: { [outbox] in outbox.events.append($0) })
+            report: { [outbox] in outbox.observer?.observe($0) })
         archiver = Archiver(
             stores.directory, settings, writer: writer, logEnd: stores.log.tail.position.index, lock: StateFileLock(), host: host)
+        outbox.observer = self
     }
 
     func attach(_ machine: StateMachine, _ store: StateWriter) { (machine.isRecording, store.history) = (true, writer) }
@@ -98,9 +100,6 @@ final class SimulatedArchiver {
 
     private func step(skipping nanoseconds: Int64) throws(StorageError) {
         archiver.step(at: ArchiverTime(monotonic: loop.monotonic + nanoseconds, wall: loop.systemTime))
-        let events = outbox.events
-        outbox.events = []
-        for event in events { observe(event) }
         try endIfPowerWasLost()
     }
 
