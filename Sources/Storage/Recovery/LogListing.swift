@@ -98,9 +98,8 @@ package struct LogListing: Sendable {
             }
         }
         if shouldContinue { try source.visitLog(after: index, upTo: last, offer) }
-        if isFirst, from != nil, index < last, last < source.lastIndex {
-            onNotice("the entries \(index + 1) to \(last) are not retained")
-        }
+        let end = min(last, source.lastIndex)
+        if isFirst, from != nil, index < end { onNotice("the entries \(index + 1) to \(end) are not retained") }
     }
 
     /// `pathPrefix` in both stores.

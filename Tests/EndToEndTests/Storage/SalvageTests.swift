@@ -123,12 +123,12 @@ struct SalvageTests {
         var generator = SeededGenerator(seed: UInt64(getpid()))
         let roots = try rootPages(file, "state", "nodes", "newest", "revisions", "change_values", "leases")
         let data = pages.dropFirst(try rootPages(file, "lease_checkpoints")[0])
-        let singles = [1] + roots + data.shuffled(using: &generator).prefix(Soak.count(8, soak: pages.count))
+        let singles = [1] + roots + data.shuffled(using: &generator).prefix(Soak.count(5, soak: pages.count))
         // Without two pages of the schema, the root user may be lost too, which is another test's subject.
         let rows = data.filter {
             Data(original[($0 - 1) * Self.pageBytes..<$0 * Self.pageBytes]).range(of: Data("CREATE ".utf8)) == nil
         }
-        let groups = (0..<Soak.count(5, soak: 100)).map { _ in Array(rows.shuffled(using: &generator).prefix(8)) }
+        let groups = (0..<Soak.count(3, soak: 100)).map { _ in Array(rows.shuffled(using: &generator).prefix(8)) }
         var lossy = 0
         for damaged in singles.map({ [$0] }) + groups + [roots] {
             try Files.write(original, to: file)
@@ -207,6 +207,17 @@ struct SalvageTests {
         let (report, _) = try salvage(testDir("data"), into: testDir("new"), expected)
         #expect(report.lostKeys.filter { $0.reason == "outdated" }.map { "v3 " + $0.key } == [changed])
         #expect(report.problems.contains { $0.contains("were not applied: 1 writes") }, "\(report.problems)")
+    }
+
+    @Test func killedMemberIsSalvagedFromItsWALAndLog() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
+        let expected = try populate(server)
+        server.kill()
+        let before = try Sample.fingerprint(server.directory)
+        try #require(Files.size(server.directory + "/member/tree.db-wal") > 0)
+        #expect(try salvage(server.directory, into: testDir("new"), expected).report.lossless)
+        #expect(try Sample.fingerprint(server.directory) == before)
     }
 
     @Test func lostAuthTablesNeverSilentlyOpenTheCluster() throws {

@@ -77,8 +77,8 @@ struct SalvageCommand: ParsableCommand {
         if !losses.ranges.isEmpty {
             rows.append(("missing ranges", "\(losses.ranges.count), in which keys with unknown names may be lost"))
         }
-        rows.append(
-            ("result", losses.isEmpty ? "nothing was lost: the keys match the state hash" : "DATA WAS LOST, as listed above"))
+        let loss = losses.keys.contains { $0.reason == .unreadable } ? "DATA WAS LOST" : "DATA MAY BE LOST"
+        rows.append(("result", losses.isEmpty ? "nothing was lost: the keys match the state hash" : loss + ", as listed above"))
         Output.print(table: rows)
         let (from, new) = (SafeText.shellQuoted(source), SafeText.shellQuoted(into))
         if report.canReplay {

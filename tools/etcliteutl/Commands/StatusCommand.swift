@@ -24,7 +24,11 @@ struct StatusCommand: ParsableCommand {
     func run() throws {
         guard directories.count == 1, let path = directories.first else { return try compare() }
         if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return show(archive) }
-        let status = try DirectoryStatus(path, progress: common.progressReporter())
+        let status: DirectoryStatus
+        do throws(RecoveryError) { status = try DirectoryStatus(path, progress: common.progressReporter()) } catch {
+            guard case .rejected(let reason) = error, DataDirectory(path: path).isInitialised else { throw error }
+            throw RecoveryError.rejected("\(reason); for the remedy, run: etcliteutl check \(SafeText.shellQuoted(path))")
+        }
         if common.json { return Output.print(json: StatusJSON(status), adding: [("history", status.history.json)]) }
         Output.print(table: rows(status))
     }
