@@ -22,7 +22,9 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
         } else if error.isLocked {
             self = .locked(file: error.file)
         } else if error.isCorruption {
-            self = .corrupted(file: error.file, location: error.sql ?? "the file", reason: error.message)
+            // A long statement would bury the rest of the message.
+            let location = error.sql.map { $0.utf8.count > 100 ? "one of its pages" : $0 }
+            self = .corrupted(file: error.file, location: location ?? "the file", reason: error.message)
         } else {
             self = .failed(error.description)
         }

@@ -11,10 +11,11 @@ struct HealingTests {
 
     init() throws { testDir = try TestDirectory() }
 
-    /// A stopped member that has `Damage.value`, and has compacted its log.
+    /// A stopped member that has `Damage.value`, and has compacted its log. The value has no v2 event, which start-up would read.
     private func makeMember(_ flags: [String] = []) throws -> Server {
         let server = try Server(
-            testDir("data"), flags: ["--snapshot-count", "20"] + flags, environment: ["ETCLITE_RETAINED_ENTRIES": "20"])
+            testDir("data"), flags: ["--snapshot-count", "20", "--history-events", "1"] + flags,
+            environment: ["ETCLITE_RETAINED_ENTRIES": "20"])
         try #require(try server.client().put("/precious", Damage.value).isSuccess)
         try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)
         let load = Load(on: server.port, ledger, .init(writers: 3, round: 1))
@@ -67,8 +68,10 @@ struct HealingTests {
     }
 
     @Test func readOfBadPageHealsFromCompleteLogWithoutHistory() throws {
-        let server = try Server(testDir("data"), flags: ["--history-retention", "0", "--scrub-interval", "0"])
+        let server = try Server(
+            testDir("data"), flags: ["--history-retention", "0", "--scrub-interval", "0", "--history-events", "1"])
         try #require(try server.client().put("/precious", Damage.value).isSuccess)
+        try #require(try server.client().put("/later", "1").isSuccess)
         try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)
         try server.stop()
         try Damage.flippedBit.apply(to: server.directory)
@@ -77,7 +80,7 @@ struct HealingTests {
             #expect(try response.decodeBody().node?.value == Damage.value)
         }
         try expectHealed(server)
-        #expect(server.log.contains("healed from its log"))
+        #expect(server.log.contains("restarting to heal") && server.log.contains("healed from its log"))
     }
 
     @Test func killAtEachStepOfHealingIsHarmless() throws {

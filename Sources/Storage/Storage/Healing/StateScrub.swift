@@ -7,6 +7,7 @@ import SQLite
 package struct StateScrub {
     /// A table or an index, with the columns that order it.
     private struct BTree {
+        let label: String
         let source: String
         let key: [String]
         let isTable: Bool
@@ -43,8 +44,11 @@ package struct StateScrub {
             }
             return true
         } catch {
+            if error.isCorruption {
+                throw .corrupted(file: path, location: remaining?.last?.label ?? "the schema", reason: error.message)
+            }
             // A snapshot may have replaced the file with one that lacks an operator's own table.
-            if !error.isCorruption { (remaining, lastKey) = (nil, []) }
+            (remaining, lastKey) = (nil, [])
             throw StorageError(error)
         }
     }
@@ -80,10 +84,12 @@ package struct StateScrub {
             if name == table {
                 // For a table, this pragma lists the primary key if it is WITHOUT ROWID, and otherwise nothing.
                 let key = try columns("SELECT name FROM pragma_index_info(?)", of: name)
-                trees.append(BTree(source: quoted(name), key: key.isEmpty ? ["rowid"] : key, isTable: true))
+                trees.append(
+                    BTree(label: "table \(name)", source: quoted(name), key: key.isEmpty ? ["rowid"] : key, isTable: true))
             } else {
                 let key = try columns("SELECT name FROM pragma_index_xinfo(?)", of: name)
-                var index = BTree(source: "\(quoted(table)) INDEXED BY \(quoted(name))", key: key, isTable: false)
+                var index = BTree(
+                    label: "index \(name)", source: "\(quoted(table)) INDEXED BY \(quoted(name))", key: key, isTable: false)
                 let parts = objects.text(2).split(separator: " WHERE ", maxSplits: 1)
                 if parts.count == 2 { index.filter = String(parts[1]) }
                 trees.append(index)
