@@ -2,7 +2,7 @@ import Presentation
 import Recovery
 import Storage
 
-/// What to do about a damaged data directory.
+/// The next step for a damaged data directory.
 struct Remedy {
     /// A sentence that leads to the commands.
     let text: String
