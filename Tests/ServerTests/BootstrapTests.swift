@@ -132,7 +132,7 @@ struct BootstrapTests {
         ])
         #expect(two.code == nil, "\(two.lines)")
         let twice = LaunchResult(["--name=a", Self.advertise + advertised, "--initial-cluster=a=\(advertised),b=\(listed)"])
-        #expect(twice.lines.last?.hasSuffix("has duplicate url") == true, "\(twice.lines)")
+        #expect(twice.lines.last?.contains("has duplicate url. For the flags") == true, "\(twice.lines)")
         let listening = LaunchResult([
             "--listen-client-urls=http://[::1]:1,http://[0::1]:1", "--advertise-client-urls=http://a:1",
         ])

@@ -37,6 +37,6 @@ struct TokenOptionTests {
         arguments: ["JWT", "jwt", "jwt,sign-method=none", "jwt,sign-method", "jwt,ttl=1,ttl=2"])
     func invalidTokenOptionsAreRejected(text: String) {
         let outcome = LaunchResult(["--auth-token=\(text)"])
-        #expect(outcome.code == 1 && outcome.lines.last?.hasSuffix("auth: invalid auth options") == true, "\(outcome.lines)")
+        #expect(outcome.code == 1 && outcome.lines.last == LaunchResult.fatal("auth: invalid auth options"), "\(outcome.lines)")
     }
 }

@@ -95,6 +95,7 @@ struct GatewayTests {
             run.termination == .exit(1) && run.text.contains("listen tcp 127.0.0.1:\(port): bind: address already in use"),
             "\(run.text)")
         #expect(
-            try Run(Program.server, ["gateway", "start", "--endpoints", "a"]).text.hasSuffix("error parsing endpoint \"a\"\n"))
+            try Run(Program.server, ["gateway", "start", "--endpoints", "a"]).text.hasSuffix(
+                "error parsing endpoint \"a\". For the flags and their meaning, run: etclite gateway start --help\n"))
     }
 }
