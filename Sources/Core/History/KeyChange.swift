@@ -80,7 +80,7 @@ package struct KeyState: Equatable, Sendable {
     }
 }
 
-/// What happened to a key. The raw values are stored (`changes.action`); never renumber.
+/// The kind of change to a key. The raw values are stored (`changes.action`); never renumber.
 package enum ChangeAction: UInt8, Sendable, CaseIterable {
     case set = 1
     case create = 2

@@ -66,7 +66,7 @@ package final class StoreView {
     /// The entries at the end of a directory's log that the view omits.
     package var uncommittedTail: UncommittedTail? { store?.uncommittedTail }
 
-    /// What an operator should know about the result. A scan adds one for each state that it finds damaged.
+    /// Warnings for an operator about the result. A scan adds one for each state that it finds damaged.
     package var notices: [String] {
         guard let store else { return [] }
         var notices = (store.skipped + store.states.failures).map { "not used: \($0)" }

@@ -1,7 +1,7 @@
 import History
 import Recovery
 
-/// What the clients of the old cluster will see after a restore from an archive.
+/// The state that the clients of the old cluster will see after a restore from an archive.
 struct RestorePreview {
     let plan: ArchiveRestore
     let marksCompacted: Bool

@@ -4,7 +4,7 @@ import ReplicaRuntime
 import Storage
 import Synchronization
 
-/// Sends a running member through start-up again, where `Healer` repairs it, by executing the program anew in the same process.
+/// Sends a running member through start-up again, where `Healer` repairs it, by re-executing the program in the same process.
 ///
 /// For the files this is the same as `kill -9`, so no thread has to stop cleanly on a damaged database, and no supervisor is needed.
 final class HealingRestart: Sendable {

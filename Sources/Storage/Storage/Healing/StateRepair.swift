@@ -12,7 +12,7 @@ package final class StateRepair {
         case emptyState
         /// The file at `replacementPath`, whose last entry the log has too. The log stays as it is.
         case stateWithinLog
-        /// The snapshot at `replacementPath`, after which the log starts anew.
+        /// The snapshot at `replacementPath`, after which the log starts again.
         case stateBeyondLog(SnapshotManifest)
     }
 

@@ -23,7 +23,7 @@ package struct HistoryReplay {
         }
     }
 
-    /// What a replay was compared with. Any difference is an error.
+    /// The records that a replay was compared with. Any difference is an error.
     package struct Comparisons: Equatable, Sendable {
         /// The number of entries that gave their recorded revision and v2 index.
         package var entries: UInt64 = 0
