@@ -198,7 +198,9 @@ struct SnapshotTests {
         try log.beginInstall(manifest)
         #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.position)
         let fixture = try StateFixture(data.stateDatabase)
-        #expect(try dump(data.stateDatabase) == older.rows)
+        // The timeline, which is the last column of `state`, is 1 in a file that is older than timelines.
+        let rows = older.rows.map { $0.hasPrefix("state: ") ? $0.replacing(/\d+$/, with: "1") : $0 }
+        #expect(try dump(data.stateDatabase) == rows)
         let next = Logs.put(91, term: 2)
         try log.write(nil, [next])
         _ = try fixture.stateMachine.apply(next)
