@@ -53,15 +53,16 @@ struct UpgradeTests {
     }
 
     @Test(.enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
-    func stateDatabaseCheckpointedByShellAfterCrashIsRejectedUnchanged() throws {
+    func stateDatabaseCheckpointedByShellAfterCrashIsRejectedUnchangedOrHealed() throws {
         let testDir = try TestDirectory()
         try unpack("schema-13", to: testDir("data"))
         let tree = testDir("data") + "/member/tree.db"
         #expect(try Run("sqlite3", [tree, "SELECT count(*) FROM nodes"]).succeeded)
         let before = try Files.read(tree)
-        let failure = #expect(throws: (any Error).self) { try Server(testDir("data")) }
+        let failure = #expect(throws: (any Error).self) { try Server(testDir("data"), flags: ["--auto-heal=false"]) }
         #expect("\(String(describing: failure))".contains("The file was not upgraded"), "\(String(describing: failure))")
         #expect(try Files.read(tree) == before)
+        #expect(try Server(testDir("data")).log.contains("healed from its log"))
     }
 
     @Test("Before the upgrade, etcliteutl lists the v2 nodes of an old directory and no v3 keys", arguments: releases.prefix(3))
