@@ -145,7 +145,7 @@ package final class Connection {
         sqlite3_reset(cached)
     }
 
-    package var isInTransaction: Bool { sqlite3_get_autocommit(handle) == 0 }
+    package var isInTransaction: Bool { handle != nil && sqlite3_get_autocommit(handle) == 0 }
 
     /// Rolls back the open transaction, if any. Some errors make SQLite roll back by itself.
     package func rollBack() {

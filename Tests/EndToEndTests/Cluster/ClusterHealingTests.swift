@@ -119,6 +119,22 @@ struct ClusterHealingTests {
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
+    @Test func divergenceMarkerStaysUntilTheWrongFilesAreGone() throws {
+        let cluster = try makeCluster(["a", "b"])
+        let member = cluster.members[0]
+        try member.stop()
+        try Files.write([], to: member.directory + "/member/diverged")
+        member.environment = ["ETCLITE_FAILPOINT": "heal.moved"]
+        try member.spawn()
+        try #require(member.child?.wait(seconds: 60) == .signal(SIGKILL), "\(member.log)")
+        #expect(Files.exists(member.directory + "/member/diverged") && !Files.exists(member.directory + "/member/tree.db"))
+        member.environment = [:]
+        try member.spawn()
+        try awaitHealing(of: member)
+        #expect(!Files.exists(member.directory + "/member/diverged"))
+        try cluster.stopAndExpectNoViolations(ledger)
+    }
+
     @Test func quarantinedMemberGivesNoSnapshotAndCannotHealAlone() throws {
         let cluster = try makeCluster(["a", "b"])
         for member in cluster.members {

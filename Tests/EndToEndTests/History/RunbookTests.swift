@@ -131,7 +131,10 @@ struct RunbookTests {
         for member in cluster.members.suffix(2) { try member.replaceDisk() }
 
         for member in [behind, best] { try runbook.run("1.", on: member) }
+        // As after an earlier run of this runbook, which ends without a restart.
+        try Files.write([], to: best.directory + "/member/forced")
         let choice = try runbook.run("2.", ["DIRECTORIES": "\(behind.directory) \(best.directory)"])
+        #expect(choice.contains("rm \(best.directory)/member/forced\n"), "\(choice)")
         #expect(choice.contains("best survivor: \(best.directory)\n"), "\(choice)")
         try runbook.run("3.", on: best)
         try runbook.run("4.", on: behind)

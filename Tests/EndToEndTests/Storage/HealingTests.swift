@@ -83,6 +83,30 @@ struct HealingTests {
         #expect(server.log.contains("restarting to heal") && server.log.contains("healed from its log"))
     }
 
+    @Test func historyResumesAfterAnUnreadablePreviousValue() throws {
+        let server = try Server(testDir("data"), flags: ["--scrub-interval", "0"])
+        try #require(try V3JSONClient(port: server.port).put("precious", Damage.value) != nil)
+        try server.stop()
+        try Damage.flippedBit.apply(to: server.directory)
+        try server.restart()
+        let client = V3JSONClient(port: server.port)
+        try #require(try client.put("precious", "new") != nil)
+        try #require(eventually { server.log.contains("the history has a gap") }, "\(server.log)")
+        try #require(try client.put("later", "1") != nil)
+        #expect(try InspectOutput(port: server.port, ["history", "later"]).printedChanges == ["put later - 1"])
+    }
+
+    @Test func salvageNeverReadsAStateThatWasSetAsideAsDiverged() throws {
+        let server = try makeMember(["--history-retention", "0"])
+        let member = server.directory + "/member"
+        try FileManager.default.createDirectory(atPath: member + "/damaged", withIntermediateDirectories: false)
+        try Files.copy(member + "/tree.db", to: member + "/damaged/tree.db")
+        try Files.write([], to: member + "/damaged/diverged")
+        try Damage.missingFile.apply(to: server.directory)
+        let salvage = try Program.etcliteutl("salvage", server.directory, "--into", testDir("new"))
+        #expect(!salvage.succeeded && !Files.exists(testDir("new")), "\(salvage.text)")
+    }
+
     @Test func killAtEachStepOfHealingIsHarmless() throws {
         let server = try makeMember()
         try Damage.flippedBit.apply(to: server.directory)

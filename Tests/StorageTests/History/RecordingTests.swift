@@ -106,6 +106,24 @@ struct RecordingTests {
         }
     }
 
+    @Test func valueInABranchThatWasNotTakenCountsTowardsTheWriteBuffer() throws {
+        let temporary = try TemporaryDirectory()
+        let fixture = try StateFixture(temporary.file("tree"))
+        fixture.stateMachine.isRecording = true
+        let large = PutRequest(key: [1], value: Array(repeating: 7, count: 100_000))
+        let txns = [
+            Txn(success: [.put(PutRequest(key: [1], value: [1]))]),
+            Txn(success: [.delete(DeleteRequest(KeyRange([1])))], failure: [.put(large)]),
+        ]
+        for (index, txn) in zip(UInt64(1)..., txns) {
+            let payload = MVCCCodec.encode(.operation(.txn(txn)), time: 1, client: [], request: 0)
+            _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+        }
+        #expect(fixture.stateMachine.revisions.current == 3)
+        #expect(fixture.stateMachine.bufferedBytes > large.value.count)
+        withExtendedLifetime(temporary) {}
+    }
+
     @Test func segmentsOfAnotherHistoryAreRejected() throws {
         let members = try [1, 2].map { (seed: UInt64) in
             let member = try RecordingMember(HistoryModel(seed: seed, count: 40), seed: seed)

@@ -101,9 +101,14 @@ struct SurvivorReport {
             return
                 "ETCDCTL_API=3 etclitectl\(endpoint) member add \(SafeText.shellQuoted(name)) --peer-urls \(SafeText.shellQuoted(urls))"
         }
+        // The marker of an earlier recovery would make the member ignore the flag.
+        let directory = DataDirectory(path: best.path)
+        let reset = ForceMarker.exists(in: directory) ? ["rm " + SafeText.shellQuoted(ForceMarker.path(in: directory))] : []
         return repairs + [
             Step(text: "Stop all members, and make sure that the lost ones stay down. Writes that only they had are lost."),
-            Step(text: "Start the best survivor, with its TLS and other usual flags added:", commands: [startCommand(best)]),
+            Step(
+                text: "Start the best survivor, with its TLS and other usual flags added:", commands: reset + [startCommand(best)]
+            ),
             Step(
                 text: "Add the other members one at a time. Start each with an empty data directory and the printed settings "
                     + "before you add the next:", commands: additions),

@@ -18,7 +18,9 @@ package struct DamageMarker {
 
     /// The state database that a salvage should read: the one in place, or else the one that was set aside last.
     package var stateDatabase: String? {
-        [directory.stateDatabase, path + "/tree.db", keptPath + "/tree.db"].first(where: FileOperations.exists)
+        // A diverged state matches its own hash, so nothing would show that it is wrong.
+        let kept = FileOperations.exists(keptPath + "/diverged") ? [] : [keptPath + "/tree.db"]
+        return ([directory.stateDatabase, path + "/tree.db"] + kept).first(where: FileOperations.exists)
     }
 
     /// Whether the member has diverged, also if an interrupted healing has already moved the `DivergenceMarker`.
@@ -38,7 +40,9 @@ package struct DamageMarker {
 
     /// Moves the state database into the marker. The history of a diverged member follows, because it may be wrong too.
     func setAside() throws(StorageError) {
-        let names = (isDiverged ? ["diverged", "history"] : []) + (SnapshotFile.suffixes + ["-checkpoint"]).map { "tree.db" + $0 }
+        // The `DivergenceMarker` moves last: until then, the offline tools must see it beside the wrong files.
+        let names =
+            (SnapshotFile.suffixes + ["-checkpoint"]).map { "tree.db" + $0 } + (isDiverged ? ["history", "diverged"] : [])
         for name in names where FileOperations.kind(directory.member + "/" + name) != nil {
             let (source, target) = (directory.member + "/" + name, path + "/" + name)
             if FileOperations.kind(target) == nil {

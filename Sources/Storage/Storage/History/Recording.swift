@@ -56,12 +56,16 @@ struct Recording: Sendable {
 
     mutating func addStoredSubtree(removal: Int) { nodes.append(.storedSubtree(removal: removal, keysIndex: keysIndex)) }
 
-    mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changesEnd: Int) {
+    /// - Parameter changes: The v3 changes of the write buffer so far.
+    mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changes: [MVCCChange]) {
         let recorded = Entry(
             entry: entry, outcome: EntryOutcome(outcome), action: Recording.action(entry, outcome), revision: revision,
-            keysIndex: keysIndex, nodesEnd: nodes.count, changesEnd: changesEnd)
-        let hasChanges = nodes.count > entries.last?.nodesEnd ?? 0 || changesEnd > entries.last?.changesEnd ?? 0
-        bytes += entry.payload.size - (hasChanges && recorded.outcome == .applied ? entry.payload.value.count : 0)
+            keysIndex: keysIndex, nodesEnd: nodes.count, changesEnd: changes.count)
+        // The write buffer counts a value that was stored. That of a transaction may be in a branch that was not taken.
+        let isStored =
+            nodes.count > entries.last?.nodesEnd ?? 0
+            || changes[(entries.last?.changesEnd ?? 0)...].contains { $0.value.count == entry.payload.value.count }
+        bytes += entry.payload.size - (isStored && recorded.outcome == .applied ? entry.payload.value.count : 0)
         entries.append(recorded)
     }
 

@@ -100,7 +100,7 @@ package final class StateMachine {
         if isRecording {
             tree.table.record(
                 entry, outcome, revision: mvccStore.current, keysIndex: tree.index,
-                changesEnd: mvccStore.table.active.changes.count)
+                changes: mvccStore.table.active.changes)
         }
         if DigestSampler.isSampled(entry.index), let digest = currentDigest() { sampler.record(digest) }
         return outcome

@@ -77,8 +77,9 @@ package final class StateReader {
     /// Ends the read transaction, so that the WAL can restart.
     package func endRead() throws(StorageError) {
         guard isInTransaction else { return }
+        // After a corrupt page, the commit fails but ends the transaction.
+        defer { isInTransaction = connection.isInTransaction }
         try mapErrors { () throws(SQLiteError) in try end.run() }
-        isInTransaction = false
     }
 
     /// Runs `body` in one read transaction.

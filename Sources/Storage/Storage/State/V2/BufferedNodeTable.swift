@@ -112,8 +112,8 @@ package final class BufferedNodeTable: NodeTable {
     /// Starts the record of an entry whose first v2 change gets `keysIndex`.
     func beginEntry(keysIndex: UInt64) { active.recording.keysIndex = keysIndex }
 
-    func record(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changesEnd: Int) {
-        active.recording.add(entry, outcome, revision: revision, keysIndex: keysIndex, changesEnd: changesEnd)
+    func record(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changes: [MVCCChange]) {
+        active.recording.add(entry, outcome, revision: revision, keysIndex: keysIndex, changes: changes)
     }
 
     /// The cost depends on the size of the buffers and the cache, not on the stored subtree.
