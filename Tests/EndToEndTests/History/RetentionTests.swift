@@ -91,6 +91,30 @@ struct RetentionTests {
         #expect(!server.log.contains("writes are refused"))
     }
 
+    @Test("The history gives up the space that a backup needs")
+    func historyMakesRoomForBackup() throws {
+        let testDir = try TestDirectory()
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 200) else { return print("not tested: a small disk") }
+        let server = try Server(disk.path + "/data", flags: ["--history-events", "1", "--history-max-bytes", "5000000"])
+        let history = HistoryFiles(of: server)
+        for number in 0..<30 {
+            try #require(try server.client().putWithoutEcho("/\(number)", String(repeating: value, count: 10)).isSuccess)
+            try #require(eventually { history.contains("/\(number)") })
+        }
+        // A restart leaves no WAL whose truncation could provide the space.
+        try server.stop()
+        try server.restart()
+        try #require(history.bytes > 3 << 20)
+        // The copy needs its size and 8 MiB.
+        let needed = Files.size(server.directory + "/member/tree.db") + 8 << 20
+        var status = statvfs()
+        statvfs(disk.path, &status)
+        let filler = Int(status.f_bavail * status.f_frsize) - (needed - 1 << 20)
+        try Files.write([UInt8](repeating: 1, count: filler), to: disk.path + "/filler")
+        let backup = try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
+        #expect(backup.succeeded, "\(backup.text)")
+    }
+
     @Test("Files that are damaged, or left from replaced databases, are set aside")
     func staleAndDamagedFilesAreSetAside() throws {
         let testDir = try TestDirectory()

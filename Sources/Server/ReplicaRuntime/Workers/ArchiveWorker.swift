@@ -131,7 +131,7 @@ final class ArchiveWorker: @unchecked Sendable {
 
     /// Removes as much history as a copy of the state database needs to fit on the disk. Blocks, but only briefly.
     func makeRoomForCopy() {
-        let needed = StateCopy.freeBytesNeeded(toCopy: writer.progress.stateBytes) + SpaceBudget.headroomBytes
+        let needed = StateCopy.freeBytesNeeded(toCopy: writer.progress.stateBytes)
         // The first step may only end the open segment or a base snapshot, which the next one removes.
         for _ in 1...2 where FileOperations.freeBytes(volume) ?? .max < needed {
             cancelBase()

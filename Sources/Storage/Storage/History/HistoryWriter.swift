@@ -130,6 +130,8 @@ package final class HistoryWriter: @unchecked Sendable {
         let file = newFile(first: start.index + 1)
         let path = directory + "/" + file.name
         do throws(StorageError) {
+            // An archive command such as `cp` gives its copy the same mode.
+            try FileOperations.createPrivateFile(path)
             let new = try SegmentWriter(path, identity: identity, start: start)
             segment = (new, file, start)
             try new.append(buffer, end: end, stored: stored, maxBytes: limits.flushBytes)
