@@ -33,4 +33,25 @@ struct InspectCommandTests {
         let expected = [difference(1, from: 1, to: 2), difference(2, from: 0, to: 2)]
         #expect(earlier.followed(by: later) == DifferencePage(differences: expected, next: [3]))
     }
+
+    @Test func anAdvertisedURLWithAPathIsNotCalled() async throws {
+        let lines = try await StubServer.run(respond: { _, _ in .json(200, "{}") }) { other in
+            let peers = #"[{"member":2,"clientURLs":["\#(other.url)/v3/auth/disable?","\#(other.url)"]}]"#
+            let status =
+                #"{"origin":{"cluster":1,"member":1,"peers":\#(peers)},"isRecording":true,"windows":[],"problems":[],"#
+                + #""current":{"index":1,"time":0,"revision":1,"keysIndex":0}}"#
+            try await StubServer.run(respond: { _, _ in .json(200, status) }) { server in
+                await etcdctl3(["--endpoints", server.url, "status"])
+            }
+            return other.lines
+        }
+        #expect(lines.count == 1 && lines.allSatisfy { $0.hasPrefix("POST /etclite/inspect/v3/status") }, "\(lines)")
+    }
+
+    @Test func theMessageOfAServerCannotControlTheTerminal() async throws {
+        let outcome = try await StubServer.run(respond: { _, _ in .json(400, #"{"reason":"invalid","message":"\u001b[2J"}"#) }) {
+            server in await etcdctl3(["--endpoints", server.url, "du"])
+        }
+        #expect(outcome.status == 1 && outcome.err.contains(#"\u001b[2J"#), "\(outcome)")
+    }
 }

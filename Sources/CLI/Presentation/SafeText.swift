@@ -1,3 +1,5 @@
+import GoCompat
+
 /// Converts untrusted bytes to text that cannot move a terminal's cursor or reorder what surrounds it.
 package enum SafeText {
     /// Returns one line without quotes. Invalid UTF-8 is replaced.
@@ -14,6 +16,20 @@ package enum SafeText {
             }
         }
         return text
+    }
+
+    /// Keeps line breaks and tabs, and escapes the other unsafe characters as JSON does, so that JSON keeps its meaning.
+    package static func printable(_ text: String) -> String {
+        if text.utf8.allSatisfy({ isPrintableASCII($0) || $0 == UInt8(ascii: "\n") }) { return text }
+        var result = ""
+        for scalar in text.unicodeScalars {
+            if isUnsafe(scalar), scalar != "\n", scalar != "\t" {
+                for unit in scalar.utf16 { result += "\\u" + GoFormat.hex(UInt64(unit), width: 4) }
+            } else {
+                result.unicodeScalars.append(scalar)
+            }
+        }
+        return result
     }
 
     /// Returns one word for a POSIX shell.

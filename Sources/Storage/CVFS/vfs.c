@@ -104,6 +104,8 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base, int 
     sqlite3_vfs *lower = ((vfs_shim *)vfs)->lower;
     vfs_file *file = FILE_OF(base);
     memset(file, 0, sizeof *file);
+    /* A hot journal may name any file as its super-journal, which SQLite reads and then deletes. No journal of ours has one. */
+    if ((flags & SQLITE_OPEN_SUPER_JOURNAL) != 0 && (flags & SQLITE_OPEN_CREATE) == 0) return SQLITE_CANTOPEN;
     file->real = (sqlite3_file *)(file + 1);
     file->is_main_database = (flags & SQLITE_OPEN_MAIN_DB) != 0;
     file->is_read_only = (flags & SQLITE_OPEN_READONLY) != 0;

@@ -115,4 +115,49 @@ struct LiveHistoryAccessTests {
             #expect(try member.curl("/etclite/inspect/v3/status", flags, as: "root").text.contains("permission denied"))
         }
     }
+
+    @Test func theCertificateOfAProxyDoesNotOpenTheV2History() throws {
+        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let member = try EncryptedMember("m", in: testDir)
+        try member.trust(authority)
+        try member.certify(by: authority)
+        member.flags = member.tlsFlags() + member.tlsFlags("peer-")
+        try authority.issue("root").write(to: member.certificates, as: "root")
+        try member.start()
+        func send(_ method: String, _ path: String, _ json: String, _ fields: [String] = []) throws -> String {
+            let headers = (["Content-Type: application/json"] + fields).flatMap { ["-H", $0] }
+            return try member.curl(path, ["-X", method, "-d", json] + headers, as: "root").text
+        }
+        _ = try send("PUT", "/v2/auth/users/root", #"{"user":"root","password":"r"}"#)
+        _ = try send("PUT", "/v2/auth/roles/guest", #"{"role":"guest"}"#)
+        _ = try send("PUT", "/v2/auth/enable", "")
+        #expect(try send("POST", "/etclite/inspect/v2/status", "{}").contains("windows"))
+        #expect(
+            try send("POST", "/etclite/inspect/v2/status", "{}", ["X-Forwarded-For: 192.0.2.1"]).contains("permission denied"))
+    }
+
+    @Test func aUserWhoMayNotWriteCannotFillTheHistoryThroughUnlockOrResign() throws {
+        let member = try member()
+        for words in Self.v3Accounts {
+            try #require(
+                try Run(
+                    Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words, environment: ["ETCDCTL_API": "3"]
+                ).succeeded)
+        }
+        let token = try #require(
+            try member.v3.call("auth/authenticate", ["name": "alice", "password": "a"])?["token"] as? String)
+        let key = V3JSONClient.base64("/denied-key")
+        for (path, json) in [
+            ("lock/unlock", #"{"key":"\#(key)"}"#),
+            ("election/resign", #"{"leader":{"name":"\#(key)","key":"\#(key)","rev":2,"lease":1}}"#),
+        ] {
+            let url = "http://127.0.0.1:\(member.server.port)/v3/\(path)"
+            #expect(
+                try Run("curl", ["-sS", "-H", "Authorization: \(token)", url, "-d", json]).text.contains("permission denied"))
+        }
+        try member.ctl("--user", "root:r", "put", "/later-key", "1")
+        let history = HistoryFiles(of: member.server)
+        try #require(eventually { history.contains("/later-key") })
+        #expect(!history.contains("/denied-key"))
+    }
 }

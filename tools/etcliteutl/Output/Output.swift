@@ -5,9 +5,11 @@ import Presentation
 import Recovery
 import V2Store
 
-/// Writes all of the tool's output.
+/// Writes all of the tool's output. Text is made safe for a terminal, because any message may quote an untrusted file.
 enum Output {
-    static func print(_ text: String) { write(Array((text + "\n").utf8)) }
+    static func print(_ text: String) { write(line(text)) }
+
+    private static func line(_ text: String) -> [UInt8] { Array((SafeText.printable(text) + "\n").utf8) }
 
     /// Prints a value for reading, and a newline. One without a known structure stays as it is, unless that is unsafe on a terminal.
     static func print(value: [UInt8]) {
@@ -27,7 +29,7 @@ enum Output {
     }
 
     /// Writes a line to standard error. Failures are ignored, because they cannot be reported anywhere.
-    static func standardError(_ text: String) { _ = write(Array((text + "\n").utf8), to: STDERR_FILENO) }
+    static func standardError(_ text: String) { _ = write(line(text), to: STDERR_FILENO) }
 
     /// Returns 0 on success, or `errno`.
     static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
@@ -55,7 +57,8 @@ enum Output {
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         guard let data = try? encoder.encode(value) else { return standardError("etcliteutl: cannot encode the output as JSON") }
         let added = JSONValue(fields: fields).line.utf8.dropFirst()
-        write((added.count == 1 ? Array(data) : data.dropLast() + [UInt8(ascii: ",")] + added) + [UInt8(ascii: "\n")])
+        let bytes: [UInt8] = added.count == 1 ? Array(data) : data.dropLast() + [UInt8(ascii: ",")] + added
+        print(String(decoding: bytes, as: UTF8.self))
     }
 
     static func fail(_ error: RecoveryError) -> Never {

@@ -1,6 +1,7 @@
 import History
 import InspectProto
 import MVCC
+import Presentation
 
 /// Reads the history of one key store from a live cluster.
 ///
@@ -100,7 +101,7 @@ final class HistoryClient {
     }
 
     func printProblems() {
-        for problem in problems { console.errorLine("Warning: " + problem) }
+        for problem in problems { console.errorLine("Warning: " + SafeText.printable(problem)) }
         problems = []
     }
 

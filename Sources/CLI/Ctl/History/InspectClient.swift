@@ -1,6 +1,7 @@
 import FoundationEssentials
 import HTTPTransport
 import InspectProto
+import Presentation
 
 /// Calls the routes below `/etclite/inspect/` on one member at a time.
 struct InspectClient: Sendable {
@@ -57,6 +58,7 @@ struct InspectClient: Sendable {
                 continue
             }
             if failure.reason != .denied { failure.message = "\(endpoint.text): \(failure.message)" }
+            failure.message = SafeText.printable(failure.message)
             throw failure
         }
     }
@@ -118,9 +120,10 @@ struct InspectClient: Sendable {
 
     /// The given endpoints and the advertised URLs of the peers, except `endpoint`, which reported them.
     func otherEndpoints(than endpoint: V3.Endpoint, _ origin: Inspect.Origin) -> [V3.Endpoint] {
-        // Credentials that were sent over TLS are never sent without it.
+        // Credentials that were sent over TLS are never sent without it. A member's URL has no path; with one, a server could
+        // make this client post to any route of any host.
         let advertised = origin.peers.flatMap(\.clientURLs).compactMap { try? V3.Invocation.endpoint($0, scheme: "") }
-            .filter { $0.url.isEncrypted || !endpoint.url.isEncrypted }
+            .filter { ($0.url.isEncrypted || !endpoint.url.isEncrypted) && ["", "/"].contains($0.url.target) }
         var others: [V3.Endpoint] = []
         for other in gateway.endpoints + advertised
         where !([endpoint] + others).contains(where: { $0.url.address == other.url.address }) {

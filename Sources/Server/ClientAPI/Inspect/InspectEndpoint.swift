@@ -63,7 +63,9 @@ final class InspectEndpoint {
         context.gate.authenticator.authenticate(request, on: exchange) { [context] verdict in
             let access = context.replica.authStore
             guard context.authorizer.policy.allows(.keys(.v2), in: access) else { return Self.reject(exchange, .denied) }
-            switch verdict {
+            // The v2 API accepts a proxy's certificate for its clients, but that grants them only the current keys.
+            let isAnonymous = request.bytes(of: .authorization)?.isEmpty != false && caller.commonName.isEmpty
+            switch isAnonymous ? .guest : verdict {
             case .user(let name): body(name)
             case .guest where access.role(BuiltIn.guest)?.permissions.read?.isEmpty == false: body(nil)
             case .guest, .rejected: Self.reject(exchange, .denied)

@@ -33,8 +33,9 @@ final class Concurrency {
         }
     }
 
+    /// - Parameter isCleanup: Whether the transaction undoes one of the same call, which may have been cancelled.
     func change(
-        _ txn: Txn, _ caller: V3Caller,
+        _ txn: Txn, _ caller: V3Caller, isCleanup: Bool = false,
         _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
         var bytes: Int?
@@ -45,8 +46,8 @@ final class Concurrency {
         } catch {
             return body(.failure(error.withoutCode))
         }
-        // Apply would deny it too, but only after the value has gone through every member's log.
-        let isAllowed = { [context] in bytes == nil || context.authorizer.mayStillRead(caller, .txn(txn)) }
+        // Apply would deny it too, but only after the key and the value have gone into every member's log and history.
+        let isAllowed = { [context] in isCleanup || context.authorizer.mayStillRead(caller, .txn(txn)) }
         if isAllowed() { return propose(txn, caller, body) }
         context.authorizer.catchUp(for: caller) { [self] in
             if isAllowed() { propose(txn, caller, body) } else { body(.failure(V3Error.permissionDenied.withoutCode)) }
@@ -137,9 +138,9 @@ final class Concurrency {
     /// A key that an earlier call created is deleted only if an older key precedes it. Otherwise it holds the lock or the
     /// leadership, and the client of the earlier call may rely on that.
     func withdraw(_ key: [UInt8], below prefix: [UInt8], createdAt revision: Int64, isNew: Bool, _ caller: V3Caller) {
-        if isNew { return delete(key, createdAt: revision, caller) { _ in } }
+        let deletion = Self.deletion(key, createdAt: revision)
         let isOldest = Compare(KeyRange(prefix, .end(ofPrefix: prefix)), .greater, .created(revision - 1))
-        change(Txn(compares: [isOldest], failure: [.txn(Self.deletion(key, createdAt: revision))]), caller) { _ in }
+        change(isNew ? deletion : Txn(compares: [isOldest], failure: [.txn(deletion)]), caller, isCleanup: true) { _ in }
     }
 
     private static func deletion(_ key: [UInt8], createdAt revision: Int64?) -> Txn {
