@@ -80,6 +80,32 @@ struct RetentionPolicyTests {
         #expect(removals(history, now: 150) == ["log 10-20", "base 10", "log 20-30", "base 20"], "the present state stays")
     }
 
+    @Test("The log after the last base expires only once a newer base exists, but yields to the budget")
+    func lastBaseAwaitsItsSuccessor() {
+        func removals(_ items: [HistoryItem], _ limit: HistoryBudget = budget()) -> [String] {
+            contents(items, state: 30).removals(limit, retention: 100, awaitsBase: true, now: 1000) { _ in .done }.map(\.path)
+        }
+        let log = [segment(0, 10), segment(10, 20), segment(20, 30)]
+        #expect(removals(log) == [])
+        #expect(removals(log + [base(15)]) == ["log 0-10"])
+        #expect(removals(log + [base(15), base(30)]) == ["log 0-10", "log 10-20", "base 15", "log 20-30"])
+        #expect(removals(log, budget(20)) == ["log 0-10"])
+        #expect(removals([segment(0, 10), segment(20, 30)]) == ["log 0-10", "log 20-30"], "the state cannot be rebuilt anyway")
+    }
+
+    @Test("An archive needs a base if only segments that it will not receive lead to the present")
+    func archiveNeedsBaseDespiteReappliedSegments() {
+        var progress = ArchiveProgress()
+        for item in [segment(0, 10), segment(15, 20)] { progress.add(item, wallTime: 1) }
+        let filled = contents([segment(0, 10), segment(10, 18), segment(15, 20)], state: 20)
+        #expect(progress.needsBase(filled, staged: nil, wallTime: 1))
+        let renumbered = contents([segment(0, 20, timeline: 8), segment(20, 30, timeline: 8)], state: 30, timeline: 8)
+        #expect(progress.needsBase(renumbered, staged: nil, wallTime: 1))
+        progress.add(base(12), wallTime: 1)
+        #expect(
+            !progress.needsBase(contents([segment(15, 20)], state: 12), staged: nil, wallTime: 1), "it would be the same base")
+    }
+
     @Test("Over the budget the oldest files go, but never the open segment")
     func oldestFilesGoOverBudget() {
         let history = contents([base(10), segment(10, 20), segment(20, 30), base(30), segment(30, 40, isOpen: true)], state: 40)

@@ -12,12 +12,7 @@ package final class HistoryDirectory {
         package let file: HistoryFile
         package let error: StorageError
 
-        /// The last index that the file has according to its name; the first one for an open segment.
-        package var end: UInt64 {
-            switch file.kind {
-            case .segment(_, let index), .openSegment(let index, _), .base(let index): index
-            }
-        }
+        package var end: UInt64 { file.end }
     }
 
     /// The entries after `start` and up to `end`, which no readable segment has.

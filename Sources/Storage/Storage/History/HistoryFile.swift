@@ -54,11 +54,20 @@ package struct HistoryFile: Hashable, Sendable {
         }
     }
 
+    /// The last index that the file has according to its name; the first one for an open segment.
+    package var end: UInt64 {
+        switch kind {
+        case .segment(_, let index), .openSegment(let index, _), .base(let index): index
+        }
+    }
+
     package var isBase: Bool { if case .base = kind { true } else { false } }
     package var isOpen: Bool { if case .openSegment = kind { true } else { false } }
 
     /// The files of a directory, ordered by `start`; empty if it does not exist.
-    package static func all(in directory: String) -> [HistoryFile] {
-        FileOperations.names(in: directory).compactMap(HistoryFile.init(name:)).sorted { $0.start < $1.start }
+    package static func all(in directory: String) -> [HistoryFile] { all(named: FileOperations.names(in: directory)) }
+
+    static func all(named names: [String]) -> [HistoryFile] {
+        names.compactMap(HistoryFile.init(name:)).sorted { $0.start < $1.start }
     }
 }

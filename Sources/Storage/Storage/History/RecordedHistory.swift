@@ -162,8 +162,9 @@ package final class RecordedHistory: ChangeSource {
     package func changes(
         of keys: KeySelection, from cursor: ChangeCursor, upTo end: UInt64, limit: PageLimit, shouldPause: () -> Bool = { false }
     ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
-        var (changes, bytes, next) = ([KeyChange](), 0, cursor)
-        try visitSegments(after: cursor.after, upTo: end) { (segment, start, end) throws(StorageError) in
+        var (changes, bytes, next, isLast) = ([KeyChange](), 0, cursor, true)
+        try visitSegments(changing: keys.space, after: cursor.after, upTo: end) { (segment, start, end) throws(StorageError) in
+            isLast = false
             for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end).dropFirst(next.skip) {
                 let change = try segment.change(number)
                 if change.index > next.after + 1 { next = ChangeCursor(after: change.index - 1) }
@@ -172,9 +173,10 @@ package final class RecordedHistory: ChangeSource {
                 (bytes, next.skip) = (bytes + change.bytes, next.skip + 1)
             }
             next = ChangeCursor(after: end)
-            return !shouldPause()
+            isLast = !shouldPause()
+            return isLast
         }
-        return (changes, next)
+        return (changes, isLast ? ChangeCursor(after: end) : next)
     }
 
     package func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit) throws(HistoryError)

@@ -35,23 +35,38 @@ package final class Segment {
     package let header: SegmentHeader
     let hasKeyIndex: Bool
     private let connection: Connection
-    private let selectChange: Statement
+    /// Prepared on first use, because most segments that a query opens have none of its keys.
+    private var selectChange: Statement?
 
     static let keyIndexSQL = "CREATE INDEX changes_key ON changes(api, key)"
 
     /// Opens an untrusted file.
     ///
+    /// - Parameter isChecked: Whether it was opened before. The schema of a closed segment is then not compared again.
     /// - Returns: Nil for an open segment without entries.
-    package static func open(_ file: HistoryFile, in directory: String) throws(StorageError) -> Segment? {
+    package static func open(_ file: HistoryFile, in directory: String, isChecked: Bool = false) throws(StorageError) -> Segment?
+    {
         let path = directory + "/" + file.name
         try FileOperations.requireFile(path, followLinks: true)
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: file.isOpen ? .reader : .immutable) }
-        return try Segment(connection, file)
+        return try Segment(connection, file, isChecked: isChecked && !file.isOpen)
     }
 
-    init?(_ connection: Connection, _ file: HistoryFile) throws(StorageError) {
+    init?(_ connection: Connection, _ file: HistoryFile, isChecked: Bool = false) throws(StorageError) {
+        if !isChecked, try !Segment.checkSchema(connection, file) { return nil }
+        guard let header = try mapErrors({ () throws(SQLiteError) in try Segment.readHeader(connection, file) }) else {
+            return nil
+        }
+        let index = try mapErrors { () throws(SQLiteError) in
+            try connection.integer("SELECT 1 FROM sqlite_schema WHERE name = 'changes_key'")
+        }
+        (self.connection, self.header, hasKeyIndex) = (connection, header, index != nil)
+    }
+
+    /// Returns false for an open segment that has no tables yet.
+    private static func checkSchema(_ connection: Connection, _ file: HistoryFile) throws(StorageError) -> Bool {
         let objects = try SchemaObject.all(in: connection)
-        if objects.isEmpty, file.isOpen { return nil }
+        if objects.isEmpty, file.isOpen { return false }
         guard !objects.isEmpty else { throw .corrupted(file: connection.path, location: "the file", reason: "it is empty") }
         let index = objects.first { $0.sql.elementsEqual(Segment.keyIndexSQL.utf8) }
         let difference = try Schema.compare(connection, Schema.history, allowing: Set([index?.label].compactMap { $0 }))
@@ -59,20 +74,7 @@ package final class Segment {
             throw .corrupted(
                 file: connection.path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
         }
-        guard let header = try mapErrors({ () throws(SQLiteError) in try Segment.readHeader(connection, file) }) else {
-            return nil
-        }
-        (self.connection, self.header, hasKeyIndex) = (connection, header, index != nil)
-        selectChange = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare(
-                """
-                SELECT "index", api, key, action, changes.revision, created, modified, changes.version, expiry, previous_created,
-                    previous_modified, previous_version, previous_expiry,
-                    CASE WHEN created IS NOT NULL THEN coalesce(changes.value, log.value) END, previous_value, time, client,
-                    (SELECT last_change FROM log AS earlier WHERE earlier."index" = changes."index" - 1)
-                FROM changes JOIN log USING ("index") WHERE change = ?
-                """)
-        }
+        return true
     }
 
     private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(SQLiteError) -> SegmentHeader? {
@@ -274,9 +276,19 @@ package final class Segment {
         return number
     }
 
+    private static let selectChangeSQL =
+        """
+        SELECT "index", api, key, action, changes.revision, created, modified, changes.version, expiry, previous_created,
+            previous_modified, previous_version, previous_expiry,
+            CASE WHEN created IS NOT NULL THEN coalesce(changes.value, log.value) END, previous_value, time, client,
+            (SELECT last_change FROM log AS earlier WHERE earlier."index" = changes."index" - 1)
+        FROM changes JOIN log USING ("index") WHERE change = ?
+        """
+
     func change(_ number: Int64) throws(StorageError) -> KeyChange {
         try mapErrors { () throws(SQLiteError) in
-            let row = selectChange
+            let row = if let selectChange { selectChange } else { try connection.prepare(Segment.selectChangeSQL) }
+            selectChange = row
             try row.bind(1, number)
             defer { row.reset() }
             guard try row.step(), let index = UInt64(exactly: row.integer(0)), (0..<max(0, number)).contains(row.integer(17)),

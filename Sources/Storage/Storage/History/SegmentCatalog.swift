@@ -25,7 +25,9 @@ package final class SegmentCatalog {
         package func open() throws(StorageError) -> Segment {
             if let resident { return resident }
             do {
-                if let segment = try Segment.open(header.file, in: directory), isExtended(by: segment.header) { return segment }
+                if let segment = try Segment.open(header.file, in: directory, isChecked: true), isExtended(by: segment.header) {
+                    return segment
+                }
             } catch {
                 guard header.file.isOpen, !FileOperations.exists(path) else { throw error }
             }
@@ -54,21 +56,21 @@ package final class SegmentCatalog {
 
     /// Safe while a server writes, closes and removes segments.
     package func list() -> Listing {
-        var files = HistoryFile.all(in: directory).filter { !$0.isBase }
-        var listing = list(files)
+        var names = FileOperations.names(in: directory)
+        var listing = list(names)
         // A file that is renamed meanwhile may be missed under both names.
         for _ in 1...5 {
-            let current = HistoryFile.all(in: directory).filter { !$0.isBase }
-            if Set(current).isSubset(of: files) { break }
-            (files, listing) = (current, list(current))
+            let current = FileOperations.names(in: directory)
+            if current == names || Set(current).subtracting(names).allSatisfy({ HistoryFile(name: $0)?.isBase ?? true }) { break }
+            (names, listing) = (current, list(current))
         }
         return listing
     }
 
-    private func list(_ files: [HistoryFile]) -> Listing {
+    private func list(_ names: [String]) -> Listing {
         var listing = Listing()
         var stillClosed: [HistoryFile: SegmentHeader] = [:]
-        for file in files {
+        for file in HistoryFile.all(named: names) where !file.isBase {
             do {
                 var header = closed[file]
                 if header == nil { header = try Segment.open(file, in: directory)?.header }

@@ -37,14 +37,18 @@ struct ArchiveProgress: Equatable {
     ///
     /// - Parameter staged: A base snapshot that waits to be archived and is not part of `contents`.
     func needsBase(_ contents: HistoryContents, staged: HistoryItem?, wallTime: Int64) -> Bool {
-        guard contents.timeline != Timeline.unassigned else { return false }
+        // A base snapshot that is no newer than the last one would not be archived.
+        guard contents.timeline != Timeline.unassigned, contents.state.index > base else { return false }
         var first = contents.window(of: contents.timeline).start.index
-        if timeline == contents.timeline, end >= first { first = min(first, start) }
+        // Local segments up to `end` are not archived again, even if they fill a gap or have another timeline now.
+        if end >= first {
+            first = timeline == contents.timeline ? start : max(first, contents.segments.first(where: lacks)?.start ?? end)
+        }
         if let next = staged ?? contents.bases.last, lacks(next), next.timeline == contents.timeline, next.start >= first {
             return false
         }
         guard first == 0 || baseTimeline == contents.timeline && base >= first else { return true }
-        return baseTime > 0 && contents.state.index > base && abs(max(0, wallTime) - baseTime) >= Self.baseInterval
+        return baseTime > 0 && abs(max(0, wallTime) - baseTime) >= Self.baseInterval
     }
 
     // MARK: Storing

@@ -58,7 +58,7 @@ package final class Archiver {
         if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
         let progress = inventory.update(at: time)
         reportInterruption(progress, at: now)
-        applyRetention(at: now, neededBytes: neededBytes)
+        applyRetention(progress, at: now, neededBytes: neededBytes)
         if inventory.isComplete {
             if !isStopping { startBaseIfDue(progress, at: time) }
             for (offset, shipper) in shippers.enumerated() {
@@ -75,7 +75,10 @@ package final class Archiver {
     }
 
     private func collectResults(at time: ArchiverTime) {
+        let lastMadeAt = baseMaker.lastMadeAt
         if let base = baseMaker.collect(at: time.monotonic) { inventory.add(base: base) }
+        // The archive would otherwise have a gap before the new base snapshot until the open segment is due.
+        if settings.isArchiving, baseMaker.lastMadeAt != lastMadeAt { writer.endSegment() }
         for shipper in shippers {
             for (item, error) in shipper.collect(at: time) {
                 if item == baseMaker.staged {
@@ -102,7 +105,7 @@ package final class Archiver {
         }
     }
 
-    private func applyRetention(at now: Int64, neededBytes: Int) {
+    private func applyRetention(_ progress: HistoryWriter.Progress, at now: Int64, neededBytes: Int) {
         budget = HistoryBudget(
             maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: inventory.bytes,
             neededBytes: neededBytes)
@@ -110,7 +113,8 @@ package final class Archiver {
         baseMaker.enforce(budget, at: now)
         let patience = max(settings.archiveInterval, 10 * HistorySettings.second)
         let removed = inventory.applyRetention(
-            budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention, now: now
+            budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention, awaitsBase: baseFits(progress),
+            now: now
         ) { [shippers] item in
             let waiting = shippers.filter { $0.progress.lacks(item) }
             return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > patience ? .overdue : .due
@@ -118,11 +122,15 @@ package final class Archiver {
         for item in removed { for shipper in shippers { shipper.handleRemoval(of: item) } }
     }
 
+    private func baseFits(_ progress: HistoryWriter.Progress) -> Bool {
+        settings.retention > 0 && HistoryBudget.bytesNeeded(forBase: progress.stateBytes) <= budget.allowedBytes
+    }
+
     private func startBaseIfDue(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
         let (contents, now) = (inventory.contents, time.monotonic)
         guard baseMaker.mayStart(at: now) else { return }
         let needed = HistoryBudget.bytesNeeded(forBase: progress.stateBytes)
-        let fits = settings.retention > 0 && needed <= budget.allowedBytes
+        let fits = baseFits(progress)
         let isDue =
             settings.retention > 0 && contents.needsBase(of: progress.stateBytes, budget, retention: settings.retention, now: now)
         // A base that does not fit seems due early, but is missed only when the state cannot be rebuilt without it.

@@ -49,7 +49,9 @@ package enum ArchiverEvent: Sendable {
         case .archiveGap(let destination, let first, let last):
             "the archive of \(destination) has a gap: this member could not archive the entries \(first) to \(last). Later "
                 + "states can be restored from a new base snapshot; etcliteutl verify shows whether another member has filled the gap"
-        case .archiveEmptied(let path): "\(path) has disappeared; archiving the retained history and a base snapshot again"
+        case .archiveEmptied(let path):
+            "what was archived in \(path) has disappeared; archiving the retained history and a base snapshot again. "
+                + "Check that its volume is mounted"
         case .unarchivedAtShutdown(let destination, let first):
             "stopping before \(destination) has archived the entries from index \(first) on; the next start archives them"
         }

@@ -5,13 +5,15 @@ struct BaseMaker {
     enum Purpose {
         /// Kept in `member/history`, within the budget.
         case history
-        /// Made in the archive directory or, without one, in `member/transfer`, and kept only until it is archived.
+        /// Made in `member/transfer` or, if that lacks the space, in the archive directory, and kept only until it is archived.
         case archive
     }
 
     private struct Copy: Sendable {
         let position: HistoryPosition
         let timeline: UInt32
+        /// Measured by the job, because the archive's volume may hang.
+        let bytes: Int
     }
 
     private struct Running {
@@ -25,8 +27,10 @@ struct BaseMaker {
     private let history: String
     /// The paths at which the copies are made.
     private let historyPath: String
-    private let archivePath: String
-    private let isArchivePathLocal: Bool
+    private let transferPath: String
+    private let remotePath: String?
+    /// Whichever of the last two was chosen for the latest copy of `Purpose.archive`.
+    private var archivePath: String
     private let identity: Identity
     private let lock: StateFileLock
     private let host: ArchiverHost
@@ -43,10 +47,13 @@ struct BaseMaker {
             directory.stateDatabase, directory.history, identity, lock, host
         )
         historyPath = directory.history + "/base.next"
-        archivePath = (archive ?? directory.transfer) + "/base-\(identity.member).next"
-        isArchivePathLocal = archive == nil
+        let name = "/base-\(identity.member).next"
+        transferPath = directory.transfer + name
+        remotePath = archive.map { $0 + name }
+        archivePath = transferPath
     }
 
+    private var isArchivePathLocal: Bool { archivePath == transferPath }
     var isRunning: Bool { running != nil }
     /// The size that the running copy will add to the history.
     var reservedBytes: Int { running.map { $0.purpose == .history ? $0.bytes : 0 } ?? 0 }
@@ -57,6 +64,12 @@ struct BaseMaker {
     func removeLeftovers() { for path in [historyPath, historyPath + ".partial"] { try? FileOperations.remove(path) } }
 
     mutating func start(for purpose: Purpose, bytes: Int, at now: Int64) {
+        if purpose == .archive {
+            // A copy holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings, snapshots and, in the end,
+            // writes. The factor leaves room for a snapshot.
+            let free = FileOperations.freeBytes(stateDatabase) ?? 0
+            archivePath = free >= 2 * StateCopy.freeBytesNeeded(toCopy: bytes) ? transferPath : remotePath ?? transferPath
+        }
         let (path, stateDatabase, identity, lock) = (
             purpose == .history ? historyPath : archivePath, stateDatabase, identity, lock
         )
@@ -66,7 +79,7 @@ struct BaseMaker {
             _ = try BackupFile.make(
                 stateDatabase: stateDatabase, identity: identity, to: path, lock: lock, cancellation: cancellation)
             let (_, state, timeline) = try BackupFile.readMetadata(path)
-            return Copy(position: StateMark(state).position, timeline: timeline)
+            return Copy(position: StateMark(state).position, timeline: timeline, bytes: FileOperations.size(path) ?? 0)
         }
         running = Running(job: job, purpose: purpose, bytes: bytes, startedAt: now)
     }
@@ -92,7 +105,9 @@ struct BaseMaker {
             let path = finished.purpose == .history ? history + "/" + file.name : archivePath
             Failpoint.hit("history.base-before-rename")
             if finished.purpose == .history { try FileOperations.rename(historyPath, to: path) }
-            let item = HistoryItem(file, path: path, base: copy.position, timeline: copy.timeline, writtenAt: now)
+            let item = HistoryItem(
+                file, path: path, range: RetainedWindow(start: copy.position, end: copy.position), timeline: copy.timeline,
+                bytes: copy.bytes, writtenAt: now)
             host.report(.baseMade(index: item.start, bytes: item.bytes))
             lastMadeAt = now
             backoff.reset()

@@ -2,8 +2,8 @@
 struct Delivery: Sendable {
     enum Outcome: Sendable {
         case delivered
-        /// The directory that received earlier files no longer exists. Nothing was copied.
-        case directoryMissing(String)
+        /// The directory lacks what it received earlier, as when a volume was unmounted or mounted again. Nothing was copied.
+        case filesMissing(directory: String)
     }
 
     let item: HistoryItem
@@ -16,18 +16,24 @@ struct Delivery: Sendable {
 
     /// Copies the file into the archive directory.
     ///
-    /// - Parameter expectsDirectory: Whether to check that the timeline's directory still exists.
+    /// - Parameter expected: An index that the timeline's directory must have received already.
     /// - Throws: `corrupted` only if the local file is damaged.
-    func copy(into archive: String, expectsDirectory: Bool, _ cancellation: CancellationToken) throws(StorageError) -> Outcome {
+    func copy(into archive: String, expecting expected: UInt64?, _ cancellation: CancellationToken) throws(StorageError)
+        -> Outcome
+    {
         let (directory, target) = ("\(archive)/\(timeline)", "\(archive)/\(name)")
-        if expectsDirectory, !FileOperations.isDirectory(directory) { return .directoryMissing(directory) }
+        // Base snapshots of any member count, because pruning may remove all segments up to one.
+        let files = HistoryFile.all(in: directory).filter { $0.isBase || $0.member == item.file.member }
+        if let expected, !files.contains(where: { $0.end >= expected }) { return .filesMissing(directory: directory) }
         try FileOperations.makeDurableDirectory(directory)
         // A base snapshot that was made in the archive only needs its final name.
         let isInArchive = FileOperations.directoryOf(item.path) == archive
         // One name for each kind of file, so that crashes cannot leave many.
         let partial = isInArchive ? item.path : "\(directory)/\(item.file.isBase ? "base" : "log")-\(item.file.member).partial"
         if isInArchive, !FileOperations.exists(partial), FileOperations.exists(target) { return .delivered }
-        if let header = try verifySource(cancellation) { try requireAgreement(of: header, with: directory, cancellation) }
+        if let header = try verifySource(cancellation) {
+            try requireAgreement(of: header, with: files, in: directory, cancellation)
+        }
         if FileOperations.exists(target), try hasEquivalent(in: directory, cancellation) {
             // The process that copied it may have ended before the name was durable.
             try FileOperations.synchronize(directory)
@@ -96,11 +102,13 @@ struct Delivery: Sendable {
 
     /// Rejects a segment that contradicts one which this member archived earlier. That happens when an old copy of the data
     /// directories was put back: the timeline is the same, but the history continues differently.
-    private func requireAgreement(of header: SegmentHeader, with directory: String, _ cancellation: CancellationToken)
+    private func requireAgreement(
+        of header: SegmentHeader, with files: [HistoryFile], in directory: String, _ cancellation: CancellationToken
+    )
         throws(StorageError)
     {
         let own = SegmentCatalog.Item(directory: FileOperations.directoryOf(item.path), header: header)
-        for file in HistoryFile.all(in: directory) where file.member == item.file.member && !cancellation.isCancelled {
+        for file in files where !cancellation.isCancelled {
             guard case .segment(let first, let last) = file.kind, first <= item.end, last > item.start,
                 let other = try? Segment.open(file, in: directory), (try? other.verify()) != nil
             else { continue }

@@ -109,13 +109,19 @@ package struct HistoryContents: Sendable {
 
     /// The files to remove, oldest first. A base snapshot goes with the segment that follows it, because it is of no use without.
     ///
-    /// - Parameter otherBytes: Space that counts against the budget too.
+    /// - Parameters:
+    ///   - otherBytes: Space that counts against the budget too.
+    ///   - awaitsBase: Whether a new base snapshot can be made. The log after the last one then expires only once that exists,
+    ///     because after a long downtime all of it is too old, and nothing would be left to rebuild the state from.
     package func removals(
-        _ budget: HistoryBudget, otherBytes: Int = 0, retention: Int64, now: Int64, shipping: (HistoryItem) -> Shipping
+        _ budget: HistoryBudget, otherBytes: Int = 0, retention: Int64, awaitsBase: Bool = false, now: Int64,
+        shipping: (HistoryItem) -> Shipping
     )
         -> [HistoryItem]
     {
-        var (segments, bases, bytes, removed) = (segments[...], bases[...], bytes + otherBytes, [HistoryItem]())
+        let lastBase = self.bases.last?.start ?? 0
+        let expirable = awaitsBase && lastBase >= window().start.index ? lastBase : .max
+        var (segments, bases, bytes, removed) = (self.segments[...], self.bases[...], self.bytes + otherBytes, [HistoryItem]())
         func remove(_ item: HistoryItem, isExpired: Bool) -> Bool {
             let mustGo =
                 switch shipping(item) {
@@ -133,7 +139,9 @@ package struct HistoryContents: Sendable {
             let oldest = segments.first?.start ?? state.index
             while let base = bases.first, base.start < oldest, remove(base, isExpired: true) { bases.removeFirst() }
             guard let segment = segments.first, !segment.file.isOpen else { break }
-            guard remove(segment, isExpired: now - segment.writtenAt >= retention) else { return removed }
+            guard remove(segment, isExpired: now - segment.writtenAt >= retention && segment.end <= expirable) else {
+                return removed
+            }
             segments.removeFirst()
         }
         // An open segment that is too large will be closed and removed; the bases need not go in its place.

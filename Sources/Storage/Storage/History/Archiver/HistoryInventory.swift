@@ -157,15 +157,17 @@ struct HistoryInventory {
 
     /// Removes what `HistoryContents.removals` selects, and returns it. Files that were set aside go first.
     mutating func applyRetention(
-        _ budget: HistoryBudget, reservedBytes: Int, retention: Int64, now: Int64,
+        _ budget: HistoryBudget, reservedBytes: Int, retention: Int64, awaitsBase: Bool, now: Int64,
         shipping: (HistoryItem) -> HistoryContents.Shipping
     ) -> [HistoryItem] {
         let isOverBudget = bytes + reservedBytes > budget.allowedBytes
         let expired = setAside.filter { isOverBudget || now - $0.writtenAt >= retention }.map(\.path)
         setAside.removeAll { expired.contains($0.path) }
         // A base snapshot may belong to a segment that is still unread.
-        let removed = contents.removals(budget, otherBytes: reservedBytes, retention: retention, now: now, shipping: shipping)
-            .filter { isComplete || isOverBudget || !$0.file.isBase }
+        let removed = contents.removals(
+            budget, otherBytes: reservedBytes, retention: retention, awaitsBase: awaitsBase, now: now, shipping: shipping
+        )
+        .filter { isComplete || isOverBudget || !$0.file.isBase }
         // A file that cannot be removed is found again by the next listing.
         var failure: StorageError?
         for path in expired + removed.map(\.path) {

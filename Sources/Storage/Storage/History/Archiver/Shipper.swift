@@ -61,7 +61,7 @@ final class Shipper {
             running.removeAll { $0.job === delivery.job }
             switch result {
             case .success(.delivered): record(delivery.item, at: time)
-            case .success(.directoryMissing(let path)):
+            case .success(.filesMissing(let path)):
                 host.report(.archiveEmptied(path: path))
                 progress = ArchiveProgress()
                 store()
@@ -118,9 +118,9 @@ final class Shipper {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
                 // A command may move the files away.
-                let expectsDirectory = settings.archiveCommand == nil && progress.timeline == item.timeline
+                let expected = settings.archiveCommand == nil && progress.timeline == item.timeline ? progress.end : nil
                 let job = ArchiverJob(.archive, on: host) { (cancellation) throws(StorageError) in
-                    try delivery.copy(into: archive, expectsDirectory: expectsDirectory, cancellation)
+                    try delivery.copy(into: archive, expecting: expected, cancellation)
                 }
                 running.append(Running(item: item, job: job))
             case .command:
