@@ -9,7 +9,7 @@ struct MemberFixture {
 
     static func add(_ id: UInt64, isLearner: Bool = false) -> EntryPayload {
         let member = Member(id: MemberID(id), peerURLs: ["http://10.0.0.\(id):2380"], isLearner: isLearner)
-        return MembershipCodec.encode(.add(member), time: 0, request: 0)
+        return Timeline.fork(.add(member), index: Index(id), term: 1).payload
     }
 
     static func payload(_ command: MVCCCommand) -> EntryPayload {

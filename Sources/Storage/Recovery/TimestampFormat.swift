@@ -8,12 +8,13 @@ package enum TimestampFormat {
     }
 
     /// Parses an RFC 3339 timestamp (`2026-11-21T11:22:33Z`, optionally with a fraction or an offset), a date (midnight UTC), or
-    /// a duration before `now` such as `90s`, `15m`, `2h30m` or `3d`.
+    /// a duration before `now` such as `90s`, `15m`, `2h30m`, `3d` or `1h ago`.
     ///
     /// - Returns: Nanoseconds since the Unix epoch; nil if the text is invalid or the result overflows `Int64`.
     package static func parse(_ text: String, now: Int64) -> Int64? {
         guard text.first?.isNumber == true, text != "0" else { return nil }
-        guard let age = GoLiteral.duration(text, allowsDays: true) else { return RFC3339.nanoseconds(parsing: text) }
+        let duration = text.hasSuffix(" ago") ? String(text.dropLast(4)) : text
+        guard let age = GoLiteral.duration(duration, allowsDays: true) else { return RFC3339.nanoseconds(parsing: text) }
         let (time, overflow) = now.subtractingReportingOverflow(age)
         return overflow ? nil : time
     }

@@ -129,6 +129,7 @@ struct OfflineHistoryTests {
         #expect(try output("get", data, "/k") == "2\n")
         #expect(try failure("get", data, "/k", "--at", "@\(first)").contains("beyond the retained history"))
         #expect(try failure("history", data, "/k", "--since", "1h ago").contains("beyond the retained history"))
+        #expect(try failure("history", data, "/k").contains("has no history"))
     }
 
     /// The keys and values of one store after an acknowledged write.

@@ -19,6 +19,7 @@ struct RevertV2Tests {
         let watcher = store.server.client()
         _ = try watcher.watch("/app/sub/b", "")
 
+        #expect(try store.revert("/app/", "--to", to, "--dry-run").text.contains("For the v2 key tree, add --v2."))
         let run = try store.revert("/app/", "--v2", "--to", to, "--yes")
         #expect(run.succeeded, "\(run.text)")
         #expect(try store.nodes() == before)

@@ -124,18 +124,23 @@ struct HealingTests {
         #expect(kept.dropFirst(flipped).prefix(12_000) == damaged.dropFirst(flipped).prefix(12_000))
     }
 
-    @Test(arguments: [["--history-retention", "0"], ["--auto-heal=false"]])
-    func memberThatCannotHealStaysDownAndNamesSalvage(flags: [String]) throws {
-        let server = try makeMember(flags)
+    @Test(arguments: [false, true])
+    func memberThatCannotHealStaysDownAndNamesSalvageOnlyAsTheLastResort(hasHistory: Bool) throws {
+        let server = try makeMember(hasHistory ? ["--auto-heal=false"] : ["--history-retention", "0"])
+        let (check, salvage) = ("check \(server.directory)", "salvage \(server.directory) --into \(server.directory).salvaged")
         try Damage.flippedBit.apply(to: server.directory)
         for start in 1...2 {
             try server.respawn()
             #expect(server.child.wait(seconds: 60) == .exit(1))
             let last = server.messages.last ?? ""
             #expect(last.contains("/member/tree.db is damaged"), "\(server.log)")
-            #expect(last.hasSuffix("run: etcliteutl salvage \(server.directory) --into \(server.directory).salvaged"))
+            #expect(last.hasSuffix("run: etcliteutl \(hasHistory ? check : salvage)"), "\(last)")
             #expect(start == 1 || !server.log.contains("ready to serve"))
         }
+        let remedy = try Program.etcliteutl("check", server.directory).text
+        #expect(remedy.contains("etcliteutl \(hasHistory ? "replay" : "salvage") \(server.directory)"), "\(remedy)")
+        let backup = try Program.etcliteutl("backup", server.directory, testDir("backup.db"))
+        #expect(!backup.succeeded && backup.text.contains("run: etcliteutl \(check)"), "\(backup.text)")
         #expect(Files.exists(server.directory + "/member/tree.db"))
     }
 

@@ -35,7 +35,7 @@ struct HistoryModel {
     init(seed: UInt64, count: Int) {
         (source, random) = (CommandSource(seed: seed), SeededGenerator(seed: ~seed))
         _ = tree.skipIndex()
-        append(MembershipCodec.encode(.add(Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])), time: 0, request: 0))
+        append(Timeline.fork(.add(Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])), index: 1, term: 1).payload)
         while entries.count < count {
             if entries.count == count / 2 { enableAuth() }
             switch random.below(40) {

@@ -212,6 +212,13 @@ struct TimelineNumberTests {
         #expect(SegmentCatalog(directory: temporary.file("history")).list().segments.map(\.header.timeline.number) == [old, new])
     }
 
+    @Test func memberThatAppliesTheLogOfAnOlderVersionAgreesWithUpgradedOnes() throws {
+        let member = Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])
+        let older = LogEntry(index: 1, term: 1, payload: MembershipCodec.encode(.add(member), time: 0, request: 0))
+        #expect(try timeline(of: temporary.file("older"), after: [older] + Logs.entries(2...4)) == 1)
+        #expect(try timeline(of: temporary.file("new"), after: LogStore.bootstrapEntries([member]) + Logs.entries(2...4)) > 1)
+    }
+
     @Test func upgradedMembersAgreeWhereverTheyWereUpgraded() throws {
         for upgradedAt in [3, 6] as [UInt64] {
             let own = try TemporaryDirectory()

@@ -76,8 +76,9 @@ struct BackupCommand: AsyncParsableCommand {
             return (manifest, nil)
         }
         var omittedTail: UncommittedTail?
-        let manifest = try Backup.make(
-            of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
+        let manifest = try Remedy.suggesting(for: paths[0]) {
+            try Backup.make(of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
+        }
         return (manifest, omittedTail)
     }
 

@@ -3,6 +3,7 @@ import History
 import MVCC
 import Presentation
 import Recovery
+import Storage
 
 private let storeChoice = "Without --v2 or --v3, reads the store that has matching keys, and v3 if both have."
 
@@ -60,6 +61,14 @@ struct HistoryCommand: ParsableCommand {
                 }
             }
             if let shortfall { throw shortfall }
+            if count == 0, view.kind == .directory, windows.first?.start.index != 0,
+                HistoryFile.all(in: DataDirectory(path: view.path).history).isEmpty
+            {
+                throw RecoveryError.rejected(
+                    "\(view.path) has no history: it is turned off, or no server has recorded any yet. A backup of it shows the v3 "
+                        + "revisions since the last compaction and the last v2 events; make one with etcliteutl backup, and read that"
+                )
+            }
             if count == 0 { Output.standardError("No changes." + (prefix ? "" : " For the keys below it, add --prefix.")) }
         }
     }

@@ -33,7 +33,7 @@ struct LogCommand: ParsableCommand {
 
     @Option(
         help:
-            "Show only entries at or after this time (2026-11-21T11:22:33Z, 2026-11-21) or within this duration before now (90s, 15m, 2h30m, 3d)."
+            "Show only entries at or after this time (2026-11-21T11:22:33Z, 2026-11-21) or within this duration before now (90s, 2h30m, 3d, '1h ago')."
     )
     var since: String?
 
@@ -47,7 +47,7 @@ struct LogCommand: ParsableCommand {
         if let since {
             let now = Int64(Date().timeIntervalSince1970) * 1_000_000_000
             guard let time = TimestampFormat.parse(since, now: now) else {
-                throw ValidationError("--since \(since): expected a time (2026-11-21T11:22:33Z) or a duration (15m)")
+                throw ValidationError("--since \(since): expected a time (2026-11-21T11:22:33Z) or an age ('15m ago')")
             }
             listing.since = time
         }

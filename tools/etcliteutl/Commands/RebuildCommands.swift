@@ -32,7 +32,9 @@ struct ReplayCommand: ParsableCommand {
     func run() throws {
         var replay = Replay(to: try until.moment())
         (replay.space, replay.indexBump) = (until.space, bumpRevision)
-        let report = try replay.run(target.directory, into: into, progress: common.progressReporter())
+        let report = try Remedy.suggesting(for: target.directory) {
+            try replay.run(target.directory, into: into, progress: common.progressReporter())
+        }
         for error in report.skipped { Output.standardError("note: not used: \(error)") }
         if common.json {
             return Output.print(json: MergedJSON(first: ReplayJSON(report), second: ReplayResultJSON(report.replay)))

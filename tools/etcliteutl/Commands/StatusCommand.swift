@@ -24,10 +24,14 @@ struct StatusCommand: ParsableCommand {
     func run() throws {
         guard directories.count == 1, let path = directories.first else { return try compare() }
         if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return show(archive) }
+        if FileOperations.exists(path), !FileOperations.isDirectory(path) {
+            let verify = "etcliteutl verify \(SafeText.shellQuoted(path))"
+            throw RecoveryError.inaccessible("\(path) is not a directory; if it is a backup, run: \(verify)")
+        }
         let status: DirectoryStatus
         do throws(RecoveryError) { status = try DirectoryStatus(path, progress: common.progressReporter()) } catch {
             guard case .rejected(let reason) = error, DataDirectory(path: path).isInitialised else { throw error }
-            throw RecoveryError.rejected("\(reason); for the remedy, run: etcliteutl check \(SafeText.shellQuoted(path))")
+            throw Remedy.error(reason, in: path)
         }
         if common.json { return Output.print(json: StatusJSON(status), adding: [("history", status.history.json)]) }
         Output.print(table: rows(status))

@@ -8,6 +8,21 @@ struct Remedy {
     let text: String
     let commands: [String]
 
+    /// Runs `body`, and adds the next step to an error about a damaged database of the directory at `path`.
+    static func suggesting<Value>(for path: String, _ body: () throws -> Value) throws -> Value {
+        do { return try body() } catch RecoveryError.rejected(let reason) {
+            let directory = DataDirectory(path: path)
+            guard [directory.stateDatabase, directory.log].contains(where: { reason.hasPrefix($0 + " is damaged") }) else {
+                throw RecoveryError.rejected(reason)
+            }
+            throw error(reason, in: path)
+        }
+    }
+
+    static func error(_ reason: String, in path: String) -> RecoveryError {
+        .rejected("\(reason); for the remedy, run: etcliteutl check \(SafeText.shellQuoted(path))")
+    }
+
     init(_ damage: Check.Damage, of path: String) {
         let path = DataDirectory(path: path).path
         let (directory, new) = (SafeText.shellQuoted(path), SafeText.shellQuoted(path + ".new"))

@@ -134,6 +134,7 @@ struct RevertCommand {
         print(
             (report[.planned] == 0 ? "Nothing to write" : "Preview") + (report.summary.isEmpty ? "" : ": ") + report.summary
                 + ".\n")
+        if report[.planned] == 0, report.summary.isEmpty, history.space == .v3 { print("For the v2 key tree, add --v2.\n") }
         if report[.expired] > 0 {
             print(
                 "Expired keys were meant to vanish, and may be locks. --restore-expired restores them without a lease or TTL.\n")

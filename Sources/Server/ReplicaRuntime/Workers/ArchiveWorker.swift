@@ -53,7 +53,9 @@ final class ArchiveWorker: @unchecked Sendable {
 
     /// Creates the archive directory, and throws unless the server can write to it.
     static func prepare(archive path: String) throws(StorageError) {
-        let advice = "grant this user write permission, or choose another --archive-dir"
+        let advice =
+            "grant this user write permission, or choose another --archive-dir. To see its owner and permissions, run: "
+            + "namei -l '\(path.replacing("'", with: "'\\''"))'"
         do { try FileOperations.makeDurableDirectory(DataDirectory(path: path).path) } catch {
             throw .rejected("cannot use the archive directory: \(error); \(advice)")
         }

@@ -135,7 +135,8 @@ enum OptionTable {
     private static let history: [Option] = [
         Option(
             "history-retention", .duration, "24h", in: .history,
-            "Time for which every change is kept with its old and new value, deleted secrets included; 0 turns the history off."),
+            "Time, such as 90m or 168h, for which every change is kept with its old and new value, deleted secrets included; 0 turns the history off."
+        ),
         Option(
             "history-max-bytes", .unsigned(.uint64), "", in: .history,
             "Maximum size of the history and its base snapshots, in bytes; defaults to 10% of the volume, at most 16 GiB."),

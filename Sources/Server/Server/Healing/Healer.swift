@@ -49,9 +49,8 @@ struct Healer {
             configuration.healsAutomatically ? try replaceState(because: reason, isDamaged: true) : "--auto-heal is off"
         guard let obstacles else { return }
         let advice = peerURLs.isEmpty ? "" : " Start it again when another member is running, or replace it."
-        throw StartupError.fatal(
-            NextStep.salvage(directory).appended(to: "\(reason). This member cannot heal, and stays down: \(obstacles).\(advice)")
-        )
+        let step = configuration.healsAutomatically ? NextStep.salvage(directory) : NextStep.findRemedy(directory)
+        throw StartupError.fatal(step.appended(to: "\(reason). This member cannot heal, and stays down: \(obstacles).\(advice)"))
     }
 
     /// - Returns: Nil on success; otherwise what prevented it.

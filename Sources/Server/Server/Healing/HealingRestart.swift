@@ -52,7 +52,8 @@ final class HealingRestart: Sendable {
             } catch {
                 obstacle = error.description
             }
-            ServerLifecycle.die(NextStep.salvage(directory).appended(to: "\(error). This member does not heal now: \(obstacle)"))
+            ServerLifecycle.die(
+                NextStep.findRemedy(directory).appended(to: "\(error). This member does not heal now: \(obstacle)"))
         }
     }
 

@@ -23,6 +23,11 @@ struct NextStep {
             run: "etcliteutl salvage \(quoted(directory.path)) --into \(quoted(directory.path + ".salvaged"))")
     }
 
+    /// For damage that the member has not tried to heal. `check` recommends salvage only if replay cannot avoid the loss.
+    static func findRemedy(_ directory: DataDirectory) -> NextStep {
+        NextStep("For the remedy", run: "etcliteutl check \(quoted(directory.path))")
+    }
+
     static func inspect(_ path: String) -> NextStep {
         NextStep("To see its owner and permissions", run: "namei -l \(quoted(path))")
     }
@@ -52,7 +57,7 @@ struct NextStep {
             return NextStep(
                 "Replace this member if the others have a majority. Otherwise, to save its keys",
                 run: "etcliteutl backup --tree-only \(path) \(quoted(directory.path + ".saved.db"))")
-        case .corrupted: return salvage(directory)
+        case .corrupted: return findRemedy(directory)
         case .diskFull: return NextStep("Free some space and start again. To see how much is left", run: "df -h \(path)")
         case .locked(let file): return NextStep("To find that program", run: "fuser -v \(quoted(file))")
         case .removed, .failed: return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl check \(path)")

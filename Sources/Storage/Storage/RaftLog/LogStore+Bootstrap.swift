@@ -14,8 +14,7 @@ extension LogStore {
     /// One entry per member, ordered by id, in term 1, which never has a leader.
     package static func bootstrapEntries(_ members: [Member]) -> [LogEntry] {
         members.sorted { $0.id < $1.id }.enumerated().map { position, member in
-            LogEntry(
-                index: Index(UInt64(position) + 1), term: 1, payload: MembershipCodec.encode(.add(member), time: 0, request: 0))
+            Timeline.fork(.add(member), index: Index(UInt64(position) + 1), term: 1)
         }
     }
 

@@ -33,7 +33,7 @@ extension LogStore {
         var next = tail.position.index
         let entries = changes.map { change in
             next = next.next
-            return LogEntry(index: next, term: term, payload: MembershipCodec.encode(change, time: 0, request: 0))
+            return Timeline.fork(change, index: next, term: term)
         }
         Failpoint.hit("force.begin")
         try write(HardState(term: term, vote: identity.member, commit: next), entries)
