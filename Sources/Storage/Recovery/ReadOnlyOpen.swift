@@ -19,6 +19,9 @@ package enum ReadOnlyOpen {
             }
         }
         guard FileOperations.kind(directory.log) != nil || FileOperations.kind(directory.stateDatabase) != nil else {
+            guard Archive(path) == nil else {
+                throw .rejected("\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
+            }
             let hint = FileOperations.exists(directory.member + "/wal") ? ": it belongs to etcd" : ": it has no member/log.db"
             throw .rejected("\(path) is not an etclite data directory\(hint)")
         }
@@ -68,6 +71,9 @@ package enum ReadOnlyOpen {
     /// Throws unless `path` is a readable file that starts with the SQLite header.
     static func validateBackupFile(_ path: String) throws(RecoveryError) {
         if FileOperations.isDirectory(path) {
+            guard Archive(path) == nil else {
+                throw .rejected("\(path) is an archive; to restore from it, name it with --archive")
+            }
             let isMemberDirectory = ["wal", "snap"].contains { FileOperations.exists("\(path)/\($0)") }
             throw .rejected(
                 "\(path) is neither a backup nor an etcd data directory"

@@ -113,6 +113,8 @@ struct OfflineHistoryTests {
             timelines.append(try #require(new))
         }
         #expect(try failure("history", archive, "k").contains("--timeline"))
+        #expect(try failure("restore", archive, "--data-dir", testDir("new")).contains("name it with --archive"))
+        #expect(try failure("check", archive).contains("use etcliteutl verify"))
         #expect(
             try timelines.map { try output("get", archive, "k", "--v3", "--at", "@2", "--timeline", $0) } == [
                 "first\n", "second\n",
