@@ -198,8 +198,8 @@ struct SnapshotTests {
         try log.beginInstall(manifest)
         #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.position)
         let fixture = try StateFixture(data.stateDatabase)
-        // The timeline, which is the last column of `state`, is 1 in a file that is older than timelines.
-        let rows = older.rows.map { $0.hasPrefix("state: ") ? $0.replacing(/\d+$/, with: "1") : $0 }
+        // `state` ends with the timeline and the skipped revisions. The timeline is 1 in a file that is older than timelines.
+        let rows = older.rows.map { $0.hasPrefix("state: ") ? $0.replacing(/\d+,0,0$/, with: "1,0,0") : $0 }
         #expect(try dump(data.stateDatabase) == rows)
         let next = Logs.put(91, term: 2)
         try log.write(nil, [next])
