@@ -119,7 +119,8 @@ extension HistoryDirectory {
 
     /// Names the files that look like renamed segments or base snapshots, since one of them may be the end of the archive.
     var ignoredFileNotices: [String] {
-        FileOperations.names(in: path).filter { name in
+        let path = Archive.locate(path).directory
+        return FileOperations.names(in: path).filter { name in
             !name.hasPrefix(".") && name.contains(".db") && HistoryFile(name: name) == nil
                 && !["-journal", ".partial"].contains(where: name.hasSuffix)
         }.map { "\(path)/\($0) is ignored, because it does not have the name of a segment or a base snapshot" }

@@ -18,7 +18,10 @@ package struct HistorySummary: Sendable {
     init(_ path: String, open: () throws(StorageError) -> HistoryDirectory) {
         self.path = path
         timeline = Archive.timeline(of: path)
-        bytes = HistoryFile.all(in: path).reduce(0) { $0 + (FileOperations.size(path + "/" + $1.name) ?? 0) }
+        let (directory, prefix) = Archive.locate(path)
+        bytes = HistoryFile.all(in: directory, prefix: prefix).reduce(0) {
+            $0 + (FileOperations.size(directory + "/" + $1.name) ?? 0)
+        }
         do {
             let files = try open()
             (timeline, windows, gaps, restorable) = (files.timeline, files.windows, files.gaps, files.restorable)

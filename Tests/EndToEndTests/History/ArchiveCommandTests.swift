@@ -19,7 +19,7 @@ struct ArchiveCommandTests {
         let testDir = try TestDirectory()
         let command = """
             cd \(testDir.path); test -e works || { echo no route to the bucket, 100%% >&2; exit 3; }
-            ls -l /proc/$$/fd > descriptors; echo %f >> names; install -D %p remote/%f
+            ls -l /proc/$$/fd > descriptors; echo %f >> names; mkdir -p remote; cp %p remote/%f
             """
         let server = try Server(testDir("data"), flags: flags(command))
         let (client, history) = (server.client(), HistoryFiles(of: server))
@@ -37,10 +37,32 @@ struct ArchiveCommandTests {
         try server.stop()
 
         let names = try String(contentsOfFile: testDir("names"), encoding: .utf8).split(separator: "\n")
-        #expect(names.compactMap { $0.split(separator: "/").last.map(String.init) } == history.closed)
+        #expect(names.compactMap { $0.split(separator: ".", maxSplits: 1).last.map(String.init) } == history.closed)
         let descriptors = try String(contentsOfFile: testDir("descriptors"), encoding: .utf8)
         #expect(!descriptors.contains("member") && !descriptors.contains("anon_inode"), "\(descriptors)")
         #expect(try HistoryFiles.restore(testDir("remote"), into: testDir("restored")).files().files.count == 3)
+    }
+
+    @Test("A plain copy into one directory keeps the timelines of two clusters with the same IDs apart")
+    func flatDirectoryKeepsTimelinesApart() throws {
+        let testDir = try TestDirectory()
+        try FileManager.default.createDirectory(atPath: testDir("remote"), withIntermediateDirectories: true)
+        let server = try Server(testDir("data"), flags: flags("cp %p \(testDir("remote"))/%f"))
+        func timelines() -> Set<String> { Set(Files.names(testDir("remote")).map { String($0.prefix { $0 != "." }) }) }
+        var values: [String: String] = [:]
+        for value in ["first", "second"] {
+            try #require(try server.client().put("/a", value).isSuccess)
+            try server.client().awaitArchived("command")
+            try server.stop()
+            values[try #require(timelines().subtracting(values.keys).first)] = value
+            Files.remove(server.directory)
+            if value == "first" { try server.restart() }
+        }
+        #expect(try Program.etcliteutl("verify", testDir("remote")).succeeded)
+        #expect(try Program.etcliteutl("get", testDir("remote"), "/a").text.contains("has 2 timelines"))
+        for (timeline, value) in values {
+            #expect(try Program.etcliteutl("get", testDir("remote"), "/a", "--raw", "--timeline", timeline).text == value)
+        }
     }
 
     @Test("A hanging command is killed with its children, and delays neither the archive directory nor the shutdown")

@@ -109,22 +109,23 @@ private struct Listing {
     private(set) var bases: [BaseSnapshot] = []
     private(set) var unreadable: [HistoryDirectory.UnreadableFile] = []
 
-    init(_ path: String) {
-        self.path = path
-        for file in HistoryFile.all(in: path) where file.isBase {
+    init(_ location: String) {
+        self.path = location
+        let (path, prefix) = Archive.locate(location)
+        for file in HistoryFile.all(in: path, prefix: prefix) where file.isBase {
             do { bases.append(try BaseSnapshot(file, in: path)) } catch {
                 // Retention may have removed it meanwhile.
                 if FileOperations.kind(path + "/" + file.name) != nil { unreadable.append(.init(file: file, error: error)) }
             }
         }
-        let listed = SegmentCatalog(directory: path).list()
+        let listed = SegmentCatalog(directory: path, prefix: prefix).list()
         segments = listed.segments
         for (file, error) in listed.unreadable {
             guard file.isOpen, FileSystem.simulated == nil, FileOperations.size("\(path)/\(file.name)-journal") ?? 0 > 0 else {
                 unreadable.append(.init(file: file, error: error))
                 continue
             }
-            do { if let copy = try rolledBackCopy(of: file) { segments.append(copy) } } catch {
+            do { if let copy = try rolledBackCopy(of: file, in: path) { segments.append(copy) } } catch {
                 unreadable.append(.init(file: file, error: error))
             }
         }
@@ -132,7 +133,7 @@ private struct Listing {
     }
 
     /// A crash during a commit leaves a hot journal, and SQLite reads the file only after a writer has rolled that back.
-    private func rolledBackCopy(of file: HistoryFile) throws(StorageError) -> SegmentCatalog.Item? {
+    private func rolledBackCopy(of file: HistoryFile, in path: String) throws(StorageError) -> SegmentCatalog.Item? {
         let scratch = try ScratchDirectory()
         for name in [file.name + "-journal", file.name] {
             try FileOperations.requireFile(path + "/" + name, followLinks: true)

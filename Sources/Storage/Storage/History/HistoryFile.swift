@@ -5,6 +5,8 @@ import Raft
 ///     log-FIRST-LAST-MEMBER.db       a closed segment, which never changes
 ///     log-FIRST-openN-MEMBER.db      a segment that is being written, or waits to be closed
 ///     base-INDEX-MEMBER.db           a base snapshot: a backup of the state at INDEX
+///
+/// `--archive-command` gets the name with the prefix `TIMELINE.`, so that one directory can hold several timelines.
 package struct HistoryFile: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         case segment(first: UInt64, last: UInt64)
@@ -17,20 +19,26 @@ package struct HistoryFile: Hashable, Sendable {
     /// The member that wrote the file.
     package let member: MemberID
 
-    package init(_ kind: Kind, member: MemberID) { (self.kind, self.member) = (kind, member) }
+    package let prefix: Timeline?
+
+    package init(_ kind: Kind, member: MemberID, prefix: Timeline? = nil) {
+        (self.kind, self.member, self.prefix) = (kind, member, prefix)
+    }
 
     /// Returns nil for any other name, including those of journals and partial copies.
     package init?(name: String) {
-        let parts = name.dropLast(3).split(separator: "-")
+        let sections = name.split(separator: ".").dropLast()
+        let prefix = sections.dropLast().last.flatMap { Timeline(String($0)) }
+        let parts = sections.last?.split(separator: "-") ?? []
         guard parts.count >= 3, let index = UInt64(parts[1]), index <= Int64.max,
             let member = MemberID(hex: String(parts[parts.count - 1]))
         else { return nil }
         if parts[0] == "base" {
-            self.init(.base(index: index), member: member)
+            self.init(.base(index: index), member: member, prefix: prefix)
         } else if index > 0, let last = UInt64(parts[2]), last >= index {
-            self.init(.segment(first: index, last: last), member: member)
+            self.init(.segment(first: index, last: last), member: member, prefix: prefix)
         } else if index > 0, let attempt = Int(parts[2].dropFirst(4)) {
-            self.init(.openSegment(first: index, attempt: attempt), member: member)
+            self.init(.openSegment(first: index, attempt: attempt), member: member, prefix: prefix)
         } else {
             return nil
         }
@@ -39,10 +47,11 @@ package struct HistoryFile: Hashable, Sendable {
 
     package var name: String {
         func padded(_ index: UInt64) -> String { String(repeating: "0", count: max(0, 16 - "\(index)".count)) + "\(index)" }
+        let prefix = prefix.map { "\($0)." } ?? ""
         return switch kind {
-        case .segment(let first, let last): "log-\(padded(first))-\(padded(last))-\(member).db"
-        case .openSegment(let first, let attempt): "log-\(padded(first))-open\(attempt)-\(member).db"
-        case .base(let index): "base-\(padded(index))-\(member).db"
+        case .segment(let first, let last): prefix + "log-\(padded(first))-\(padded(last))-\(member).db"
+        case .openSegment(let first, let attempt): prefix + "log-\(padded(first))-open\(attempt)-\(member).db"
+        case .base(let index): prefix + "base-\(padded(index))-\(member).db"
         }
     }
 
@@ -65,9 +74,11 @@ package struct HistoryFile: Hashable, Sendable {
     package var isOpen: Bool { if case .openSegment = kind { true } else { false } }
 
     /// The files of a directory, ordered by `start`; empty if it does not exist.
-    package static func all(in directory: String) -> [HistoryFile] { all(named: FileOperations.names(in: directory)) }
+    package static func all(in directory: String, prefix: Timeline? = nil) -> [HistoryFile] {
+        all(named: FileOperations.names(in: directory), prefix: prefix)
+    }
 
-    static func all(named names: [String]) -> [HistoryFile] {
-        names.compactMap(HistoryFile.init(name:)).sorted { $0.start < $1.start }
+    static func all(named names: [String], prefix: Timeline? = nil) -> [HistoryFile] {
+        names.compactMap(HistoryFile.init(name:)).filter { $0.prefix == prefix }.sorted { $0.start < $1.start }
     }
 }

@@ -50,9 +50,10 @@ package final class SegmentCatalog {
     }
 
     package let directory: String
+    private let prefix: Timeline?
     private var closed: [HistoryFile: SegmentHeader] = [:]
 
-    package init(directory: String) { self.directory = directory }
+    package init(directory: String, prefix: Timeline? = nil) { (self.directory, self.prefix) = (directory, prefix) }
 
     /// Safe while a server writes, closes and removes segments.
     package func list() -> Listing {
@@ -70,7 +71,7 @@ package final class SegmentCatalog {
     private func list(_ names: [String]) -> Listing {
         var listing = Listing()
         var stillClosed: [HistoryFile: SegmentHeader] = [:]
-        for file in HistoryFile.all(named: names) where !file.isBase {
+        for file in HistoryFile.all(named: names, prefix: prefix) where !file.isBase {
             do {
                 var header = closed[file]
                 if header == nil { header = try Segment.open(file, in: directory)?.header }

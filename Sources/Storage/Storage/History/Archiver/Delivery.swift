@@ -59,11 +59,13 @@ struct Delivery: Sendable {
 
     /// Runs the archive command, on the copy in the archive directory if there is one.
     func run(_ command: ArchiverHost.Command, _ cancellation: CancellationToken) throws(StorageError) -> Outcome {
+        // Without a directory in it, so that PostgreSQL's `cp %p DIR/%f` works.
+        let flatName = HistoryFile(item.file.kind, member: item.file.member, prefix: timeline).name
         if let archive, FileOperations.exists("\(archive)/\(name)") {
-            try command("\(archive)/\(name)", name, cancellation)
+            try command("\(archive)/\(name)", flatName, cancellation)
         } else {
             _ = try verifySource(cancellation)
-            try command(item.path, name, cancellation)
+            try command(item.path, flatName, cancellation)
         }
         Failpoint.hit("archive.after-command")
         return .delivered
