@@ -56,7 +56,10 @@ package enum ConnectionProfile: Sendable {
         case .segmentWriter:
             // A segment only grows, so a rollback journal holds a few pages, whereas a WAL would write every page twice.
             // Truncating the journal instead of deleting it saves creating a file for each commit.
-            return common + ["PRAGMA secure_delete=OFF", "PRAGMA journal_mode=TRUNCATE", "PRAGMA synchronous=FULL"]
+            // A page is never touched again once it is full, so a small cache suffices.
+            return common + [
+                "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=TRUNCATE", "PRAGMA synchronous=FULL", "PRAGMA cache_size=-500",
+            ]
         case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]
         case .copier: return common
         case .immutable: return common + ["PRAGMA query_only=ON"]

@@ -20,10 +20,26 @@ final class SegmentWriter {
     /// The bytes that the running transaction may still add.
     private var allowance = 0
 
+    private let hasLargePages: Bool
+    private var smallFlushes = 0
+
+    /// A segment that starts with a flush of this size gets large pages. A value of 2 KB would fill a default page alone, which
+    /// cost a quarter of the put rate instead of a tenth.
+    static let largeFlushBytes = 1 << 20
+    private static let largePageBytes = 32 << 10
+    private static let maxSmallFlushes = 100
+
+    /// Whether the load has fallen so that a new segment is cheaper: each commit writes several whole pages twice.
+    var hasOversizedPages: Bool { hasLargePages && smallFlushes >= Self.maxSmallFlushes }
+
     /// Creates the file. It counts as empty until the first `append` has committed.
-    init(_ path: String, identity: Identity, start: StateMark) throws(StorageError) {
+    init(_ path: String, identity: Identity, start: StateMark, hasLargePages: Bool = false) throws(StorageError) {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .segmentWriter) }
         (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
+        self.hasLargePages = hasLargePages
+        if hasLargePages {
+            try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA page_size=\(Self.largePageBytes)") }
+        }
         do { _ = try Migrator.migrate(connection, Schema.history) } catch { throw StorageError(error) }
         func prepare(_ sql: String) throws(StorageError) -> Statement {
             try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
@@ -58,6 +74,7 @@ final class SegmentWriter {
         // The cached pages lack their checksums. They must not reach the journal, which a sqlite3 shell may roll back.
         connection.releaseCacheMemory()
         allowance = maxBytes
+        if buffer.totalBytes < Self.largeFlushBytes { smallFlushes += 1 }
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
         defer { connection.rollBack() }

@@ -33,6 +33,8 @@ package struct WriteBuffer: Sendable {
     package var state = StateMetadata()
     /// The approximate size of the v2 changes and events.
     package var bytes: Int { changeBytes + eventBytes + recording.bytes }
+    /// The same including the MVCC changes, once the buffer is frozen.
+    var totalBytes: Int { bytes + (revisions?.bytes ?? 0) }
     private var changeBytes = 0
     private var eventBytes = 0
     /// The expirations set in this buffer; some may have been changed or removed since.

@@ -1,0 +1,30 @@
+import Codec
+import Foundation
+import MVCC
+import Raft
+import TestSupport
+import Testing
+
+@testable import Storage
+
+@Suite("The page size of segments")
+struct SegmentPageSizeTests {
+    @Test func largeFlushGetsLargePagesWithChecksumsUntilTheLoadFalls() throws {
+        let temporary = try TemporaryDirectory()
+        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        fixture.stateMachine.isRecording = true
+        fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
+        for index in 1...110 as ClosedRange<UInt64> {
+            let put = PutRequest(key: [1], value: [UInt8](repeating: 7, count: index == 1 ? SegmentWriter.largeFlushBytes : 1))
+            let payload = MVCCCodec.encode(.operation(.put(put)), time: 1, client: [], request: index)
+            _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+            try fixture.flush()
+        }
+        let segments = SegmentCatalog(directory: directory).list().segments
+        #expect(segments.map(\.header.end.index) == [101, 110])
+        // The page size and the bytes reserved for the checksum (sqlite.org/fileformat2.html#the_database_header).
+        let headers = try segments.map { [UInt8](try Data(contentsOf: URL(fileURLWithPath: $0.path)).prefix(100)) }
+        #expect(headers.map { Int($0[16]) << 8 } == [32768, 4096] && headers.map { $0[20] } == [8, 8])
+        for segment in segments { try segment.open().verify() }
+    }
+}
