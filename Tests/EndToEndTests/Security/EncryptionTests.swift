@@ -121,9 +121,10 @@ struct EncryptionTests {
             return String(member.log.split(separator: "\n").last ?? "")
         }
         #expect(
-            try startupError { Files.remove($0.certificates + "/member.pem") }.hasSuffix("/member.pem: no such file or directory")
+            try startupError { Files.remove($0.certificates + "/member.pem") }.contains(
+                "/member.pem: no such file or directory. ")
         )
-        #expect(try startupError { Files.remove($0.certificates + "/ca.pem") }.hasSuffix("/ca.pem: no such file or directory"))
+        #expect(try startupError { Files.remove($0.certificates + "/ca.pem") }.contains("/ca.pem: no such file or directory. "))
         let mismatch = try startupError { member in
             try authority.issue("other").key.write(
                 toFile: member.certificates + "/member-key.pem", atomically: true, encoding: .utf8)

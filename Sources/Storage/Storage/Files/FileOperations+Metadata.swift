@@ -40,8 +40,8 @@ extension FileOperations {
     }
 
     /// Replaces the contents of a file atomically and durably.
-    static func replaceSmallFile(_ path: String, with bytes: [UInt8]) throws(StorageError) {
-        let partial = path + ".partial"
+    package static func replace(_ path: String, with text: String) throws(StorageError) {
+        let (partial, bytes) = (path + ".partial", Array(text.utf8))
         try remove(partial)
         if let files = FileSystem.simulated {
             guard files.append(partial, bytes) else { throw .failed("cannot write \(partial)") }

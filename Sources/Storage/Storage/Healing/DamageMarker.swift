@@ -65,17 +65,6 @@ package struct DamageMarker {
 }
 
 extension FileOperations {
-    /// Replaces a small text file atomically and durably.
-    package static func replace(_ path: String, with text: String) throws(StorageError) {
-        let partial = path + ".partial"
-        let descriptor = open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        guard descriptor >= 0 else { throw makeError("cannot create \(partial)", errno) }
-        defer { close(descriptor) }
-        try writeAll(Array(text.utf8)[...], to: descriptor, name: partial)
-        try synchronize(partial)
-        try rename(partial, to: path)
-    }
-
     /// Removes a file, or a directory with its contents. Does not follow links.
     package static func removeTree(_ path: String) throws(StorageError) {
         guard kind(path) == .directory else { return try remove(path) }

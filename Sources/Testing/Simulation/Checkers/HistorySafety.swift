@@ -21,6 +21,8 @@ struct HistorySafety {
         var gapEnds: Set<UInt64> = []
         /// Whether closed segments were lost before they were archived, to a full disk or a disk rollback.
         var hasLostSegments = false
+        /// Whether the host may report a gap that is none. The archive itself must still be complete.
+        var hasLostProgress = false
         var wasFull = false
     }
 

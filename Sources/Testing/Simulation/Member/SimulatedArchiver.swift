@@ -139,9 +139,10 @@ final class SimulatedArchiver {
         case .droppedUnarchived:
             world.count("segments dropped unarchived")
             host.history.hasLostSegments = true
+        case .progressNotStored: host.history.hasLostProgress = true
         case .archiveGap(_, let first, let last):
             world.count("archive gaps")
-            if !host.history.gapEnds.contains(last), !host.history.hasLostSegments {
+            if !host.history.gapEnds.contains(last), !host.history.hasLostSegments, !host.history.hasLostProgress {
                 world.checks.report("no history gap", "\(loop.id) has not archived the entries \(first) to \(last)")
             }
         case .setAside(let path, let reason):

@@ -80,7 +80,9 @@ extension V3 {
         }
 
         private func unknownCommandError(_ word: String) -> CommandError {
-            let similar = CommandTable.commands.map(\.name).filter { Self.isSimilar(word, $0) }
+            // Any two letters are similar to `du`, so the commands that etcdctl lacks must also share the first letter.
+            let unrelated = InspectCommands.commands.map(\.name).filter { $0.first != word.first }
+            let similar = CommandTable.commands.map(\.name).filter { Self.isSimilar(word, $0) && !unrelated.contains($0) }
             let hint = similar.isEmpty ? "" : "\n\nDid you mean this?\n" + similar.map { "\t\($0)\n" }.joined()
             let text = "Error: unknown command \"\(word)\" for \"\(help.program)\"" + hint
             return CommandError(lines: "\(text)\nRun '\(help.program) --help' for usage.\n\(text)")

@@ -71,7 +71,7 @@ struct ArchiveProgress: Equatable {
             Int64(clamping: base), max(0, baseTime),
         ]
         let text = (numbers + [Self.checksum(numbers, key)]).map(String.init).joined(separator: " ") + "\n"
-        try FileOperations.replaceSmallFile(path, with: Array(text.utf8))
+        try FileOperations.replace(path, with: text)
     }
 
     /// FNV-1a, cut to 63 bits. The key is not stored, because a command may contain a password.

@@ -14,6 +14,7 @@ package enum ArchiverEvent: Sendable {
     case droppedUnarchived(destination: String, first: UInt64)
     case archiveGap(destination: String, first: UInt64, last: UInt64)
     case archiveEmptied(path: String)
+    case progressNotStored(destination: String, StorageError)
     case unarchivedAtShutdown(destination: String, first: UInt64)
 
     package var isWarning: Bool {
@@ -52,6 +53,9 @@ package enum ArchiverEvent: Sendable {
         case .archiveEmptied(let path):
             "what was archived in \(path) has disappeared; archiving the retained history and a base snapshot again. "
                 + "Check that its volume is mounted"
+        case .progressNotStored(let destination, let error):
+            "cannot note what \(destination) has archived: \(error); a restart may archive files again, or report a gap that "
+                + "etcliteutl verify does not confirm. Check the free disk space"
         case .unarchivedAtShutdown(let destination, let first):
             "stopping before \(destination) has archived the entries from index \(first) on; the next start archives them"
         }

@@ -23,6 +23,7 @@ final class Shipper {
     private var status: ArchiverStatus.Destination
     /// Whether the gap that retention is making has been counted.
     private var isDropping = false
+    private var isStored = true
 
     init(_ destination: Destination, _ settings: HistorySettings, history: String, identity: Identity, host: ArchiverHost) {
         (self.destination, self.settings, self.identity, self.host) = (destination, settings, identity, host)
@@ -47,14 +48,21 @@ final class Shipper {
         if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
     }
 
-    /// If this fails, the next process only archives some files again.
+    /// Without the progress, the next process archives some files again, and takes those that are gone by then for a gap.
     private func store() {
-        try? FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath))
-        try? progress.store(at: progressPath, key: progressKey)
+        do throws(StorageError) {
+            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath))
+            try progress.store(at: progressPath, key: progressKey)
+            isStored = true
+        } catch {
+            if isStored { host.report(.progressNotStored(destination: flag, error)) }
+            isStored = false
+        }
     }
 
     /// Collects finished deliveries. Returns the local files that proved to be damaged or missing.
     func collect(at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
+        if !isStored { store() }
         var unusable: [(item: HistoryItem, error: StorageError)] = []
         for delivery in running {
             guard let result = delivery.job.result else { continue }
