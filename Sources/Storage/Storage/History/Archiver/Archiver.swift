@@ -69,8 +69,10 @@ package final class Archiver {
     }
 
     /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a restart.
+    /// A full one need not wait for the next flush to get its key index.
     private func mustEnd(_ open: HistoryItem, at now: Int64) -> Bool {
-        now - open.createdAt >= settings.segmentSpan || open.bytes > budget.allowedBytes
+        let maxBytes = min(budget.allowedBytes, budget.limits(isArchiving: settings.isArchiving).segmentBytes)
+        return now - open.createdAt >= settings.segmentSpan || open.bytes > maxBytes
             || inventory.contents.segments.last?.file != open.file
     }
 
