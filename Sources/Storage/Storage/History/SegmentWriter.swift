@@ -19,12 +19,11 @@ final class SegmentWriter {
     private var changeCount: Int64 = 0
     /// The bytes that the running transaction may still add.
     private var allowance = 0
-
     private let hasLargePages: Bool
     private var smallFlushes = 0
 
-    /// A segment that starts with a flush of this size gets large pages. A value of 2 KB would fill a default page alone, which
-    /// cost a quarter of the put rate instead of a tenth.
+    /// A segment that starts with a flush of this size gets large pages. A value of 2 KB fills a default page alone. Updates of
+    /// that size ran at 74 % of the rate without history, and run at 93 % with large pages.
     static let largeFlushBytes = 1 << 20
     private static let largePageBytes = 32 << 10
     private static let maxSmallFlushes = 100
