@@ -22,8 +22,9 @@ package final class HistoryWriter: @unchecked Sendable {
         package var open: SegmentHeader?
         /// The segments that have ended since the last `takeProgress`.
         package var ended: [HistoryFile] = []
-        /// Whether the last flush was not recorded.
-        package var isInterrupted = false
+        /// The last index of the last flush and the error, if that flush was not recorded.
+        package var unrecorded: (end: UInt64, error: StorageError)?
+        package var isInterrupted: Bool { unrecorded != nil }
         /// How often recording has stopped; the first entry that it missed the last time, and why.
         package var interruptions: UInt64 = 0
         package var lastInterruption: (index: UInt64, error: StorageError)?
@@ -98,14 +99,14 @@ package final class HistoryWriter: @unchecked Sendable {
                         file: $0.file, timeline: Timeline(cluster: identity.cluster, number: $0.writer.timeline), start: $0.start,
                         end: end, maxTime: end.position.time)
                 }
-                shared.withLock { ($0.open, $0.isInterrupted) = (header, false) }
+                shared.withLock { ($0.open, $0.unrecorded) = (header, nil) }
             } catch {
                 closeConnection()
                 shared.withLock {
                     if !$0.isInterrupted {
                         ($0.interruptions, $0.lastInterruption) = ($0.interruptions + 1, (start.index + 1, error))
                     }
-                    $0.isInterrupted = true
+                    $0.unrecorded = (end.index, error)
                 }
             }
         }

@@ -44,17 +44,15 @@ final class SimulatedArchiver {
         if isSkipped { store.history = nil }
         defer {
             if isSkipped { store.history = writer }
-            if writer.progress.isInterrupted { checkInterruption(upTo: buffer.state.applied.index.value) }
+            if let (end, error) = writer.progress.unrecorded { checkInterruption(upTo: end, error) }
         }
         try store.write(buffer)
         // The history has absorbed an injected failure, so it excuses no later one.
         if !writer.progress.isInterrupted { _ = world.disk.hasFailed(loop.host.volume) }
     }
 
-    private func checkInterruption(upTo index: UInt64) {
-        guard loop.host.history.gapEnds.insert(index).inserted, let error = writer.progress.lastInterruption?.error else {
-            return
-        }
+    private func checkInterruption(upTo index: UInt64, _ error: StorageError) {
+        guard loop.host.history.gapEnds.insert(index).inserted else { return }
         world.count("flushes not recorded")
         let wasFull = loop.host.history.wasFull && error.writeStall == .diskFull
         if !wasFull, !world.disk.hasUnreportedFault(loop.host.volume) {
