@@ -72,8 +72,10 @@ package struct SurvivorChoice: Sendable {
     package init(_ paths: [String], progress: ProgressReport? = nil) {
         var found = paths.map { path in Survivor(path, progress: progress.map { report in { report("\(path): \($0)", $1, $2) } })
         }
-        let known = found.filter { $0.timeline != nil }
-        let references = (known.isEmpty ? found.filter { $0.identity != nil } : known).map { one in
+        // A directory without a timeline stands for its cluster only if no other one of that cluster has a timeline.
+        let known = Set(found.compactMap { $0.timeline?.cluster })
+        let candidates = found.filter { one in one.timeline != nil || one.identity.map { !known.contains($0.cluster) } == true }
+        let references = candidates.map { one in
             (survivor: one, votes: Set(found.filter(one.sharesHistory).map(\.identity?.member)).count)
         }
         let leading = references.filter { $0.votes == references.map(\.votes).max() }.map(\.survivor)

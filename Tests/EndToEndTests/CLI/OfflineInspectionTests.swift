@@ -110,6 +110,8 @@ struct OfflineInspectionTests {
         let (behind, other) = (cluster.followers(of: leader)[0], cluster.followers(of: leader)[1])
         try behind.stop()
         try #require(try leader.client().put("/last", "1").isSuccess)
+        // Otherwise the files may not show yet that the member's client URLs are committed.
+        try #require(try eventually { try Program.etcliteutl("get", leader.directory, "/last").succeeded })
         for member in [other, leader] { member.kill() }
         let foreign = try Server(testDir("foreign"))
         for number in 0..<30 { try foreign.client().put("/k", "\(number)") }
@@ -128,6 +130,10 @@ struct OfflineInspectionTests {
         #expect(all.best == leader.directory && all.excluded == [nil, "otherCluster", "unreadable", nil])
         #expect(all.commands == [], "two of three voters need no forced cluster")
         #expect(try compare(foreign.directory, leader.directory).best == nil)
+        // A restored directory has no timeline yet, which must not make another cluster's directory the best.
+        try #require(try Program.etcliteutl("backup", foreign.directory, testDir("backup.db")).succeeded)
+        try #require(try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", testDir("restored")).succeeded)
+        #expect(try compare(foreign.directory, testDir("restored")).best == nil)
 
         try Files.write([], to: other.directory + "/member/diverged")
         try Files.copy(leader.directory, to: testDir("damaged"))
