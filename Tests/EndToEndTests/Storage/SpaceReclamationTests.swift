@@ -87,12 +87,15 @@ struct SpaceReclamationTests {
         #expect(try client.put("/kept", "1").isSuccess)
         let value = String(repeating: "v", count: 1 << 16)
         for number in 0..<600 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
+        let tree = disk.path + "/data/member/tree.db"
+        // On a disk that stays full, the file cannot grow by a checkpoint and the deletion cannot be flushed, so wait for both.
+        try #require(eventually(within: 120) { Files.size(tree + "-wal") == 0 && Files.size(tree) > 600 << 16 })
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the events that refer to the values out of the history.
         for number in 0..<1000 { #expect(try client.put("/small", "\(number)").isSuccess) }
-        let tree = disk.path + "/data/member/tree.db"
+        try #require(try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM change_values").text == "0\n" })
         #expect(
-            try eventually(within: 60) {
+            try eventually(within: 120) {
                 try disk.fill("filler", blocks: [1 << 18])
                 return Files.size(tree) < 4 << 20 && Files.size(tree + "-wal") < 4 << 20
             }, "\(Files.size(tree)) \(Files.size(tree + "-wal"))")

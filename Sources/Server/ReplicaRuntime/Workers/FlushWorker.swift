@@ -288,8 +288,10 @@ final class FlushWorker: @unchecked Sendable {
     private func vacuum() throws(StorageError) {
         guard needsVacuum, !retriesCheckpoint, !isHistoryPinned else { return }
         hasCachedPages = true
+        // Before the step: if the disk has filled up since the last flush, the step fits only at the start of the WAL file.
+        try checkpoint(force: false)
         isVacuuming = try vacuumStep(isIdle: true)
-        if isVacuuming { return try checkpoint(force: false) }
+        if isVacuuming { return }
         do {
             // If a reader blocks the truncation, it is retried later.
             guard try store.truncateWAL() else { return }
