@@ -171,15 +171,11 @@ struct StartupChecksTests {
     }
 
     @Test(
-        "Unsupported features are rejected, never ignored",
-        arguments: [
-            "--unsafe-no-fsync", "--wal-dir=/w", "--experimental-enable-v2v3=/p",
-        ])
-    func unsupportedFeatureIsRejected(flag: String) {
-        let outcome = LaunchResult([flag])
-        let name = "--" + flag.drop { $0 == "-" }.prefix { $0 != "=" }
-        #expect(outcome.code == 1)
-        #expect(outcome.lines.last == LaunchResult.verifying("\(name) is not supported by this version of etclite"))
+        "A flag for something that etclite does not do is accepted, with the reason in a warning",
+        arguments: ["unsafe-no-fsync", "enable-pprof", "enable-distributed-tracing", "enable-v2v3=/p", "pre-vote=false"])
+    func ignoredFlagCausesWarningWithReason(flag: String) {
+        let outcome = LaunchResult(["--" + flag])
+        #expect(outcome.notices.contains { $0.hasPrefix("W | etcdmain: --\(flag.prefix { $0 != "=" }) has no effect: ") })
     }
 
     @Test("Explicit default values cause no error or warning")
@@ -224,20 +220,12 @@ struct StartupChecksTests {
         #expect(LaunchResult(["--etcd-version=\(text)"]).lines.last == expected)
     }
 
-    @Test("Only unsupported feature gates are described as having no effect")
-    func onlyUnsupportedGatesCauseWarning() {
-        let notices = LaunchResult(["--feature-gates=LeaseCheckpoint=true,Other=true"]).notices
-        let expected = "W | etcdmain: --feature-gates: Other=true has no effect in this version of etclite"
-        #expect(notices.filter { $0.contains("no effect") } == [expected])
-        #expect(HelpText.flags.contains("InitialCorruptCheck"))
-    }
-
     @Test("Tuning flags without effect are accepted with a warning")
     func inertFlagsCauseWarning() {
         let outcome = LaunchResult([
-            "--max-wals=9", "--backend-batch-limit", "-5", "--enable-pprof", "--grpc-keepalive-min-time=1h2.5s",
+            "--max-wals=9", "--backend-batch-limit", "-5", "--experimental-compaction-sleep-interval=1h2.5s",
         ])
-        for name in ["max-wals", "backend-batch-limit", "enable-pprof", "grpc-keepalive-min-time"] {
+        for name in ["max-wals", "backend-batch-limit", "compaction-sleep-interval"] {
             #expect(outcome.notices.contains("W | etcdmain: --\(name) has no effect in this version of etclite"))
         }
     }

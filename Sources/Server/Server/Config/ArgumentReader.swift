@@ -39,10 +39,12 @@ struct ArgumentReader {
         if let problem = OptionValue.validationError(value, option.kind) {
             throw .invalid(value, for: name, isBool: option.kind == .boolean, reason: problem)
         }
-        if option.name != name {
+        if option.name != OptionTable.withoutPrefix(name) {
             notices.append(StartupLogEvent(.warning, "pkg/flags", "[deprecated] use -\(option.name), not -\(name)"))
         }
-        settings.set(option.name, to: value, from: .flag)
+        // Repeated feature gates add up. Any other repeated flag replaces the earlier one.
+        let earlier = option.kind == .featureGates && settings.isGiven(option.name) ? settings.text(option.name) + "," : ""
+        settings.set(option.name, to: earlier + value, from: .flag)
     }
 }
 
@@ -50,7 +52,7 @@ struct ArgumentReader {
 enum FlagSuggestions {
     static func hint(for name: String) -> String {
         guard name.count > 3 else { return "" }
-        let candidates = OptionTable.all.map { ($0.name, distance($0.name, name)) }
+        let candidates = OptionTable.all.map { ($0.name, distance($0.name, OptionTable.withoutPrefix(name))) }
         guard let best = candidates.min(by: { $0.1 < $1.1 }), best.1 <= 2 else { return "" }
         return "\ndid you mean --\(best.0)?"
     }

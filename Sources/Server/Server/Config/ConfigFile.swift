@@ -9,7 +9,7 @@ enum ConfigFile {
     private static let blocks: [String: [String: String]] = [
         "client-transport-security": securityKeys(prefix: "", allowed: "client-cert-allowed-"),
         "peer-transport-security": securityKeys(prefix: "peer-", allowed: "peer-cert-allowed-").merging(
-            ["skip-client-san-verification": "experimental-peer-skip-client-san-verification"],
+            ["skip-client-san-verification": "peer-skip-client-san-verification"],
             uniquingKeysWith: { first, _ in first }),
     ]
 
@@ -81,8 +81,9 @@ enum ConfigFile {
         _ node: YAMLNode, key: String, optionName: String, structName: String = "configYAML",
         into settings: inout Settings, notices: inout [StartupLogEvent]
     ) throws(StartupError) {
-        guard let option = OptionTable.option(optionName), optionName == option.name || optionName == "log-output",
-            option.group != .legacy, !["config-file", "version", "help"].contains(option.name)
+        // The short aliases are those of etcd 0.4.6, which never were keys.
+        guard let option = OptionTable.option(optionName), option.acceptsPrefix,
+            optionName == option.name || optionName.contains("-")
         else {
             guard !looksLikeSecuritySetting(key) else {
                 throw .verification(
@@ -155,6 +156,10 @@ enum ConfigFile {
                 throw .plain("unexpected error setting up \(option.name): \(problem)")
             }
             return text
+        case .featureGates:
+            guard jsonType(node) == "string" else { throw wrongType(node, target) }
+            if let problem = OptionValue.validationError(text, option.kind) { throw .verification(problem) }
+            return text
         case .text, .path, .list, .address, .bindAddress:
             guard jsonType(node) == "string" else { throw wrongType(node, target) }
             return text
@@ -176,7 +181,7 @@ enum ConfigFile {
         case .signed: "int64"
         case .duration: "time.Duration"
         case .list: "[]string"
-        case .text, .path, .urls, .origins, .choice, .address, .bindAddress: "string"
+        case .text, .path, .urls, .origins, .choice, .featureGates, .address, .bindAddress: "string"
         }
     }
 

@@ -8,7 +8,12 @@ struct EnvironmentVariables {
 
     /// The value of an option's variable; nil when it is unset or empty.
     func value(of option: String) -> String? {
-        OptionTable.option(option).flatMap { environment[$0.variable] }.flatMap { $0.isEmpty ? nil : $0 }
+        OptionTable.option(option).flatMap { given($0).first?.value }
+    }
+
+    /// The variables of an option that are set and not empty.
+    func given(_ option: Option) -> [(name: String, value: String)] {
+        option.variables.compactMap { name in environment[name].flatMap { $0.isEmpty ? nil : (name, $0) } }
     }
 
     /// Adds the variables that no flag overrides to `settings`, and logs which were used, shadowed or unknown. An empty variable
@@ -18,9 +23,10 @@ struct EnvironmentVariables {
     func merge(into settings: inout Settings, notices: inout [StartupLogEvent]) throws(StartupError) {
         var known: Set<String> = []
         for option in OptionTable.all.sorted(by: { $0.name < $1.name }) {
-            known.insert(option.variable)
-            guard let value = environment[option.variable], !value.isEmpty else { continue }
-            try Self.merge(value, of: option, into: &settings, notices: &notices)
+            known.formUnion(option.variables)
+            for (name, value) in given(option) {
+                try Self.merge(value, of: option, named: name, into: &settings, notices: &notices)
+            }
         }
         for (name, value) in environment.sorted(by: { $0.key < $1.key })
         where name.hasPrefix("ETCD_") && !known.contains(name) {
@@ -42,7 +48,8 @@ struct EnvironmentVariables {
     }
 
     private static func merge(
-        _ value: String, of option: Option, into settings: inout Settings, notices: inout [StartupLogEvent]
+        _ value: String, of option: Option, named variable: String, into settings: inout Settings,
+        notices: inout [StartupLogEvent]
     ) throws(StartupError) {
         if option.support == .retired {
             notices.append(.ignoredFlag(option.name))
@@ -50,19 +57,22 @@ struct EnvironmentVariables {
         }
         // etcd reads these two as well, but they have no effect once the command line is parsed.
         guard option.name != "version", option.name != "help" else { return }
-        if settings.source(of: option.name) != nil {
+        if settings.source(of: option.name) == .flag {
             notices.append(
                 StartupLogEvent(
                     .warning, "pkg/flags",
-                    "environment variable \(option.variable)=\(value) is shadowed by the command-line flag --\(option.name)"
+                    "environment variable \(variable)=\(value) is shadowed by the command-line flag --\(option.name)"
                 ))
             return
         }
         if let problem = OptionValue.validationError(value, option.kind) {
-            throw .verification("invalid value \(GoFormat.quoted(value)) for \(option.variable): \(problem)")
+            throw .verification("invalid value \(GoFormat.quoted(value)) for \(variable): \(problem)")
+        }
+        if settings.isGiven(option.name), settings.text(option.name) != value {
+            throw .verification("\(option.variable) and \(variable) have different values. Remove one of them")
         }
         settings.set(option.name, to: value, from: .environment)
         notices.append(
-            StartupLogEvent(.info, "pkg/flags", "recognized and used environment variable \(option.variable)=\(value)"))
+            StartupLogEvent(.info, "pkg/flags", "recognized and used environment variable \(variable)=\(value)"))
     }
 }

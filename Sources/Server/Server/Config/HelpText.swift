@@ -42,6 +42,7 @@ enum HelpText {
         switch option.support {
         case .supported, .bootstrapOnly, .retired: ""
         case .inert: option.help == "No effect." ? "" : " No effect."
+        case .ignored(let reason): " No effect: \(reason)."
         case .unsupported: " Not supported by this version."
         }
     }

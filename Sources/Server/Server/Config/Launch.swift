@@ -59,6 +59,7 @@ private struct LaunchAttempt {
             try variables.merge(into: &settings, notices: &notices)
         }
         format = ServerConfiguration.logFormat(settings)
+        notices += try FeatureGates.apply(to: &settings)
         try LegacyAddresses.translate(&settings, hostEnvironment: hostEnvironment)
         try StartupChecks.verify(settings)
 
@@ -109,9 +110,8 @@ private struct LaunchAttempt {
         }
         for option in OptionTable.all where option.name != "config-file" {
             let flag = flags.source(of: option.name).map { _ in flags.text(option.name) }
-            let sources = [
-                ("flag --\(option.name)", flag), ("environment variable \(option.variable)", variables.value(of: option.name)),
-            ]
+            let sources: [(String, String?)] =
+                [("flag --\(option.name)", flag)] + variables.given(option).map { ("environment variable \($0.name)", $0.value) }
             for case (let source, let value?) in sources {
                 if TLSOptions.securityOptions.contains(option.name), option.differsFromDefault(value: value),
                     !option.differsFromDefault(value: settings.text(option.name))

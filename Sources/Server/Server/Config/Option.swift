@@ -17,6 +17,8 @@ struct Option: Sendable {
         /// Comma separated words on the command line, a YAML list in a config file.
         case list
         case choice([String])
+        /// See `FeatureGates`.
+        case featureGates
         /// `host:port` of etcd 0.4.6.
         case address
         /// `host` or `host:port` of etcd 0.4.6.
@@ -30,8 +32,10 @@ struct Option: Sendable {
 
     enum Support: Equatable, Sendable {
         case supported
-        /// Accepted for compatibility. A non-default value causes a warning that it has no effect.
+        /// Tunes internals of etcd that etclite does not have. A non-default value causes a warning that it has no effect.
         case inert
+        /// Asks for something that etclite does not do. A non-default value causes a warning with this reason.
+        case ignored(String)
         /// Not implemented. A non-default value aborts startup, because running without the requested behaviour would be worse
         /// than not running.
         case unsupported
@@ -76,11 +80,19 @@ struct Option: Sendable {
     /// The environment variable that sets this option.
     var variable: String { "ETCD_" + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined() }
 
+    /// Whether the option can also be written with `OptionTable.experimentalPrefix`.
+    var acceptsPrefix: Bool { group != .legacy && !["config-file", "version", "help"].contains(name) }
+
+    /// `variable`, and the same for the prefixed name.
+    var variables: [String] { [variable] + (acceptsPrefix ? ["ETCD_EXPERIMENTAL" + variable.dropFirst(4)] : []) }
+
     /// Whether `text` has a different effect than omitting the option.
     func differsFromDefault(value text: String) -> Bool {
         switch kind {
         case .boolean:
             GoLiteral.bool(text) != GoLiteral.bool(defaultValue)
+        case .duration:
+            !text.isEmpty && GoLiteral.duration(text) ?? 0 != GoLiteral.duration(defaultValue) ?? 0
         default:
             text != defaultValue && !(text.isEmpty)
         }

@@ -7,9 +7,18 @@ enum OptionTable {
     private static let byName: [String: Option] = Dictionary(
         all.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
 
-    /// Looks up a flag by its name or alias, without dashes.
+    /// etcd 3.6 and 3.7 removed this prefix from many flags. The table lists each flag without it, and accepts both forms.
+    static let experimentalPrefix = "experimental-"
+
+    /// Looks up a flag by its name or alias, without dashes, and with or without `experimentalPrefix`.
     static func option(_ name: String) -> Option? {
-        byName[name] ?? aliases[name].flatMap { byName[$0] }
+        let plain = withoutPrefix(name)
+        let option = byName[plain] ?? aliases[plain].flatMap { byName[$0] }
+        return plain == name || option?.acceptsPrefix == true ? option : nil
+    }
+
+    static func withoutPrefix(_ name: String) -> String {
+        name.hasPrefix(experimentalPrefix) ? String(name.dropFirst(experimentalPrefix.count)) : name
     }
 
     private static let member: [Option] = [
@@ -76,6 +85,12 @@ enum OptionTable {
         Option("socket-reuse-port", .boolean, "false", .inert, in: .member, "Set SO_REUSEPORT on listeners."),
         Option("socket-reuse-address", .boolean, "false", .inert, in: .member, "Set SO_REUSEADDR on listeners."),
         Option(
+            "raft-read-timeout", .duration, "5s", in: .member,
+            "Time without data from a peer after which the connection is closed; at least 5s."),
+        Option(
+            "raft-write-timeout", .duration, "5s", in: .member,
+            "Time for which a peer may accept no data before the connection is closed; at least 5s."),
+        Option(
             "etcd-version", .text, BuildVersion.etcdCompatibility, in: .member,
             "etcd version to report to clients; some clients select features by it."),
         Option("enable-v2", .boolean, "true", in: .member, "Serve the v2 API."),
@@ -117,8 +132,8 @@ enum OptionTable {
             "strict-reconfig-check", .boolean, "true", in: .clustering,
             "Reject membership changes that would cause a loss of quorum."),
         Option(
-            "pre-vote", .boolean, "false", .inert, in: .clustering,
-            "Run a pre-vote round before each election; etclite always does."),
+            "pre-vote", .boolean, "true", .ignored("etclite always runs it"), in: .clustering,
+            "Run a pre-vote round before each election."),
         Option(
             "auto-compaction-retention", .text, "0", in: .clustering,
             "Amount of v3 history to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."),
@@ -260,7 +275,9 @@ enum OptionTable {
             "Log format: text or console (etcd's classic lines), or json (one object per line)."),
         Option("enable-log-rotation", .boolean, "false", .inert, in: .logging, "Rotate log files."),
         Option("log-rotation-config-json", .text, "", .inert, in: .logging, "Log rotation settings, as JSON."),
-        Option("enable-pprof", .boolean, "false", .inert, in: .logging, "Serve Go profiling data."),
+        Option(
+            "enable-pprof", .boolean, "false", .ignored("etclite is not a Go program, and serves no /debug/pprof"), in: .logging,
+            "Serve Go profiling data."),
         Option(
             "metrics", .text, "basic", in: .logging,
             "Detail of /metrics: basic, or extensive, which adds the latency of each v3 method."),

@@ -17,6 +17,9 @@ enum OptionValue {
             return GoLiteral.integer(text, as: Int64.self).flagError
         case .duration:
             return GoLiteral.duration(text) == nil ? "parse error" : nil
+        case .featureGates:
+            do { _ = try FeatureGates.parse(text) } catch { return error.text }
+            return nil
         case .urls:
             return urlsError(text)
         case .origins:

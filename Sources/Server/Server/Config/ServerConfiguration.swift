@@ -54,7 +54,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var initialCorruptCheck = false
     /// The interval of progress notifications to idle watches that request them.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
-    /// `--experimental-enable-lease-checkpoint`, or the same with `-persist`.
+    /// `--enable-lease-checkpoint`, or the same with `-persist`.
     package var checkpointsLeases = false
     /// Removes all other members at startup.
     package var forceNewCluster = false
@@ -199,16 +199,11 @@ extension ServerConfiguration {
         // As in etcd, a negative quota disables it.
         quotaBytes = UInt64(clamping: settings.signed("quota-backend-bytes"))
         strictAlarms = settings.boolean("strict-alarms")
-        initialCorruptCheck =
-            settings.boolean("experimental-initial-corrupt-check")
-            || settings.isGateEnabled("InitialCorruptCheck")
+        initialCorruptCheck = settings.boolean("initial-corrupt-check")
         // As in etcd, 0 selects the default and the minimum is 100 ms.
-        let progress = GoLiteral.duration(text("experimental-watch-progress-notify-interval")) ?? 0
+        let progress = settings.duration("watch-progress-notify-interval")
         if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }
-        checkpointsLeases =
-            settings.boolean("experimental-enable-lease-checkpoint")
-            || settings.boolean("experimental-enable-lease-checkpoint-persist")
-            || settings.isGateEnabled("LeaseCheckpoint") || settings.isGateEnabled("LeaseCheckpointPersist")
+        checkpointsLeases = settings.boolean("enable-lease-checkpoint") || settings.boolean("enable-lease-checkpoint-persist")
         func seconds(_ name: String) -> Int { Int((Double(GoLiteral.duration(text(name)) ?? 0) / 1e9).rounded(.up)) }
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")

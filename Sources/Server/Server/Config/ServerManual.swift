@@ -13,7 +13,7 @@ enum ServerManual {
             ProgramManual.Section(
                 "Environment",
                 [
-                    "Each flag can be set by an environment variable: ETCD_ followed by the flag's name in upper case, with _ for -. For example, ETCD_DATA_DIR sets --data-dir. A flag overrides its variable. With --config-file, all other flags and variables are ignored.",
+                    "Each flag can be set by an environment variable: ETCD_ followed by the flag's name in upper case, with _ for -. For example, ETCD_DATA_DIR sets --data-dir. A flag overrides its variable. Flags, variables and keys of the config file are also accepted with the prefix experimental-. With --config-file, all other flags and variables are ignored.",
                     "NOTIFY_SOCKET and WATCHDOG_USEC are set by systemd. The server reports when it is ready to serve clients, reloading or stopping, and sends watchdog pings.",
                 ]),
             ProgramManual.Section(
@@ -35,7 +35,7 @@ enum ServerManual {
             case .boolean: .none
             case .path: option.name.hasSuffix("-dir") ? .directory : .file
             case .choice(let words): .words(words)
-            case .text, .unsigned, .signed, .duration, .urls, .origins, .list, .address, .bindAddress: .any
+            case .text, .unsigned, .signed, .duration, .urls, .origins, .list, .featureGates, .address, .bindAddress: .any
             }
         let defaultNote = option.defaultValue.isEmpty || option.kind == .boolean ? "" : " Default: \(option.defaultValue)."
         return ProgramManual.Option(["--" + option.name], value, option.help + HelpText.supportNote(option) + defaultNote)

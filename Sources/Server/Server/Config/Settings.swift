@@ -1,7 +1,7 @@
 import Discovery
 import GoCompat
 
-/// The raw option values by name: from the config file if there is one, else from flags and then environment variables.
+/// The raw option values by their names in `OptionTable`: from the config file if there is one, else from flags and then environment variables.
 struct Settings: Sendable {
     enum Source: Sendable {
         case flag, environment, file
@@ -27,11 +27,8 @@ struct Settings: Sendable {
 
     func boolean(_ name: String) -> Bool { GoLiteral.bool(text(name)) ?? false }
 
-    /// Whether `--feature-gates` turns this gate on, as in `LeaseCheckpoint=true`.
-    func isGateEnabled(_ gate: String) -> Bool {
-        let value = Blanks.items(text("feature-gates")).last { $0.hasPrefix(gate + "=") }?.dropFirst(gate.count + 1)
-        return value.flatMap { GoLiteral.bool(String($0)) } ?? false
-    }
+    /// In nanoseconds.
+    func duration(_ name: String) -> Int64 { GoLiteral.duration(text(name)) ?? 0 }
 
     func unsigned(_ name: String) -> UInt64 { OptionValue.unsigned(text(name)) ?? 0 }
 

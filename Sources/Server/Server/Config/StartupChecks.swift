@@ -170,13 +170,14 @@ enum StartupChecks {
             case .inert:
                 notices.append(
                     StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect in this version of etclite"))
+            case .ignored(let reason):
+                notices.append(StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect: \(reason)"))
             case .unsupported:
                 throw .unsupported("--\(option.name)")
             case .bootstrapOnly:
                 if !isBootstrapping { notices.append(ignoredOptionWarning(option, memberDirectory)) }
             }
         }
-        notices += unsupportedGateWarnings(settings)
         for name in ["peers", "peers-file"] where isBootstrapping && settings.isGiven(name) {
             for other in ["initial-cluster", "discovery", "discovery-srv"] where settings.isGiven(other) {
                 throw .verification("Set only one of flags -\(name) and -\(other)")
@@ -194,13 +195,6 @@ enum StartupChecks {
             )
         }
         return notices
-    }
-
-    private static func unsupportedGateWarnings(_ settings: Settings) -> [StartupLogEvent] {
-        let supported = ["InitialCorruptCheck=", "CompactHashCheck=", "LeaseCheckpoint=", "LeaseCheckpointPersist="]
-        return Blanks.items(settings.text("feature-gates")).filter { gate in !supported.contains { gate.hasPrefix($0) } }.map {
-            StartupLogEvent(.warning, "etcdmain", "--feature-gates: \($0) has no effect in this version of etclite")
-        }
     }
 
     private static func ignoredOptionWarning(_ option: Option, _ memberDirectory: String) -> StartupLogEvent {

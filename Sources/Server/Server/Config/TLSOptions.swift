@@ -29,7 +29,7 @@ enum TLSOptions {
         tls.revocationFile = given("peer-crl-file", settings)
         tls.allowedCommonNames = Blanks.items(settings.text("peer-cert-allowed-cn"))
         tls.allowedHostnames = Blanks.items(settings.text("peer-cert-allowed-hostname"))
-        tls.checksAddress = !settings.boolean("experimental-peer-skip-client-san-verification")
+        tls.checksAddress = !settings.boolean("peer-skip-client-san-verification")
         tls.trustsAnyServer = isAutomatic("peer-", settings)
         return tls
     }
