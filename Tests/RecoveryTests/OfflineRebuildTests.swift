@@ -197,7 +197,7 @@ struct OfflineRebuildTests {
         #expect(try Check.run(scratch("n")).findings == [])
         #expect(try start(scratch("n")).applier.tree.index == sample.model.index)
         #expect(throws: RecoveryError.self) { try Compaction.run(sample.path, into: scratch("n")) }
-        #expect(throws: RecoveryError.self) { try Compaction.run(sample.path, into: scratch("no/such/place")) }
+        #expect(try Compaction.run(sample.path, into: scratch("below/missing/parents")).state.hash == sample.hash)
     }
 
     @Test("A partial directory left by a crash is removed, but unrelated files are kept")

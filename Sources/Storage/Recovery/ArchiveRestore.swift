@@ -51,15 +51,11 @@ package struct ArchiveRestore {
             + history.ignoredFileNotices
     }
 
-    /// Throws unless a data directory can be created at this path.
-    package static func requireAvailable(_ path: String) throws(RecoveryError) { try DirectoryBuilder.requireAvailable(path) }
-
     /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
     package func run(as member: Restore, into path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
         var member = member
         member.indexBump = bump
-        return try DirectoryBuilder.build(
-            path,
+        return try DirectoryBuilder(path).build(
             { (directory: DataDirectory) throws(StorageError) in
                 let replayed = try HistoryReplay(history: history, progress: progress)
                     .run(upTo: target.index, into: directory.stateDatabase)

@@ -27,8 +27,7 @@ package enum Compaction {
             try ReadOnlyOpen.requireStopped(directory)
             return try DirectoryReader(directory)
         }
-        let built = try DirectoryBuilder.build(
-            new,
+        let built = try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) in
                 let before = try StateSummary(source.stateReader) { progress?("reading the state database", UInt64($0), nil) }
                 try before.require(source.stateReader.state(), file: directory.stateDatabase)

@@ -1,89 +1,129 @@
 import Glibc
 import Storage
 
-/// Creates a data directory atomically: builds it as `NAME.partial`, runs the server's startup checks, fsyncs it, and then
-/// renames it. A crash leaves `NAME.partial`, which the next attempt removes.
-struct DirectoryBuilder {
-    let path: String
-    let partial: DataDirectory
-    private static let memberFiles =
-        ["log.db.end", "diverged", "forced", "forced.partial"]
-        + ["log.db", "tree.db"].flatMap { name in ["", "-wal", "-shm", "-journal", "-checkpoint"].map { name + $0 } }
+/// Creates a member atomically: builds it in a work directory, runs the server's startup checks, fsyncs it, and renames it.
+///
+/// A new data directory is built as `NAME.partial`. An existing one may be a mount point, or have a parent that is not writable, so
+/// it is never replaced: the work directory is `NAME/member.partial`, and only `member` moves out of it. A crash leaves the work
+/// directory, which the next attempt clears. The end of the builder's lifetime removes it.
+package final class DirectoryBuilder {
+    package let path: String
+    private let partial: DataDirectory
+    private let isInPlace: Bool
+    /// The missing parents that were created, innermost first.
+    private var createdParents: [String] = []
+    /// The work directory, locked against a second builder; nil while it is not this builder's to remove.
+    private var descriptor: Int32?
 
-    /// Builds the directory with `body`. Removes the partial directory on failure.
-    static func build<Value>(
-        _ path: String, _ body: (DataDirectory) throws(StorageError) -> Value,
-        beforeRename: () -> Void
-    ) throws(RecoveryError) -> Value {
-        let builder = try DirectoryBuilder(path)
-        do {
-            let value = try body(builder.partial)
-            try builder.verify()
-            try builder.synchronize()
-            beforeRename()
-            if FileOperations.exists(builder.path) {
-                // rename(2) fails unless the existing directory is empty.
-                try FileOperations.rename(builder.partial.path, to: builder.path)
-            } else {
-                try FileOperations.renameWithoutReplacing(builder.partial.path, to: builder.path)
-            }
-            return value
+    /// A private directory for intermediate files, on the file system of the result.
+    package var scratch: String { partial.path + "/scratch" }
+
+    /// Claims a path that does not exist or is an empty directory, and creates its missing parents.
+    package convenience init(_ path: String) throws(RecoveryError) {
+        try Self.requireAvailable(path)
+        try self.init(ignoringContentsOf: path)
+    }
+
+    /// Claims a directory that may have other files. It must have no `member` once `beforeRename` has returned.
+    package init(ignoringContentsOf requestedPath: String) throws(RecoveryError) {
+        let target = DataDirectory(path: requestedPath)
+        path = target.path
+        isInPlace = FileOperations.isDirectory(path)
+        partial = DataDirectory(path: isInPlace ? target.partialMember : path + ".partial")
+        createdParents = Self.missingParents(of: path)
+        do throws(StorageError) {
+            try FileOperations.makeDurableDirectory(partial.path)
+            try claimWorkDirectory()
+            for directory in [partial.member, scratch] { try FileOperations.makeDirectories(directory) }
         } catch {
-            try? builder.removePartial()
             throw RecoveryError(error)
         }
     }
 
-    /// Throws unless a data directory can be created at this path.
-    static func requireAvailable(_ requestedPath: String) throws(RecoveryError) {
-        let path = DataDirectory(path: requestedPath).path
+    deinit {
+        if let descriptor {
+            try? FileOperations.removeTree(partial.path)
+            close(descriptor)
+        }
+        for parent in createdParents { rmdir(parent) }
+    }
+
+    /// Throws unless a data directory can be created at this path. Changes nothing.
+    package static func requireAvailable(_ requestedPath: String) throws(RecoveryError) {
+        let directory = DataDirectory(path: requestedPath)
+        let path = directory.path
+        guard !path.isEmpty else { throw .rejected("the path of the new data directory is empty; name a directory") }
+        let exists = FileOperations.kind(path) != nil
+        let container = exists ? path : FileOperations.directoryOf(missingParents(of: path).last ?? path)
+        guard FileOperations.isDirectory(container) else {
+            throw .rejected("\(container) exists and is not a directory; choose another path")
+        }
+        guard access(container, R_OK | W_OK | X_OK) == 0 else {
+            throw .inaccessible(
+                "cannot write to \(container): \(FileOperations.errorText(errno)); give this user an empty directory at \(path), "
+                    + "or choose another path")
+        }
+        let ignored = [path + "/lost+found", directory.partialMember]
+        guard FileOperations.names(in: path).allSatisfy({ ignored.contains(path + "/" + $0) }) else {
+            throw .rejected("\(path) exists and is not empty; move its contents aside, or choose another directory")
+        }
+    }
+
+    /// Builds the member with `body`, and moves it into place.
+    package func build<Value>(
+        _ body: (DataDirectory) throws(StorageError) -> Value, beforeRename: () throws(StorageError) -> Void
+    ) throws(RecoveryError) -> Value {
+        do throws(StorageError) {
+            let value = try body(partial)
+            try FileOperations.removeTree(scratch)
+            try verify()
+            try adoptOwnerOfDirectory()
+            for entry in entries(from: "member") { try FileOperations.synchronize(partial.path + "/" + entry) }
+            try FileOperations.synchronize(partial.path)
+            try beforeRename()
+            if isInPlace {
+                try FileOperations.renameWithoutReplacing(partial.member, to: DataDirectory(path: path).member)
+                rmdir(partial.path)
+            } else {
+                try FileOperations.renameWithoutReplacing(partial.path, to: path)
+            }
+            if let descriptor { close(descriptor) }
+            (descriptor, createdParents) = (nil, [])
+            return value
+        } catch {
+            throw RecoveryError(error)
+        }
+    }
+
+    private static func missingParents(of path: String) -> [String] {
         let parent = FileOperations.directoryOf(path)
-        guard isAvailable(path) else { throw .rejected("\(path) already exists; choose a path that does not exist") }
-        guard FileOperations.isDirectory(parent) else { throw .inaccessible("\(parent): no such directory") }
-        guard access(parent, W_OK | X_OK) == 0 else {
-            throw .inaccessible("cannot write to \(parent): \(FileOperations.errorText(errno))")
-        }
-        // The last step is a rename, which cannot replace a mount point.
-        var (targetInfo, parentInfo) = (stat(), stat())
-        guard stat(path, &targetInfo) != 0 || stat(parent, &parentInfo) != 0 || targetInfo.st_dev == parentInfo.st_dev else {
-            throw .rejected("\(path) is a mount point; choose a directory inside it, such as \(path)/data")
-        }
+        return parent == path || FileOperations.kind(parent) != nil ? [] : [parent] + missingParents(of: parent)
     }
 
-    private init(_ requestedPath: String) throws(RecoveryError) {
-        path = DataDirectory(path: requestedPath).path
-        partial = DataDirectory(path: path + ".partial")
-        try DirectoryBuilder.requireAvailable(requestedPath)
-        try mappingStorageErrors { () throws(StorageError) in
-            try removePartial()
-            try FileOperations.makeDirectories(partial.member)
+    /// Locks the work directory, and removes what an earlier attempt left there.
+    private func claimWorkDirectory() throws(StorageError) {
+        let opened = open(partial.path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        guard opened >= 0 else {
+            throw .rejected("cannot open \(partial.path): \(FileOperations.errorText(errno)); remove it and retry")
         }
-    }
-
-    /// Returns true if `path` does not exist or is an empty directory, which the operator may have created in advance.
-    static func isAvailable(_ path: String) -> Bool {
-        switch FileOperations.kind(path) {
-        case nil: true
-        case .directory: FileOperations.names(in: path).isEmpty
-        default: false
+        // Some network file systems cannot lock a directory, which is no reason to refuse a restore.
+        guard flock(opened, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK else {
+            close(opened)
+            throw .rejected("another command is creating \(path); wait until it has finished")
         }
-    }
-
-    /// Removes only the files that an earlier attempt may have left.
-    private func removePartial() throws(StorageError) {
-        switch FileOperations.kind(partial.path) {
-        case nil: return
-        case .directory: break
-        default: throw .rejected("\(partial.path) exists and is not a directory; remove it and retry")
-        }
-        for file in DirectoryBuilder.memberFiles { try FileOperations.remove(partial.member + "/" + file) }
-        for name in FileOperations.names(in: partial.history)
-        where HistoryFile(name: name.hasSuffix("-journal") ? String(name.dropLast(8)) : name) != nil {
-            try FileOperations.remove(partial.history + "/" + name)
-        }
-        for directory in [partial.history, partial.member, partial.path] where rmdir(directory) != 0 && errno != ENOENT {
+        let names = FileOperations.names(in: partial.path)
+        // A lock file means that a server has used this directory.
+        guard names.allSatisfy(["member", "scratch"].contains), !FileOperations.exists(partial.lockFile) else {
+            close(opened)
             throw .rejected("\(partial.path) exists and contains unrelated files; remove it and retry")
         }
+        descriptor = opened
+        var status = stat()
+        if fstat(opened, &status) == 0, status.st_uid != geteuid() || status.st_mode & 0o077 != 0 {
+            _ = fchown(opened, geteuid(), gid_t.max)
+            fchmod(opened, 0o700)
+        }
+        for name in names { try FileOperations.removeTree(partial.path + "/" + name) }
     }
 
     /// Opens and checks both databases as a server does at startup.
@@ -95,8 +135,21 @@ struct DirectoryBuilder {
         try log.close()
     }
 
-    private func synchronize() throws(StorageError) {
-        let files = FileOperations.names(in: partial.member).map { partial.member + "/" + $0 }
-        for file in files + [partial.member, partial.path] { try FileOperations.synchronize(file) }
+    /// When root builds in the service user's directory, gives the files to that user, whose server could not open them otherwise.
+    private func adoptOwnerOfDirectory() throws(StorageError) {
+        var owner = stat()
+        guard isInPlace, geteuid() == 0, let descriptor, stat(path, &owner) == 0, owner.st_uid != 0 else { return }
+        // Relative to the descriptor, because that user can replace the work directory with a link.
+        for entry in entries(from: "member")
+        where fchownat(descriptor, entry, owner.st_uid, owner.st_gid, AT_SYMLINK_NOFOLLOW) != 0 && errno != EPERM {
+            throw .failed("cannot change the owner of \(partial.path)/\(entry): \(FileOperations.errorText(errno))")
+        }
+    }
+
+    /// The paths from `entry` down, relative to the work directory. A directory follows its contents.
+    private func entries(from entry: String) -> [String] {
+        let path = partial.path + "/" + entry
+        let names = FileOperations.kind(path) == .directory ? FileOperations.names(in: path) : []
+        return names.flatMap { entries(from: entry + "/" + $0) } + [entry]
     }
 }

@@ -49,45 +49,46 @@ package struct Restore: Sendable {
 
     /// - Parameter source: An etclite backup, an etcd snapshot, or an etcd data directory.
     package func run(_ source: String, into path: String) throws(RecoveryError) -> Report {
-        guard EtcdImport.isEtcdData(source) else { return try restore(source, into: path) }
-        // Importing can take a long time, so check the destination first.
-        try DirectoryBuilder.requireAvailable(path)
-        return try PrivateDirectory.with(nextTo: path) { (workDirectory) throws(RecoveryError) in
-            let backup = workDirectory + "/backup.db"
-            let outcome = try mappingStorageErrors { () throws(StorageError) in
-                try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
-            }
-            guard outcome.memberCount <= 1 || isMembershipExplicit else {
-                throw .rejected(
-                    "\(source) belongs to an etcd cluster of \(outcome.memberCount) members; importing each member's directory "
-                        + "would create separate clusters. To get one cluster, copy this directory to every member and run this "
-                        + "on each: ETCDCTL_API=3 etclitectl snapshot restore COPY --data-dir NEW --name NAME "
-                        + "--initial-advertise-peer-urls URL --initial-cluster NAME=URL,... For a single-member cluster, run: "
-                        + "etcliteutl restore \(source) --data-dir \(path) --single-member")
-            }
-            var member = self
-            member.name = name ?? outcome.name
-            member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
-            var report = try member.restore(backup, into: path)
-            report.notices = outcome.notices
-            if outcome.memberCount > 1, !otherMembers.isEmpty {
-                report.notices.append("restore the other members from a copy of this same directory, not from their own")
-            }
-            return report
-        }
+        try run(source, with: DirectoryBuilder(path))
     }
 
-    private func restore(_ file: String, into path: String) throws(RecoveryError) -> Report {
+    /// For a caller that has claimed the new directory already. The source may be in the builder's scratch directory.
+    package func run(_ source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
+        guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
+        let backup = builder.scratch + "/imported.db"
+        let outcome = try mappingStorageErrors { () throws(StorageError) in
+            try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
+        }
+        guard outcome.memberCount <= 1 || isMembershipExplicit else {
+            throw .rejected(
+                "\(source) belongs to an etcd cluster of \(outcome.memberCount) members; importing each member's directory "
+                    + "would create separate clusters. To get one cluster, copy this directory to every member and run this "
+                    + "on each: ETCDCTL_API=3 etclitectl snapshot restore COPY --data-dir NEW --name NAME "
+                    + "--initial-advertise-peer-urls URL --initial-cluster NAME=URL,... For a single-member cluster, run: "
+                    + "etcliteutl restore \(source) --data-dir \(builder.path) --single-member")
+        }
+        var member = self
+        member.name = name ?? outcome.name
+        member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
+        var report = try member.restore(backup, with: builder)
+        report.notices = outcome.notices
+        if outcome.memberCount > 1, !otherMembers.isEmpty {
+            report.notices.append("restore the other members from a copy of this same directory, not from their own")
+        }
+        return report
+    }
+
+    private func restore(_ file: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
         try ReadOnlyOpen.validateBackupFile(file)
         let source = try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
         let options = try mappingStorageErrors { () throws(StorageError) in try self.options(for: Origin(source)) }
-        try DirectoryBuilder.build(
-            path,
+        try builder.build(
             { (directory: DataDirectory) throws(StorageError) in
                 let manifest = try BackupFile.restore(file, into: directory, as: options)
                 guard manifest == source else { throw .rejected("\(file) changed during the restore") }
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
-        return Report(directory: path, backup: source, identity: options.identity, keysIndex: source.keysIndex + indexBump)
+        return Report(
+            directory: builder.path, backup: source, identity: options.identity, keysIndex: source.keysIndex + indexBump)
     }
 
     /// The state from which a new cluster starts.

@@ -28,30 +28,29 @@ package struct Salvage: Sendable {
     }
 
     package func run(_ path: String, into new: String, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
-        try DirectoryBuilder.requireAvailable(new)
+        let builder = try DirectoryBuilder(new)
         let source = try Source(path, progress: progress)
-        return try PrivateDirectory.with(nextTo: new) { (work) throws(RecoveryError) in
-            let backup = work + "/backup.db"
-            var salvaged: StateSalvage.Report
-            do throws(StorageError) {
-                salvaged = try StateSalvage(
-                    source.file, log: source.log, history: source.history, scratch: work + "/rows.db", progress: progress
-                ).write(to: backup, mayDropAuth: mayDropAuth)
-                try FileOperations.remove(work + "/rows.db")
-            } catch {
-                guard source.canReplay else { throw RecoveryError(error) }
-                throw .rejected("\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
-            }
-            salvaged.losses.problems += source.problems
-            progress?("creating \(new)", 0, nil)
-            let name = name ?? salvaged.member.flatMap { $0.name.isEmpty ? nil : $0.name } ?? "default"
-            var restore = Restore(
-                name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
-            restore.marksCompacted = true
-            return Report(
-                file: source.file, salvaged: salvaged, restored: try restore.run(backup, into: new), name: name,
-                canReplay: source.canReplay, notices: source.notices)
+        let work = builder.scratch
+        let backup = work + "/backup.db"
+        var salvaged: StateSalvage.Report
+        do throws(StorageError) {
+            salvaged = try StateSalvage(
+                source.file, log: source.log, history: source.history, scratch: work + "/rows.db", progress: progress
+            ).write(to: backup, mayDropAuth: mayDropAuth)
+            try FileOperations.remove(work + "/rows.db")
+        } catch {
+            guard source.canReplay else { throw RecoveryError(error) }
+            throw .rejected("\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
         }
+        salvaged.losses.problems += source.problems
+        progress?("creating \(new)", 0, nil)
+        let name = name ?? salvaged.member.flatMap { $0.name.isEmpty ? nil : $0.name } ?? "default"
+        var restore = Restore(
+            name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
+        restore.marksCompacted = true
+        return Report(
+            file: source.file, salvaged: salvaged, restored: try restore.run(backup, with: builder), name: name,
+            canReplay: source.canReplay, notices: source.notices)
     }
 }
 

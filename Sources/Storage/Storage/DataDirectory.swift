@@ -4,6 +4,7 @@ import SQLite
 /// A member's data directory: its paths and its lock.
 ///
 ///     <data-dir>/                 mode 0700 if created here; an existing mode is kept, as it may grant read access
+///     ├── member.partial/         an offline command's work directory, until `member` is complete (`DirectoryBuilder`)
 ///     └── member/
 ///         ├── lock                held while a server runs; contains the pid
 ///         ├── log.db  (-wal)      the Raft log: identity, hard state, entries, compaction point
@@ -32,6 +33,7 @@ package final class DataDirectory {
     deinit { unlock() }
 
     package var member: String { path + "/member" }
+    package var partialMember: String { path + "/member.partial" }
     package var log: String { member + "/log.db" }
     package var stateDatabase: String { member + "/tree.db" }
     package var history: String { member + "/history" }
@@ -52,6 +54,15 @@ package final class DataDirectory {
         if FileOperations.exists(member + "/wal") || FileOperations.exists(member + "/snap") {
             throw .rejected(
                 "\(path) belongs to etcd (member/wal or member/snap exists); give etclite its own directory with --data-dir")
+        }
+        if FileOperations.exists(partialMember) {
+            // An empty member would look like a restore that lost all data, and would be in the way of the next attempt.
+            guard FileOperations.exists(member) else {
+                throw .rejected(
+                    "a restore into \(path) is running or was interrupted; run it to its end, or remove \(partialMember)")
+            }
+            // Left empty by a crash right after `member` moved out of it.
+            rmdir(partialMember)
         }
         try FileOperations.makeDirectories(member)
         guard access(member, R_OK | W_OK | X_OK) == 0 else {

@@ -28,7 +28,7 @@ struct RestoreCommand: ParsableCommand {
     )
     var file: String?
 
-    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
+    @Option(help: ArgumentHelp("The data directory to create, or an empty one.", valueName: "dir"))
     var dataDir: String?
 
     @Option(help: ArgumentHelp("Restore from this archive, or from one of its timeline directories.", valueName: "dir"))
@@ -115,9 +115,9 @@ struct RestoreCommand: ParsableCommand {
     func run() throws {
         if let archive { return try restore(archive: archive) }
         guard let file, let dataDir else { return }
-        let report = try StandardStreams.withInput(file, in: FileOperations.directoryOf(DataDirectory(path: dataDir).path)) {
-            file in
-            try withExtendedLifetime(common.progressPrinter("verifying and restoring")) { try member().run(file, into: dataDir) }
+        let builder = try DirectoryBuilder(dataDir)
+        let report = try StandardStreams.withInput(file, in: builder.scratch) { file in
+            try withExtendedLifetime(common.progressPrinter("verifying and restoring")) { try member().run(file, with: builder) }
         }
         for notice in report.notices { Output.standardError("note: \(notice)") }
         if common.json { return Output.print(json: RestoreJSON(report)) }
@@ -131,7 +131,7 @@ struct RestoreCommand: ParsableCommand {
     }
 
     private func restore(archive: String) throws {
-        if let dataDir { try ArchiveRestore.requireAvailable(dataDir) }
+        if let dataDir { try DirectoryBuilder.requireAvailable(dataDir) }
         let member = try member()
         let plan = try ArchiveRestore(archive, timeline: timeline, to: until.moment(), in: until.space, bump: bump)
         let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
