@@ -76,6 +76,9 @@ let targets: [Target] = [
     module("Core/ReplicaCore", ["Raft", "V2Store", "MVCC", "Auth", "Codec", algorithms, deque, heap]),
     // Text formats that must match Go's, and so etcd's.
     module("Core/GoCompat"),
+    // Password hashes in etcd's format.
+    .systemLibrary(name: "CCrypt", path: "Sources/Server/CCrypt", providers: [.apt(["libcrypt-dev"])]),
+    module("Server/Bcrypt", ["CCrypt", .product(name: "Crypto", package: "swift-crypto")]),
     // Storage.
     .systemLibrary(name: "CSQLite", path: "Sources/Storage/CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
     .target(name: "CVFS", dependencies: ["CSQLite"], path: "Sources/Storage/CVFS"),
@@ -104,7 +107,7 @@ let targets: [Target] = [
         "Server/ClientAPI",
         [
             "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
-            "History", "InspectProto", protobuf, logging, jwt,
+            "History", "InspectProto", "Bcrypt", protobuf, logging, jwt,
         ] + nio
             + [
                 nioHTTP
@@ -123,10 +126,10 @@ let targets: [Target] = [
     module("CLI/ProcessStart"),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),
     module("Testing/Simulation", ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec", "History"]),
-    module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Codec", protobuf] + crypto),
+    module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec", protobuf] + crypto),
     module(
         "Storage/Recovery",
-        ["GoCompat", "Storage", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", "Presentation"]),
+        ["GoCompat", "Storage", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", "Presentation"]),
     module("CLI/Manual"),
     module("CLI/Presentation", ["GoCompat", "History", "MVCC"]),
     module(
@@ -201,7 +204,8 @@ let targets: [Target] = [
         "SimulationTests",
         ["TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
     tests(
-        "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Codec"], exclude: ["etcd-3.4.tar.gz"]),
+        "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Auth", "Codec"],
+        exclude: ["etcd-3.4.tar.gz"]),
     tests(
         "RecoveryTests",
         [

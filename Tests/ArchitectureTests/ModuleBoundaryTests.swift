@@ -19,15 +19,17 @@ private enum Boundaries {
             "ReplicaRuntime": [
                 "History", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
             ],
-            "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Codec"], "TLS": [], "HTTPTransport": ["TLS"],
+            "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec"], "TLS": [],
+            "HTTPTransport": ["TLS"],
             "GRPCTransport": ["HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": [
                 "History", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC",
-                "Auth", "InspectProto",
+                "Auth", "InspectProto", "Bcrypt",
             ],
             "InspectProto": ["History", "MVCC"],
+            "CCrypt": [], "Bcrypt": ["CCrypt"],
             "Server": [
                 "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
                 "HTTPTransport", "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual",
@@ -35,7 +37,8 @@ private enum Boundaries {
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": ["History", "CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
             "Recovery": [
-                "History", "Presentation", "Storage", "SQLite", "EtcdFormats", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+                "History", "Presentation", "Storage", "SQLite", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth",
+                "Codec",
             ],
             "Ctl": [
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
@@ -56,7 +59,7 @@ private enum Boundaries {
 
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
-        "GoCompat": system,
+        "GoCompat": system, "Bcrypt": ["Crypto"],
         "ReplicaCore": ["HeapModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,

@@ -54,7 +54,7 @@ struct EtcdFormatTests {
     func v3DatabaseYieldsHistoryRevisionAndLeases() throws {
         let database = try MVCCDatabase(directory.database)
         #expect(try database.keys().revision == 14)
-        #expect(database.leases.map(\.seconds) == [500] && !database.isAuthEnabled && !database.hasAlarms)
+        #expect(database.leases.map(\.seconds) == [500] && !database.auth.isEnabled && !database.hasAlarms)
         let keys = try directory.keys()
         #expect(keys.map(\.modified) == Array(2...14))
         #expect(keys.suffix(2).map { String(decoding: $0.key, as: UTF8.self) } == ["k2", "k1"])
@@ -152,7 +152,7 @@ struct EtcdFormatTests {
     @Test("A written snapshot reads back, and has no single-child branch, on which bbolt would panic")
     func writtenSnapshotRoundTripsWithoutSingleChildBranch() throws {
         for count in [1, 2, 3, 122, 123, 124, 125, 247] {
-            var snapshot = SnapshotWriter()
+            var snapshot = try SnapshotWriter()
             var bytes: [UInt8] = []
             // Three changes fit in a page.
             for revision in 1...Int64(count * 3) {

@@ -9,7 +9,7 @@ import Testing
 struct EtcdNumberTests {
     /// Writes the changes to a bbolt file, and reads back the latest revision and the keys.
     private func readBack(_ changes: [KeyValue]) throws -> (revision: Int64, keys: [KeyValue]) {
-        var (writer, bytes) = (SnapshotWriter(), [UInt8]())
+        var (writer, bytes) = (try SnapshotWriter(), [UInt8]())
         for change in changes { bytes += try writer.add(change, isDeletion: false) }
         return try read(bytes, rest: writer.finish(leases: [], compacted: 0))
     }

@@ -154,7 +154,7 @@ enum EtcdDirectory {
 
     /// A bbolt file whose `consistent_index` is 1. Twelve changes need a branch page.
     private static func seedDatabase(changes: Int64) throws -> [UInt8] {
-        var (writer, file) = (SnapshotWriter(), [UInt8]())
+        var (writer, file) = (try SnapshotWriter(), [UInt8]())
         for number in 1...changes {
             let value = [UInt8](repeating: 0, count: changes > 3 ? 500 : 1)
             let key = [0x60 + UInt8(number)]

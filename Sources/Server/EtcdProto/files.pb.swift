@@ -408,6 +408,108 @@ package nonisolated struct Etcdfiles_InternalRaftRequest: @unchecked Sendable {
   /// Clears the value of `leaseRevoke`. Subsequent reads from it will return its default value.
   package mutating func clearLeaseRevoke() {_uniqueStorage()._leaseRevoke = nil}
 
+  package var header: Etcdfiles_RequestHeader {
+    get {_storage._header ?? Etcdfiles_RequestHeader()}
+    set {_uniqueStorage()._header = newValue}
+  }
+  /// Returns true if `header` has been explicitly set.
+  package var hasHeader: Bool {_storage._header != nil}
+  /// Clears the value of `header`. Subsequent reads from it will return its default value.
+  package mutating func clearHeader() {_uniqueStorage()._header = nil}
+
+  package var auth: OneOf_Auth? {
+    get {return _storage._auth}
+    set {_uniqueStorage()._auth = newValue}
+  }
+
+  package var authEnable: Etcdfiles_Names {
+    get {
+      if case .authEnable(let v)? = _storage._auth {return v}
+      return Etcdfiles_Names()
+    }
+    set {_uniqueStorage()._auth = .authEnable(newValue)}
+  }
+
+  package var authDisable: Etcdfiles_Names {
+    get {
+      if case .authDisable(let v)? = _storage._auth {return v}
+      return Etcdfiles_Names()
+    }
+    set {_uniqueStorage()._auth = .authDisable(newValue)}
+  }
+
+  package var authUserAdd: Etcdfiles_UserAdd {
+    get {
+      if case .authUserAdd(let v)? = _storage._auth {return v}
+      return Etcdfiles_UserAdd()
+    }
+    set {_uniqueStorage()._auth = .authUserAdd(newValue)}
+  }
+
+  package var authUserDelete: Etcdfiles_Names {
+    get {
+      if case .authUserDelete(let v)? = _storage._auth {return v}
+      return Etcdfiles_Names()
+    }
+    set {_uniqueStorage()._auth = .authUserDelete(newValue)}
+  }
+
+  package var authUserChangePassword: Etcdfiles_PasswordChange {
+    get {
+      if case .authUserChangePassword(let v)? = _storage._auth {return v}
+      return Etcdfiles_PasswordChange()
+    }
+    set {_uniqueStorage()._auth = .authUserChangePassword(newValue)}
+  }
+
+  package var authUserGrantRole: Etcdfiles_Names {
+    get {
+      if case .authUserGrantRole(let v)? = _storage._auth {return v}
+      return Etcdfiles_Names()
+    }
+    set {_uniqueStorage()._auth = .authUserGrantRole(newValue)}
+  }
+
+  package var authUserRevokeRole: Etcdfiles_Names {
+    get {
+      if case .authUserRevokeRole(let v)? = _storage._auth {return v}
+      return Etcdfiles_Names()
+    }
+    set {_uniqueStorage()._auth = .authUserRevokeRole(newValue)}
+  }
+
+  package var authRoleAdd: Etcdfiles_Names {
+    get {
+      if case .authRoleAdd(let v)? = _storage._auth {return v}
+      return Etcdfiles_Names()
+    }
+    set {_uniqueStorage()._auth = .authRoleAdd(newValue)}
+  }
+
+  package var authRoleDelete: Etcdfiles_Names {
+    get {
+      if case .authRoleDelete(let v)? = _storage._auth {return v}
+      return Etcdfiles_Names()
+    }
+    set {_uniqueStorage()._auth = .authRoleDelete(newValue)}
+  }
+
+  package var authRoleGrantPermission: Etcdfiles_PermissionGrant {
+    get {
+      if case .authRoleGrantPermission(let v)? = _storage._auth {return v}
+      return Etcdfiles_PermissionGrant()
+    }
+    set {_uniqueStorage()._auth = .authRoleGrantPermission(newValue)}
+  }
+
+  package var authRoleRevokePermission: Etcdfiles_PermissionRevocation {
+    get {
+      if case .authRoleRevokePermission(let v)? = _storage._auth {return v}
+      return Etcdfiles_PermissionRevocation()
+    }
+    set {_uniqueStorage()._auth = .authRoleRevokePermission(newValue)}
+  }
+
   /// Since 3.5 these two are no entries of the v2 store any more, but still change it.
   package var clusterVersionSet: Etcdfiles_ClusterVersionSet {
     get {_storage._clusterVersionSet ?? Etcdfiles_ClusterVersionSet()}
@@ -429,9 +531,164 @@ package nonisolated struct Etcdfiles_InternalRaftRequest: @unchecked Sendable {
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
+  package nonisolated enum OneOf_Auth: Equatable, Sendable {
+    case authEnable(Etcdfiles_Names)
+    case authDisable(Etcdfiles_Names)
+    case authUserAdd(Etcdfiles_UserAdd)
+    case authUserDelete(Etcdfiles_Names)
+    case authUserChangePassword(Etcdfiles_PasswordChange)
+    case authUserGrantRole(Etcdfiles_Names)
+    case authUserRevokeRole(Etcdfiles_Names)
+    case authRoleAdd(Etcdfiles_Names)
+    case authRoleDelete(Etcdfiles_Names)
+    case authRoleGrantPermission(Etcdfiles_PermissionGrant)
+    case authRoleRevokePermission(Etcdfiles_PermissionRevocation)
+
+  }
+
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+package nonisolated struct Etcdfiles_RequestHeader: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var username: Data = Data()
+
+  package var authRevision: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// Any request that has at most the name of a user or role, and a role of that user.
+package nonisolated struct Etcdfiles_Names: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: Data = Data()
+
+  package var role: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Etcdfiles_UserAdd: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: Data = Data()
+
+  package var password: Data = Data()
+
+  package var options: Authpb_UserAddOptions {
+    get {_options ?? Authpb_UserAddOptions()}
+    set {_options = newValue}
+  }
+  /// Returns true if `options` has been explicitly set.
+  package var hasOptions: Bool {self._options != nil}
+  /// Clears the value of `options`. Subsequent reads from it will return its default value.
+  package mutating func clearOptions() {self._options = nil}
+
+  /// In base64.
+  package var hashedPassword: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _options: Authpb_UserAddOptions? = nil
+}
+
+package nonisolated struct Etcdfiles_PasswordChange: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: Data = Data()
+
+  package var password: Data = Data()
+
+  package var hashedPassword: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Etcdfiles_PermissionGrant: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: Data = Data()
+
+  package var perm: Authpb_Permission {
+    get {_perm ?? Authpb_Permission()}
+    set {_perm = newValue}
+  }
+  /// Returns true if `perm` has been explicitly set.
+  package var hasPerm: Bool {self._perm != nil}
+  /// Clears the value of `perm`. Subsequent reads from it will return its default value.
+  package mutating func clearPerm() {self._perm = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _perm: Authpb_Permission? = nil
+}
+
+package nonisolated struct Etcdfiles_PermissionRevocation: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: Data = Data()
+
+  package var key: Data = Data()
+
+  package var rangeEnd: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A value of the bucket authUsers.
+package nonisolated struct Etcdfiles_User: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: Data = Data()
+
+  package var password: Data = Data()
+
+  package var roles: [Data] = []
+
+  package var options: Authpb_UserAddOptions {
+    get {_options ?? Authpb_UserAddOptions()}
+    set {_options = newValue}
+  }
+  /// Returns true if `options` has been explicitly set.
+  package var hasOptions: Bool {self._options != nil}
+  /// Clears the value of `options`. Subsequent reads from it will return its default value.
+  package mutating func clearOptions() {self._options = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _options: Authpb_UserAddOptions? = nil
 }
 
 package nonisolated struct Etcdfiles_ClusterMemberAttrSet: Sendable {
@@ -911,7 +1168,7 @@ nonisolated extension Etcdfiles_Request: SwiftProtobuf.Message, SwiftProtobuf._M
 
 nonisolated extension Etcdfiles_InternalRaftRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".InternalRaftRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\u{2}v2\0\u{2}\u{2}put\0\u{3}delete_range\0\u{1}txn\0\u{1}compaction\0\u{3}lease_grant\0\u{3}lease_revoke\0\u{4}K\u{14}cluster_version_set\0\u{3}cluster_member_attr_set\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\u{2}v2\0\u{2}\u{2}put\0\u{3}delete_range\0\u{1}txn\0\u{1}compaction\0\u{3}lease_grant\0\u{3}lease_revoke\0\u{2}[\u{1}header\0\u{4}D\u{e}auth_enable\0\u{4}\u{b}auth_disable\0\u{4}Y\u{1}auth_user_add\0\u{3}auth_user_delete\0\u{4}\u{2}auth_user_change_password\0\u{3}auth_user_grant_role\0\u{3}auth_user_revoke_role\0\u{4}_\u{1}auth_role_add\0\u{3}auth_role_delete\0\u{4}\u{2}auth_role_grant_permission\0\u{3}auth_role_revoke_permission\0\u{4}`\u{1}cluster_version_set\0\u{3}cluster_member_attr_set\0")
 
   fileprivate class _StorageClass {
     var _v2: Etcdfiles_Request? = nil
@@ -921,6 +1178,8 @@ nonisolated extension Etcdfiles_InternalRaftRequest: SwiftProtobuf.Message, Swif
     var _compaction: Etcdserverpb_CompactionRequest? = nil
     var _leaseGrant: Etcdserverpb_LeaseGrantRequest? = nil
     var _leaseRevoke: Etcdserverpb_LeaseRevokeRequest? = nil
+    var _header: Etcdfiles_RequestHeader? = nil
+    var _auth: Etcdfiles_InternalRaftRequest.OneOf_Auth?
     var _clusterVersionSet: Etcdfiles_ClusterVersionSet? = nil
     var _clusterMemberAttrSet: Etcdfiles_ClusterMemberAttrSet? = nil
 
@@ -940,6 +1199,8 @@ nonisolated extension Etcdfiles_InternalRaftRequest: SwiftProtobuf.Message, Swif
       _compaction = source._compaction
       _leaseGrant = source._leaseGrant
       _leaseRevoke = source._leaseRevoke
+      _header = source._header
+      _auth = source._auth
       _clusterVersionSet = source._clusterVersionSet
       _clusterMemberAttrSet = source._clusterMemberAttrSet
     }
@@ -967,6 +1228,150 @@ nonisolated extension Etcdfiles_InternalRaftRequest: SwiftProtobuf.Message, Swif
         case 7: try { try decoder.decodeSingularMessageField(value: &_storage._compaction) }()
         case 8: try { try decoder.decodeSingularMessageField(value: &_storage._leaseGrant) }()
         case 9: try { try decoder.decodeSingularMessageField(value: &_storage._leaseRevoke) }()
+        case 100: try { try decoder.decodeSingularMessageField(value: &_storage._header) }()
+        case 1000: try {
+          var v: Etcdfiles_Names?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authEnable(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authEnable(v)
+          }
+        }()
+        case 1011: try {
+          var v: Etcdfiles_Names?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authDisable(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authDisable(v)
+          }
+        }()
+        case 1100: try {
+          var v: Etcdfiles_UserAdd?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authUserAdd(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authUserAdd(v)
+          }
+        }()
+        case 1101: try {
+          var v: Etcdfiles_Names?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authUserDelete(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authUserDelete(v)
+          }
+        }()
+        case 1103: try {
+          var v: Etcdfiles_PasswordChange?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authUserChangePassword(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authUserChangePassword(v)
+          }
+        }()
+        case 1104: try {
+          var v: Etcdfiles_Names?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authUserGrantRole(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authUserGrantRole(v)
+          }
+        }()
+        case 1105: try {
+          var v: Etcdfiles_Names?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authUserRevokeRole(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authUserRevokeRole(v)
+          }
+        }()
+        case 1200: try {
+          var v: Etcdfiles_Names?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authRoleAdd(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authRoleAdd(v)
+          }
+        }()
+        case 1201: try {
+          var v: Etcdfiles_Names?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authRoleDelete(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authRoleDelete(v)
+          }
+        }()
+        case 1203: try {
+          var v: Etcdfiles_PermissionGrant?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authRoleGrantPermission(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authRoleGrantPermission(v)
+          }
+        }()
+        case 1204: try {
+          var v: Etcdfiles_PermissionRevocation?
+          var hadOneofValue = false
+          if let current = _storage._auth {
+            hadOneofValue = true
+            if case .authRoleRevokePermission(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._auth = .authRoleRevokePermission(v)
+          }
+        }()
         case 1300: try { try decoder.decodeSingularMessageField(value: &_storage._clusterVersionSet) }()
         case 1301: try { try decoder.decodeSingularMessageField(value: &_storage._clusterMemberAttrSet) }()
         default: break
@@ -1002,6 +1407,56 @@ nonisolated extension Etcdfiles_InternalRaftRequest: SwiftProtobuf.Message, Swif
       try { if let v = _storage._leaseRevoke {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
       } }()
+      try { if let v = _storage._header {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 100)
+      } }()
+      switch _storage._auth {
+      case .authEnable?: try {
+        guard case .authEnable(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1000)
+      }()
+      case .authDisable?: try {
+        guard case .authDisable(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1011)
+      }()
+      case .authUserAdd?: try {
+        guard case .authUserAdd(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1100)
+      }()
+      case .authUserDelete?: try {
+        guard case .authUserDelete(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1101)
+      }()
+      case .authUserChangePassword?: try {
+        guard case .authUserChangePassword(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1103)
+      }()
+      case .authUserGrantRole?: try {
+        guard case .authUserGrantRole(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1104)
+      }()
+      case .authUserRevokeRole?: try {
+        guard case .authUserRevokeRole(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1105)
+      }()
+      case .authRoleAdd?: try {
+        guard case .authRoleAdd(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1200)
+      }()
+      case .authRoleDelete?: try {
+        guard case .authRoleDelete(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1201)
+      }()
+      case .authRoleGrantPermission?: try {
+        guard case .authRoleGrantPermission(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1203)
+      }()
+      case .authRoleRevokePermission?: try {
+        guard case .authRoleRevokePermission(let v)? = _storage._auth else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1204)
+      }()
+      case nil: break
+      }
       try { if let v = _storage._clusterVersionSet {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 1300)
       } }()
@@ -1024,12 +1479,301 @@ nonisolated extension Etcdfiles_InternalRaftRequest: SwiftProtobuf.Message, Swif
         if _storage._compaction != rhs_storage._compaction {return false}
         if _storage._leaseGrant != rhs_storage._leaseGrant {return false}
         if _storage._leaseRevoke != rhs_storage._leaseRevoke {return false}
+        if _storage._header != rhs_storage._header {return false}
+        if _storage._auth != rhs_storage._auth {return false}
         if _storage._clusterVersionSet != rhs_storage._clusterVersionSet {return false}
         if _storage._clusterMemberAttrSet != rhs_storage._clusterMemberAttrSet {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Etcdfiles_RequestHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RequestHeader"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\u{2}username\0\u{3}auth_revision\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.username) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.authRevision) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.username.isEmpty {
+      try visitor.visitSingularBytesField(value: self.username, fieldNumber: 2)
+    }
+    if self.authRevision != 0 {
+      try visitor.visitSingularUInt64Field(value: self.authRevision, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Etcdfiles_RequestHeader, rhs: Etcdfiles_RequestHeader) -> Bool {
+    if lhs.username != rhs.username {return false}
+    if lhs.authRevision != rhs.authRevision {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Etcdfiles_Names: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Names"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}role\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.role) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularBytesField(value: self.name, fieldNumber: 1)
+    }
+    if !self.role.isEmpty {
+      try visitor.visitSingularBytesField(value: self.role, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Etcdfiles_Names, rhs: Etcdfiles_Names) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.role != rhs.role {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Etcdfiles_UserAdd: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".UserAdd"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}password\0\u{1}options\0\u{3}hashed_password\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.password) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._options) }()
+      case 4: try { try decoder.decodeSingularBytesField(value: &self.hashedPassword) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.name.isEmpty {
+      try visitor.visitSingularBytesField(value: self.name, fieldNumber: 1)
+    }
+    if !self.password.isEmpty {
+      try visitor.visitSingularBytesField(value: self.password, fieldNumber: 2)
+    }
+    try { if let v = self._options {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.hashedPassword.isEmpty {
+      try visitor.visitSingularBytesField(value: self.hashedPassword, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Etcdfiles_UserAdd, rhs: Etcdfiles_UserAdd) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.password != rhs.password {return false}
+    if lhs._options != rhs._options {return false}
+    if lhs.hashedPassword != rhs.hashedPassword {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Etcdfiles_PasswordChange: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PasswordChange"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}password\0\u{3}hashed_password\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.password) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.hashedPassword) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularBytesField(value: self.name, fieldNumber: 1)
+    }
+    if !self.password.isEmpty {
+      try visitor.visitSingularBytesField(value: self.password, fieldNumber: 2)
+    }
+    if !self.hashedPassword.isEmpty {
+      try visitor.visitSingularBytesField(value: self.hashedPassword, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Etcdfiles_PasswordChange, rhs: Etcdfiles_PasswordChange) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.password != rhs.password {return false}
+    if lhs.hashedPassword != rhs.hashedPassword {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Etcdfiles_PermissionGrant: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PermissionGrant"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}perm\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._perm) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.name.isEmpty {
+      try visitor.visitSingularBytesField(value: self.name, fieldNumber: 1)
+    }
+    try { if let v = self._perm {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Etcdfiles_PermissionGrant, rhs: Etcdfiles_PermissionGrant) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs._perm != rhs._perm {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Etcdfiles_PermissionRevocation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PermissionRevocation"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}key\0\u{3}range_end\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.rangeEnd) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularBytesField(value: self.name, fieldNumber: 1)
+    }
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 2)
+    }
+    if !self.rangeEnd.isEmpty {
+      try visitor.visitSingularBytesField(value: self.rangeEnd, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Etcdfiles_PermissionRevocation, rhs: Etcdfiles_PermissionRevocation) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.key != rhs.key {return false}
+    if lhs.rangeEnd != rhs.rangeEnd {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Etcdfiles_User: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".User"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}password\0\u{1}roles\0\u{1}options\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.password) }()
+      case 3: try { try decoder.decodeRepeatedBytesField(value: &self.roles) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._options) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.name.isEmpty {
+      try visitor.visitSingularBytesField(value: self.name, fieldNumber: 1)
+    }
+    if !self.password.isEmpty {
+      try visitor.visitSingularBytesField(value: self.password, fieldNumber: 2)
+    }
+    if !self.roles.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.roles, fieldNumber: 3)
+    }
+    try { if let v = self._options {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Etcdfiles_User, rhs: Etcdfiles_User) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.password != rhs.password {return false}
+    if lhs.roles != rhs.roles {return false}
+    if lhs._options != rhs._options {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

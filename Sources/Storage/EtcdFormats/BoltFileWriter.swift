@@ -49,9 +49,11 @@ struct BoltFileWriter {
             var branch = Node()
             for (position, child) in level.enumerated() {
                 // bbolt panics on a branch with a single child, so the last two children stay together.
+                // Keys of half a page or more, such as long user names, continue on overflow pages.
                 let childFits =
-                    branch.fits(for: child.firstKey.count)
-                    && (position != level.count - 2 || branch.fits(forBoth: child.firstKey, level[position + 1].firstKey))
+                    branch.count < 2 || position == level.count - 1
+                    || branch.fits(for: child.firstKey.count)
+                        && (position != level.count - 2 || branch.fits(forBoth: child.firstKey, level[position + 1].firstKey))
                 if !childFits {
                     children.append(write(branch, .branch))
                     branch = Node()

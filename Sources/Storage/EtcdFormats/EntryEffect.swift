@@ -13,6 +13,8 @@ package enum EntryEffect: Equatable {
     case v2System([Command])
     /// A command for the v3 store.
     case mvcc(MVCCCommand)
+    /// A change to the v3 users and roles.
+    case auth(LoggedAuthChange)
     case nothing
 
     init(_ entry: Etcdfiles_Entry, of path: String) throws(EtcdFormatError) {
@@ -35,6 +37,8 @@ package enum EntryEffect: Equatable {
             let change = request.clusterMemberAttrSet
             let attributes = ["name": change.memberAttributes.name]
             self = .v2System([Self.set("/0/members/\(String(change.memberID, radix: 16))/attributes", Self.json(attributes))])
+        } else if let change = LoggedAuthChange(request) {
+            self = .auth(change)
         } else {
             self = Self.command(request).map { .mvcc($0) } ?? .nothing
         }
@@ -99,15 +103,12 @@ package enum EntryEffect: Equatable {
         return isKey ? .v2(command, at: request.time) : .v2System([command])
     }
 
-    /// Returns nil for a request that changes no key or lease. Compactions are ignored, which only keeps more history.
+    /// Returns nil for a request that changes no key or lease.
     private static func command(_ request: Etcdfiles_InternalRaftRequest) -> MVCCCommand? {
         if request.hasPut { return .operation(.put(put(request.put))) }
-        if request.hasDeleteRange {
-            return .operation(
-                .delete(
-                    DeleteRequest(KeyRange(key: Array(request.deleteRange.key), rangeEnd: Array(request.deleteRange.rangeEnd)))))
-        }
+        if request.hasDeleteRange { return .operation(.delete(delete(request.deleteRange))) }
         if request.hasTxn { return .operation(.txn(txn(request.txn))) }
+        if request.hasCompaction { return .compact(revision: request.compaction.revision) }
         if request.hasLeaseGrant {
             // The log has the TTL as the client sent it. etcd rejects a TTL that is too long, and raises one that is too short.
             let seconds = request.leaseGrant.ttl
@@ -119,6 +120,13 @@ package enum EntryEffect: Equatable {
     private static func put(_ message: Etcdserverpb_PutRequest) -> PutRequest {
         var request = PutRequest(key: Array(message.key), value: Array(message.value))
         (request.lease, request.keepsValue, request.keepsLease) = (message.lease, message.ignoreValue, message.ignoreLease)
+        request.wantsPrevious = message.prevKv
+        return request
+    }
+
+    private static func delete(_ message: Etcdserverpb_DeleteRangeRequest) -> DeleteRequest {
+        var request = DeleteRequest(KeyRange(key: Array(message.key), rangeEnd: Array(message.rangeEnd)))
+        request.wantsPrevious = message.prevKv
         return request
     }
 
@@ -128,14 +136,20 @@ package enum EntryEffect: Equatable {
             failure: message.failure.compactMap(operation))
     }
 
-    /// Drops range operations, because their results are not needed.
+    /// A range changes nothing, but its transaction fails without the permission for it, or if its revision is not available.
+    private static func range(_ message: Etcdserverpb_RangeRequest) -> RangeRequest {
+        var request = RangeRequest(KeyRange(key: Array(message.key), rangeEnd: Array(message.rangeEnd)))
+        request.revision = message.revision
+        return request
+    }
+
     private static func operation(_ message: Etcdserverpb_RequestOp) -> MVCC.Operation? {
         switch message.request {
         case .requestPut(let request)?: .put(put(request))
-        case .requestDeleteRange(let request)?:
-            .delete(DeleteRequest(KeyRange(key: Array(request.key), rangeEnd: Array(request.rangeEnd))))
+        case .requestDeleteRange(let request)?: .delete(delete(request))
         case .requestTxn(let request)?: .txn(txn(request))
-        case .requestRange?, nil: nil
+        case .requestRange(let request)?: .range(range(request))
+        case nil: nil
         }
     }
 

@@ -53,6 +53,12 @@ package struct EtcdWAL {
         (entries[offset].index, try EntryEffect(entries[offset], of: directory))
     }
 
+    /// Returns the requester of the v3 request at a zero-based offset.
+    package func requester(of offset: Int) throws(EtcdFormatError) -> LoggedRequester {
+        let request: Etcdfiles_InternalRaftRequest = try decode(entries[offset].data, of: directory)
+        return LoggedRequester(request.header)
+    }
+
     private mutating func handleRecord(_ record: Etcdfiles_Record, after index: UInt64, _ path: String) throws(EtcdFormatError) {
         switch record.type {
         case .metadata:

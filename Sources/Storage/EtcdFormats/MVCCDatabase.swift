@@ -1,3 +1,4 @@
+import Auth
 import EtcdProto
 import MVCC
 
@@ -7,8 +8,11 @@ package struct MVCCDatabase {
     package var path: String { file.path }
     /// etcd's consistent index: the last log entry that is known to be applied to the database.
     package let applied: UInt64
-    /// True if v3 authentication was enabled.
-    package let isAuthEnabled: Bool
+    /// The term of that entry; 0 before etcd 3.5.
+    package let term: UInt64
+    /// True since etcd 3.6, where this file is the source of the membership and there are no v2 keys.
+    package let hasStorageVersion: Bool
+    package let auth: V3AuthStore
     package let hasAlarms: Bool
     package let leases: [(id: Int64, seconds: Int64)]
 
@@ -16,7 +20,9 @@ package struct MVCCDatabase {
     package init(_ path: String) throws(EtcdFormatError) {
         file = try BoltFile(path)
         applied = try file.value(of: "consistent_index", in: "meta")?.bigEndian(at: 0) ?? 0
-        isAuthEnabled = try file.value(of: "authEnabled", in: "auth")?.first == 1
+        term = try file.value(of: "term", in: "meta")?.bigEndian(at: 0) ?? 0
+        hasStorageVersion = try file.value(of: "storageVersion", in: "meta") != nil
+        auth = try AuthBuckets.read(file)
         var alarms = try file.pairs(in: "alarm")
         hasAlarms = try alarms.next() != nil
         var pairs = try file.pairs(in: "lease")
@@ -30,6 +36,13 @@ package struct MVCCDatabase {
 
     /// Returns true if the file is in bbolt format.
     package static func isDatabaseFile(_ path: String) -> Bool { BoltFile.isBoltFile(path) }
+
+    /// Returns each member's hexadecimal ID and its attributes as JSON.
+    package func members() throws(EtcdFormatError) -> [(id: [UInt8], json: [UInt8])] {
+        var (pairs, members) = (try file.pairs(in: "members"), [(id: [UInt8], json: [UInt8])]())
+        while let pair = try pairs.next() { members.append((Array(pair.key), Array(pair.value))) }
+        return members
+    }
 
     /// Returns the history. Finding the last change of each key takes a first pass over the file.
     package func keys() throws(EtcdFormatError) -> KeyIterator { try KeyIterator(file, leases: Set(leases.map(\.id))) }

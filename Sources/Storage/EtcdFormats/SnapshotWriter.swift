@@ -1,9 +1,12 @@
+import Auth
 import EtcdProto
 import FoundationEssentials
 import MVCC
 
-/// Writes the MVCC store, with its history and leases, as a snapshot that etcd's tools can read and restore. The snapshot has no
-/// members, users or alarms; a restore creates the members.
+/// Writes the MVCC store, with its history, leases, users and roles, as a snapshot that etcd's tools can read and restore.
+///
+/// The snapshot has no alarms and no members; a restore creates the members. It has no storage version either, because etcd
+/// rejects a version above its own.
 package struct SnapshotWriter {
     private var file = BoltFileWriter()
     private var revision: Int64 = 0
@@ -11,12 +14,12 @@ package struct SnapshotWriter {
     private var subRevision: Int64 = 0
     private static let chunkBytes = 1 << 20
 
-    /// The buckets that etcd creates at its first start, in name order, before and after `key` and `lease`.
-    private static let (bucketsBefore, bucketsAfter) = (
-        ["alarm", "auth", "authRoles", "authUsers", "cluster"], ["members", "members_removed", "meta"]
-    )
-
-    package init() { for name in Self.bucketsBefore { file.endBucket(name) } }
+    /// Writes the buckets that precede `key`. The file has all buckets that etcd creates at its first start.
+    package init(auth: V3AuthStore = V3AuthStore()) throws(EtcdFormatError) {
+        file.endBucket("alarm")
+        try AuthBuckets.write(auth, to: &file)
+        file.endBucket("cluster")
+    }
 
     /// Adds the next change. Changes must be added in the order in which they were made.
     ///
@@ -48,7 +51,7 @@ package struct SnapshotWriter {
             file.put(id.bigEndianBytes, try encode(lease))
         }
         file.endBucket("lease")
-        for name in Self.bucketsAfter {
+        for name in ["members", "members_removed", "meta"] {
             if name == "meta", compacted > 0 {
                 for key in ["finishedCompactRev", "scheduledCompactRev"] {
                     file.put(Array(key.utf8), Self.changeKey(compacted, 0))

@@ -97,7 +97,8 @@ package struct LatestSnapshot {
             var sum = CRC32C()
             outer.data.withUnsafeBytes { sum.update($0) }
             guard sum.value == outer.crc, let snapshot = try? Etcdfiles_Snapshot(serializedBytes: outer.data) else { continue }
-            do { store = try V2StoreSnapshot(Array(snapshot.data)) } catch {
+            // An etcd without a v2 store writes only the position.
+            do { store = snapshot.data.isEmpty ? nil : try V2StoreSnapshot(Array(snapshot.data)) } catch {
                 guard case .corrupt(_, let location, let reason) = error else { throw error }
                 throw .corrupt(file: file.path, location: "its v2 store, \(location)", reason: reason)
             }

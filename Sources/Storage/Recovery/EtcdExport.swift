@@ -1,11 +1,12 @@
+import Auth
+import Bcrypt
 import EtcdFormats
 import Glibc
 import Storage
 
-/// Exports the v3 keys, with their history and leases, as an etcd snapshot that `etcdctl` can inspect and restore.
+/// Exports the v3 keys, with their history, leases, users and roles, as an etcd snapshot that `etcdutl` can restore.
 ///
-/// v2 nodes are not exported, because etcd snapshots never contain them. Users and roles are not exported either, because etcd
-/// uses a different password hash.
+/// The keys, users and roles of the v2 API are not exported, because etcd snapshots never contain them.
 package enum EtcdExport {
     package struct Report: Sendable {
         package let backup: BackupManifest
@@ -13,6 +14,8 @@ package enum EtcdExport {
         package let summary: SnapshotSummary
         /// The entries of a data directory's log that the snapshot omits.
         package let omittedTail: UncommittedTail?
+        /// Warnings for the operator.
+        package let notices: [String]
     }
 
     /// - Parameters:
@@ -32,44 +35,101 @@ package enum EtcdExport {
                 (backup, manifest) = (source, try Backup.inspect(of: source).manifest)
             }
             let staged = workDirectory + "/snapshot.db"
-            let (revision, summary) = try mappingStorageErrors { () throws(StorageError) in
+            let (revision, summary, notices) = try mappingStorageErrors { () throws(StorageError) in
                 let revisions = try BackupRevisions(backup: backup)
+                try requireRootAccess(revisions.access.v3)
                 try write(revisions, to: staged, progress)
                 let summary = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotSummary(staged) }
                 try FileOperations.renameWithoutReplacing(staged, to: path)
-                return (revisions.latestRevision, summary)
+                return (revisions.latestRevision, summary, Self.notices(revisions))
             }
-            return Report(backup: manifest, revision: revision, summary: summary, omittedTail: omittedTail)
+            return Report(backup: manifest, revision: revision, summary: summary, omittedTail: omittedTail, notices: notices)
         }
+    }
+
+    /// Converts a verified backup into a snapshot without the trailing digest, for a server that is about to send it.
+    ///
+    /// - Parameter descriptor: An empty file.
+    /// - Returns: Warnings for the operator.
+    package static func convert(backup: String, to descriptor: Int32, isCancelled: () -> Bool) throws(StorageError) -> [String] {
+        let revisions = try BackupRevisions(backup: backup)
+        try writeDatabase(revisions, to: descriptor, named: "the snapshot") { () throws(StorageError) in
+            if isCancelled() { throw .failed("the snapshot was cancelled") }
+        }
+        return notices(revisions)
+    }
+
+    /// Returns what works differently in an etcd that is restored from the snapshot.
+    private static func notices(_ revisions: BackupRevisions) -> [String] {
+        var notices: [String] = []
+        if revisions.hasV2Keys {
+            notices.append(
+                "the v2 keys are not included, because etcd's snapshots cannot hold them; use `etclitectl backup` for those")
+        }
+        if revisions.access.isEnabled {
+            notices.append(
+                "the v2 users and roles are not included, because etcd's snapshots cannot hold them"
+                    + (revisions.access.v3.isEnabled ? "" : ", so a cluster restored from it has no authentication at all")
+                    + "; set up authentication again before clients can reach the restored cluster")
+        }
+        let users = revisions.access.v3.users.filter(hasForeignHash)
+        if !users.isEmpty { notices.append("in etcd, some users cannot log in: \(passwordAdvice(for: users))") }
+        return notices
+    }
+
+    /// Refuses a snapshot from which etcd would start with authentication, but without a root who can log in.
+    private static func requireRootAccess(_ auth: V3AuthStore) throws(StorageError) {
+        let roots = auth.users.filter { auth.isRoot($0.name) && $0.password?.isEmpty == false }
+        guard auth.isEnabled, !roots.isEmpty, roots.allSatisfy(hasForeignHash) else { return }
+        throw .rejected(
+            "in etcd, no root could log in: \(passwordAdvice(for: auth.users.filter(hasForeignHash))), and export again")
+    }
+
+    private static func hasForeignHash(_ user: V3User) -> Bool {
+        user.password.map { !$0.isEmpty && BcryptHash($0) == nil } ?? false
+    }
+
+    private static func passwordAdvice(for users: [V3User]) -> String {
+        let names = users.prefix(20).map { String(decoding: $0.name, as: UTF8.self).debugDescription }
+        return names.joined(separator: ", ") + (users.count > names.count ? " and \(users.count - names.count) more" : "")
+            + " have scrypt hashes, which etcd cannot verify. Set each password again with `ETCDCTL_API=3 etclitectl user passwd NAME` "
+            + "(the same one will do, up to 72 bytes)"
     }
 
     private static func write(_ revisions: BackupRevisions, to path: String, _ progress: ProgressReport?) throws(StorageError) {
         let descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .failed("cannot create \(path): \(FileOperations.errorText(errno))") }
         defer { close(descriptor) }
-        func append(_ bytes: [UInt8]) throws(StorageError) { try FileOperations.writeAll(bytes[...], to: descriptor, name: path) }
-        func seek(to whence: Int32) throws(StorageError) {
-            guard lseek(descriptor, 0, whence) >= 0 else {
-                throw .failed("cannot write \(path): \(FileOperations.errorText(errno))")
-            }
-        }
-        var snapshot = SnapshotWriter()
         var count: UInt64 = 0
-        try revisions.forEachChange { (state, isDeletion) throws(StorageError) in
+        try writeDatabase(revisions, to: descriptor, named: path) {
             count += 1
             progress?("writing revisions", count, nil)
+        }
+        progress?("hashing and verifying the snapshot", 0, nil)
+        let digest = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotDigest.make(for: path) }
+        try seek(descriptor, to: SEEK_END, named: path)
+        try FileOperations.writeAll(digest[...], to: descriptor, name: path)
+        try FileOperations.synchronize(path)
+    }
+
+    private static func writeDatabase(
+        _ revisions: BackupRevisions, to descriptor: Int32, named name: String, beforeChange: () throws(StorageError) -> Void
+    ) throws(StorageError) {
+        func append(_ bytes: [UInt8]) throws(StorageError) { try FileOperations.writeAll(bytes[...], to: descriptor, name: name) }
+        var snapshot = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotWriter(auth: revisions.access.v3) }
+        try revisions.forEachChange { (state, isDeletion) throws(StorageError) in
+            try beforeChange()
             try append(mappingFormatErrors { () throws(EtcdFormatError) in try snapshot.add(state, isDeletion: isDeletion) })
         }
         let (end, beginning) = try mappingFormatErrors { () throws(EtcdFormatError) in
             try snapshot.finish(leases: revisions.leases, compacted: revisions.compacted)
         }
         try append(end)
-        try seek(to: SEEK_SET)
+        try seek(descriptor, to: SEEK_SET, named: name)
         try append(beginning)
-        progress?("hashing and verifying the snapshot", 0, nil)
-        let digest = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotDigest.make(for: path) }
-        try seek(to: SEEK_END)
-        try append(digest)
-        try FileOperations.synchronize(path)
+    }
+
+    private static func seek(_ descriptor: Int32, to whence: Int32, named name: String) throws(StorageError) {
+        guard lseek(descriptor, 0, whence) >= 0 else { throw .failed("cannot write \(name): \(FileOperations.errorText(errno))") }
     }
 }

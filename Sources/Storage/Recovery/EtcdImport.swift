@@ -1,13 +1,16 @@
+import Auth
+import Bcrypt
 import EtcdFormats
 import Raft
 import Storage
 import V2Store
 
 /// Converts etcd's data into an etclite backup: v2 keys with their indexes, and v3 keys with their revisions, versions,
-/// leases and uncompacted history.
+/// leases and uncompacted history, and the users, roles and authentication switch of both APIs.
 ///
-/// A data directory provides both stores; a snapshot provides only the v3 store. Users and roles are not imported,
-/// because etclite does not support etcd's password hash.
+/// A data directory provides both stores; a snapshot provides only the v3 store.
+///
+/// The members of one cluster can have different hashes of the same v3 password: up to etcd 3.4, each chose its own salt.
 struct EtcdImport {
     private let database: MVCCDatabase?
     private let snapshot: LatestSnapshot?
@@ -27,11 +30,18 @@ struct EtcdImport {
             }
             let snapshots = path + "/member/snap"
             let snapshot = try LatestSnapshot(snapshots)
-            return (
-                try Self.database(in: snapshots, for: snapshot), snapshot,
-                try EtcdWAL(path + "/member/wal", after: snapshot.index)
-            )
+            let database = try Self.database(in: snapshots, for: snapshot)
+            let start = Self.membershipSource(database, snapshot)?.applied ?? snapshot.index
+            return (database, snapshot, try EtcdWAL(path + "/member/wal", after: start))
         }
+    }
+
+    /// Returns the database if it replaces a snapshot of the v2 store, which an etcd after 3.5 need not have.
+    private static func membershipSource(_ database: MVCCDatabase?, _ snapshot: LatestSnapshot?) -> MVCCDatabase? {
+        guard let database, let snapshot, snapshot.store == nil, database.hasStorageVersion || snapshot.index > 0 else {
+            return nil
+        }
+        return database
     }
 
     /// Opens the v3 database. Returns nil if the etcd member never served the v3 API.
@@ -65,7 +75,9 @@ struct EtcdImport {
         let identity = Identity(member: MemberID(log?.node ?? 0), cluster: MemberID(log?.cluster ?? 0), origin: "etcd")
         var systemKeys = V2SystemKeys()
         var applied = LogPosition(
-            index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)), term: Term(snapshot?.term ?? 0))
+            index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)),
+            term: Term(max(snapshot?.term ?? 0, database?.term ?? 0)))
+        var notices: [String] = []
         _ = try BackupFile.make(to: file, identity: identity) { (new: StateImport) throws(StorageError) in
             let keys = TreePath("/1")
             for (path, node) in snapshot?.store?.nodes ?? [] {
@@ -75,6 +87,11 @@ struct EtcdImport {
                     systemKeys.add(node, at: path)
                 }
             }
+            if let database = Self.membershipSource(database, snapshot) {
+                for member in try mappingFormatErrors({ () throws(EtcdFormatError) in try database.members() }) {
+                    systemKeys.addMember(id: member.id, json: member.json)
+                }
+            }
             new.advance(toIndex: snapshot?.store?.index ?? 0)
             if let database {
                 for lease in database.leases { new.grant(lease: lease.id, seconds: lease.seconds) }
@@ -82,14 +99,13 @@ struct EtcdImport {
                 while let key = try mappingFormatErrors({ () throws(EtcdFormatError) in try keys.next() }) { try new.add(key) }
                 new.advance(toRevision: keys.revision, compacted: keys.compacted)
             }
-            if let log { try applyCommitted(log, to: new, &systemKeys, &applied) }
+            var replay = database.map(EtcdLogReplay.init)
+            if let log { try applyCommitted(log, to: new, &systemKeys, &replay, &applied) }
+            let access = try systemKeys.access(v3: replay?.auth ?? V3AuthStore())
+            new.set(access)
+            let hasV2Keys = try !new.tree.table.children(of: .root).isEmpty
+            notices = Self.notices(about: access, hasV2Keys: hasV2Keys, hasV3Keys: new.revision > 1)
             try new.finish(at: applied)
-        }
-        var notices: [String] = []
-        if database?.isAuthEnabled == true || systemKeys.isAuthEnabled {
-            notices.append(
-                "authentication was enabled in etcd, but users and roles are not imported, so every client has full access; "
-                    + "recreate them and enable authentication before exposing the client port")
         }
         if let log, log.count > 0,
             let tail = UncommittedTail(committed: applied.index, last: Index(log.position(of: log.count - 1).index))
@@ -108,13 +124,16 @@ struct EtcdImport {
     ///
     /// - Parameter applied: The last entry that either store contains. Advances as entries are applied.
     private func applyCommitted(
-        _ log: EtcdWAL, to new: StateImport, _ systemKeys: inout V2SystemKeys, _ applied: inout LogPosition
+        _ log: EtcdWAL, to new: StateImport, _ systemKeys: inout V2SystemKeys, _ replay: inout EtcdLogReplay?,
+        _ applied: inout LogPosition
     ) throws(StorageError) {
         let committed = max(log.commit, applied.index.value)
         for offset in 0..<log.count {
             let position = log.position(of: offset)
             // A single voter commits an entry by persisting it.
-            guard position.index <= committed || systemKeys.isOnlyVoter(log.node) else { return }
+            guard position.index <= committed || systemKeys.isOnlyVoter(log.node) else {
+                return try requireNoAuthChange(in: log, from: offset)
+            }
             applied = LogPosition(index: max(applied.index, Index(position.index)), term: max(applied.term, Term(position.term)))
             let (index, effect) = try mappingFormatErrors { () throws(EtcdFormatError) in try log.effect(of: offset) }
             switch effect {
@@ -126,17 +145,47 @@ struct EtcdImport {
                 for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
             case .mvcc(let command):
                 guard let database, index > database.applied else { continue }
-                // The log also contains requests that etcd rejected for lack of permission or space.
-                if case .grant = command, !database.hasAlarms {
-                } else if database.isAuthEnabled || database.hasAlarms {
-                    throw .rejected(
-                        "\(database.path) does not contain the last entries of the WAL, and only etcd can determine whether they were rejected: "
-                            + "start etcd again, change any key with `ETCDCTL_API=3 etcdctl put`, stop it, and retry")
-                }
-                try new.apply(command)
+                let requester = try mappingFormatErrors { () throws(EtcdFormatError) in try log.requester(of: offset) }
+                try replay?.apply(command, by: requester, to: new)
+            case .auth(let change):
+                guard let database, index > database.applied else { continue }
+                let requester = try mappingFormatErrors { () throws(EtcdFormatError) in try log.requester(of: offset) }
+                try replay?.apply(change, by: requester, seed: "\(log.cluster)/\(position.term)/\(index)")
             case .nothing: break
             }
         }
+    }
+
+    /// Refuses to omit an entry that may have enabled authentication or revoked a permission.
+    private func requireNoAuthChange(in log: EtcdWAL, from start: Int) throws(StorageError) {
+        for offset in start..<log.count {
+            let (index, effect) = try mappingFormatErrors { () throws(EtcdFormatError) in try log.effect(of: offset) }
+            switch effect {
+            case .auth: break
+            case .v2System(let commands) where commands.contains { $0.path.isBelow(TreePath("/2")) }: break
+            case .v2, .v2System, .mvcc, .nothing: continue
+            }
+            throw .rejected(
+                "entry \(index) of etcd's WAL changes users or roles, and this member does not know whether it was committed: "
+                    + "start the etcd cluster, stop it with SIGTERM, and import again")
+        }
+    }
+
+    /// Returns a warning for each way in which a client that etcd admitted is rejected after the import.
+    private static func notices(about access: V2AuthStore, hasV2Keys: Bool, hasV3Keys: Bool) -> [String] {
+        var notices: [String] = []
+        if access.isEnabled != access.v3.isEnabled, access.isEnabled ? hasV3Keys : hasV2Keys {
+            let (on, off) = access.isEnabled ? ("v2", "v3") : ("v3", "v2")
+            notices.append(
+                "only \(on) authentication is enabled, which closes the \(off) keys to all clients; "
+                    + "to keep them open as in etcd, start every member with --open-\(off)-keys")
+        }
+        let hashes = access.users.map(\.password) + access.v3.users.compactMap(\.password)
+        if let cost = hashes.compactMap({ BcryptHash($0)?.cost }).max(), cost > BcryptHash.maxForeignCost {
+            notices.append(
+                "some passwords have a bcrypt cost of \(cost); to accept them, start every member with --bcrypt-cost \(cost)")
+        }
+        return notices
     }
 }
 

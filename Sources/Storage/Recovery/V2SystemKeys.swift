@@ -1,10 +1,12 @@
+import Auth
 import FoundationEssentials
+import Storage
 import V2Store
 
 /// The internal keys of etcd's v2 store: members and cluster version under `/0`, users and roles under `/2`.
 ///
-/// They are not imported. They are tracked because changes to them advance the v2 index, and because some of them determine how
-/// etcd interpreted a request.
+/// They do not become keys. They are tracked because they hold the v2 users, because changes to them advance the v2 index, and
+/// because some of them determine how etcd interpreted a request.
 struct V2SystemKeys {
     private var tree = KeyTree(table: MemoryNodeTable(), index: 0)
 
@@ -27,8 +29,59 @@ struct V2SystemKeys {
         return parts.count > 1 && (parts[0], parts[1]) >= (3, 5)
     }
 
-    /// True if v2 authentication was enabled.
-    var isAuthEnabled: Bool { string("/2/enabled") == "true" }
+    /// Adds a member from the v3 database, for an etcd that has no v2 store.
+    mutating func addMember(id: [UInt8], json: [UInt8]) {
+        for name in ["raftAttributes", "attributes"] {
+            var command = Command(.set, TreePath("/0/members").child(id).child(Array(name.utf8)))
+            command.value = json
+            _ = apply(command, at: 0)
+        }
+    }
+
+    /// Returns the v2 users, roles and authentication switch, together with those of the v3 API.
+    func access(v3: V3AuthStore) throws(StorageError) -> V2AuthStore {
+        func names(_ strings: [String]?) -> [AuthName]? { strings?.map { AuthName($0.utf8) } }
+        let users = try records(in: "/2/users") { (name, user: StoredUser) in
+            User(name: name, password: AuthName((user.password ?? "").utf8), roles: names(user.roles))
+        }
+        let roles = try records(in: "/2/roles") { (name, role: StoredRole) in
+            Role(
+                name: name,
+                permissions: Permissions(read: names(role.permissions.kv.read), write: names(role.permissions.kv.write)))
+        }
+        guard ["", "false", "true"].contains(string("/2/enabled")) else { throw Self.invalid("/2/enabled") }
+        return V2AuthStore(
+            isEnabled: string("/2/enabled") == "true", users: users, roles: roles.filter { $0.name != BuiltIn.root }, v3: v3)
+    }
+
+    private struct StoredUser: Decodable {
+        let password: String?
+        let roles: [String]?
+    }
+
+    private struct StoredRole: Decodable {
+        struct Patterns: Decodable { let read, write: [String]? }
+        struct Groups: Decodable { let kv: Patterns }
+        let permissions: Groups
+    }
+
+    private func records<Stored: Decodable, Record>(in directory: String, _ convert: (AuthName, Stored) -> Record)
+        throws(StorageError) -> [Record]
+    {
+        var records: [Record] = []
+        for path in tree.table.children(of: TreePath(directory)).map(\.path) {
+            guard let stored = try? JSONDecoder().decode(Stored.self, from: Data(tree.table.node(at: path)?.value ?? [])) else {
+                throw Self.invalid(path.text)
+            }
+            records.append(convert(AuthName(path.name), stored))
+        }
+        return records
+    }
+
+    private static func invalid(_ path: String) -> StorageError {
+        .corrupted(
+            file: "etcd's v2 store", location: path, reason: "the value cannot be decoded; import another member's directory")
+    }
 
     func member(_ id: UInt64) -> (name: String?, peerURLs: [String]) {
         let path = "/0/members/\(String(id, radix: 16))"

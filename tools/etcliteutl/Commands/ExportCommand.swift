@@ -5,8 +5,9 @@ struct ExportCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "export", abstract: "Export the v3 keys as an etcd snapshot that etcd's tools can read and restore.",
         discussion: """
-            The source is a backup or a data directory, on which a server may be running. Revisions, history and leases are \
-            preserved. v2 keys are not exported, because etcd snapshots cannot hold them. Users and roles must be recreated.
+            The source is a backup or a data directory, on which a server may be running. Revisions, history, leases, users, \
+            roles and the authentication switch are preserved. Nothing of the v2 API is exported, because etcd snapshots cannot \
+            hold it.
             """)
 
     @OptionGroup var common: CommonOptions
@@ -19,10 +20,7 @@ struct ExportCommand: ParsableCommand {
 
     func run() throws {
         let report = try EtcdExport.run(source, to: file, progress: common.progressReporter())
-        if report.backup.nodes > 0 {
-            Output.standardError(
-                "note: v2 nodes are not exported (\(report.backup.nodes) omitted), because etcd snapshots cannot hold them")
-        }
+        for notice in report.notices { Output.standardError("note: \(notice)") }
         if let tail = report.omittedTail { Output.standardError("note: \(tail.omissionNotice)") }
         let summary = report.summary
         if common.json {

@@ -13,8 +13,8 @@ struct RestoreCommand: ParsableCommand {
             """,
         discussion: """
             The source is an etclite backup, an etcd snapshot, or the data directory of a stopped etcd. From an etcd data \
-            directory, both v2 and v3 keys are imported with their indexes, revisions, leases and TTLs. etcd's users and roles \
-            are not imported.
+            directory, both v2 and v3 keys are imported with their indexes, revisions, leases and TTLs. Users, roles, passwords \
+            and the authentication switch are kept.
             With --archive, the state at any moment is rebuilt from a server's --archive-dir. The command first prints what \
             clients will see. Without --to it restores the last archived entry, or fails if a gap or a damaged file prevents that.
             Keys, indexes, terms and the v3 history continue from the source. The v2 event history is dropped, so v2 watchers of \

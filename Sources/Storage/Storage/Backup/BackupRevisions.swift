@@ -1,3 +1,4 @@
+import Auth
 import MVCC
 import SQLite
 
@@ -7,6 +8,9 @@ package struct BackupRevisions {
     package let latestRevision: Int64
     /// The compaction revision; earlier revisions cannot be read.
     package let compacted: Int64
+    /// The users and roles of both APIs.
+    package let access: V2AuthStore
+    package let hasV2Keys: Bool
     private let rows: MVCCReader
 
     /// - Throws: `rejected` if the backup predates the MVCC store.
@@ -16,6 +20,14 @@ package struct BackupRevisions {
             throw .rejected("\(path) has no v3 keys: it was made by a version without the v3 API")
         }
         self.rows = rows
+        access = try reader.access()
+        hasV2Keys = try mapErrors { () throws(SQLiteError) in
+            let connection = try Connection(path, as: .immutable)
+            defer { connection.close() }
+            var isFound = false
+            try connection.forEachRow("SELECT 1 FROM nodes LIMIT 1") { _ in isFound = true }
+            return isFound
+        }
         let revisions = try reader.state().revisions
         // etcd can represent skipped revisions only as compacted ones.
         (latestRevision, compacted) = (revisions.current, max(revisions.compacted, revisions.skipped.upperBound))

@@ -52,6 +52,9 @@ package final class StateImport {
         tree.table.setMembers(members)
     }
 
+    /// Sets the users and roles of both APIs.
+    package func set(_ access: V2AuthStore) { tree.table.setAccess(access) }
+
     /// Sets the current revision and the compaction revision.
     package func advance(toRevision revision: Int64, compacted: Int64 = 0) {
         keys = MVCCStore(table: keys.table, current: max(revision, 1), compacted: compacted)
@@ -69,6 +72,10 @@ package final class StateImport {
     }
 
     package func isDirectory(_ path: TreePath) throws(StorageError) -> Bool { try tree.table.node(at: path)?.isDirectory == true }
+
+    package var revision: Int64 { keys.current }
+
+    package func keys(ofLease lease: Int64) throws(StorageError) -> [[UInt8]] { try keys.table.keys(ofLease: lease) }
 
     /// Consumes a v2 index without changing a key.
     package func skipIndex() { _ = tree.skipIndex() }

@@ -1,0 +1,71 @@
+import Auth
+import EtcdFormats
+import MVCC
+import Storage
+
+/// Applies the v3 requests that are in etcd's log but not yet in its database.
+///
+/// The log also has the requests that etcd rejected when it applied them, so each is authorized again.
+struct EtcdLogReplay {
+    /// The users and roles after the requests so far.
+    private(set) var auth: V3AuthStore
+    private let database: MVCCDatabase
+
+    init(_ database: MVCCDatabase) { (self.database, auth) = (database, database.auth) }
+
+    mutating func apply(_ change: LoggedAuthChange, by requester: LoggedRequester, seed: String) throws(StorageError) {
+        guard auth.isRoot(requester.user) else { return }
+        if auth.apply(change.command(seed: seed)) == .failure(.limitExceeded) { throw undecidable }
+    }
+
+    func apply(_ command: MVCCCommand, by requester: LoggedRequester, to new: StateImport) throws(StorageError) {
+        // Under an alarm, the outcome depended on the size of etcd's file.
+        if database.hasAlarms {
+            switch command {
+            case .compact: break
+            case .operation, .grant, .revoke, .checkpoint: throw undecidable
+            }
+        }
+        if try wasAllowed(command, requester, new) { try new.apply(command) }
+    }
+
+    /// etcd's rules became stricter over time. A request is applied if it passes the strictest, and skipped if it fails the most
+    /// lenient.
+    private func wasAllowed(_ command: MVCCCommand, _ requester: LoggedRequester, _ new: StateImport) throws(StorageError) -> Bool
+    {
+        guard auth.isEnabled else { return true }
+        let isCurrent = requester.authRevision >= auth.revision
+        switch command {
+        case .compact, .grant, .checkpoint: return true
+        case .revoke(let leases, _):
+            var keys: [[UInt8]] = []
+            for lease in leases { keys += try new.keys(ofLease: lease) }
+            guard keys.allSatisfy({ auth.allows(requester.user, .write, KeyRange($0)) }) else { return false }
+            if isCurrent || keys.isEmpty { return true }
+            if !auth.isRoot(requester.user) { return false }
+        case .operation(let operation):
+            let isAllowed = try auth.allows(requester.user, command) { (lease) throws(StorageError) in
+                try new.keys(ofLease: lease)
+            }
+            if isCurrent, isAllowed { return true }
+            let writes = Self.unnestedWrites(of: operation)
+            if writes.contains(where: { !isCurrent || !auth.allows(requester.user, .write, $0) }) { return false }
+        }
+        throw undecidable
+    }
+
+    private static func unnestedWrites(of operation: Operation, isNested: Bool = false) -> [KeyRange] {
+        switch operation {
+        case .range: []
+        case .put(let request): [KeyRange(request.key)]
+        case .delete(let request): [request.range]
+        case .txn(let txn): isNested ? [] : (txn.success + txn.failure).flatMap { unnestedWrites(of: $0, isNested: true) }
+        }
+    }
+
+    private var undecidable: StorageError {
+        .rejected(
+            "\(database.path) does not contain the last entries of the WAL, and only etcd can determine whether they were rejected: "
+                + "start etcd again, change any key with `ETCDCTL_API=3 etcdctl put`, stop it, and retry")
+    }
+}
