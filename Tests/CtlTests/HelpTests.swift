@@ -78,11 +78,6 @@ struct HelpTests {
             await etcdctl(["backup"])
                 == Outcome(err: "no backup directory provided (use --backup-dir)\n", status: 1))
         #expect(
-            await etcdctl(["backup", "--wal-dir", "w", "--backup-dir", "b"])
-                == Outcome(
-                    err: "--wal-dir is not supported, because etclite keeps the log in the data directory; omit the flag\n",
-                    status: 1))
-        #expect(
             await etcdctl(["ls"], environment: ["ETCDCTL_API": "4"])
                 == Outcome(err: "unsupported API version 4\n", status: 1))
         #expect(await etcdctl(["ls"], environment: ["ETCDCTL_API": "3"]).status == 1)

@@ -183,7 +183,7 @@ struct BootstrapTests {
             #expect(outcome.notices.contains(line))
         }
         #expect(LaunchResult(["--data-dir=d", "--initial-cluster=x=y"], hostEnvironment: stored).code == nil)
-        #expect(LaunchResult(["--data-dir=d", "--wal-dir=w"], hostEnvironment: stored).code == 1)
+        #expect(LaunchResult(["--data-dir=d", "--wal-dir=w"], hostEnvironment: stored).code == nil)
     }
 
     @Test("Foreign contents of a data directory are rejected or reported")

@@ -24,6 +24,8 @@ package struct Restore: Sendable {
     /// True if the operator specified the members of the new cluster. Required to import the directory of a multi-member etcd
     /// cluster.
     package var isMembershipExplicit = false
+    /// The directory for the Raft log (`--wal-dir`); nil keeps it in the data directory.
+    package var walDirectory: String?
 
     /// Returns a token that gives IDs that no other cluster has.
     package static func randomToken() -> String { String(UInt64.random(in: 0...UInt64.max), radix: 16) }
@@ -54,6 +56,16 @@ package struct Restore: Sendable {
 
     /// For a caller that has claimed the new directory already. The source may be in the builder's scratch directory.
     package func run(_ source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
+        let directory = DataDirectory(path: builder.path)
+        guard let walDirectory else { return try build(from: source, with: builder) }
+        try mappingStorageErrors { () throws(StorageError) in try WALDirectory(path: walDirectory).requireVacant(for: directory) }
+        // After a crash between the two steps the directory is complete, and the server moves the log when it starts.
+        let report = try build(from: source, with: builder)
+        try mappingStorageErrors { () throws(StorageError) in try directory.moveLog(to: walDirectory) }
+        return report
+    }
+
+    private func build(from source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
         guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
         let backup = builder.scratch + "/imported.db"
         let outcome = try mappingStorageErrors { () throws(StorageError) in

@@ -31,13 +31,19 @@ extension DataDirectory {
     ///
     /// Reading a WAL requires its `-shm` file. Where that cannot be created, a database without a WAL can still be read.
     func readingProfile(_ file: String) -> ConnectionProfile {
-        guard access(member, W_OK) != 0 else { return .reader }
+        guard access(FileOperations.directoryOf(file), W_OK) != 0 else { return .reader }
         return (FileOperations.size(file + "-wal") ?? 0) == 0 ? .immutable : .reader
     }
 
     /// Opens a file read-only, starts a read transaction, and verifies the schema.
     func openReadOnly(_ file: String, _ catalogue: [Migration]) throws(StorageError) -> Connection {
         if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
+        if file == log {
+            guard !FileOperations.exists(WALDirectory(path: logDirectory).incomingLog) else {
+                throw .rejected("\(file) was being moved when the server crashed; start the server once to finish the move")
+            }
+            try requireOwnLog()
+        }
         try FileOperations.requireFile(file, followLinks: false)
         guard !FileReplacement.isPending(file) else {
             throw .rejected(
@@ -53,9 +59,10 @@ extension DataDirectory {
             _ = try connection.integer("SELECT count(*) FROM sqlite_schema")
         } catch {
             // SQLITE_CANTOPEN
-            guard error.code == 14, access(member, W_OK) != 0 else { throw StorageError(error) }
+            let parent = FileOperations.directoryOf(file)
+            guard error.code == 14, access(parent, W_OK) != 0 else { throw StorageError(error) }
             throw .rejected(
-                "\(file) has a WAL, but \(member) is not writable; copy the directory to a writable location and inspect the copy"
+                "\(file) has a WAL, but \(parent) is not writable; copy the directory to a writable location and inspect the copy"
             )
         }
         try Schema.require(connection, catalogue)

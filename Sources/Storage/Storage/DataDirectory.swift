@@ -9,6 +9,7 @@ import SQLite
 ///         ├── lock                held while a server runs; contains the pid
 ///         ├── log.db  (-wal)      the Raft log: identity, hard state, entries, compaction point
 ///         ├── log.db.end          a lower bound of the log's end (`LogEndMarker`)
+///         ├── wal-dir             present if those two are in a `WALDirectory`; log.db is then a symbolic link
 ///         ├── tree.db (-wal)      the state database: keys, events, members, applied position
 ///         ├── tree.db-checkpoint  the progress of the last checkpoint (`CheckpointMarker`)
 ///         ├── tree.db.incoming    a snapshot that is being installed
@@ -21,6 +22,7 @@ import SQLite
 package final class DataDirectory {
     package let path: String
     private var lockDescriptor: Int32 = -1
+    private var placement: LogPlacement?
     /// Whether the previous server was killed or crashed, which leaves its pid in the lock file.
     package private(set) var endedUncleanly = false
 
@@ -34,24 +36,36 @@ package final class DataDirectory {
 
     package var member: String { path + "/member" }
     package var partialMember: String { path + "/member.partial" }
-    package var log: String { member + "/log.db" }
+    package var log: String { logDirectory + "/log.db" }
     package var stateDatabase: String { member + "/tree.db" }
     package var history: String { member + "/history" }
     package var transfer: String { member + "/transfer" }
     package var lockFile: String { member + "/lock" }
     var ballastFile: String { member + "/reserve" }
+    /// The directory from which `openForServing` moved the log, if it did.
+    package var previousLogDirectory: String? { placement?.previousDirectory }
 
     /// Whether the directory already has a member. The bootstrap flags are then ignored.
-    package var isInitialised: Bool { FileOperations.exists(log) }
+    package var isInitialised: Bool {
+        FileOperations.exists(log) || FileOperations.exists(walLinkFile) && FileOperations.exists(stateDatabase)
+    }
 
-    /// Creates missing directories and takes the lock. Returns the names of unexpected files.
-    package func openForServing() throws(StorageError) -> [String] {
+    /// Creates missing directories, takes the lock, and moves the log if it is elsewhere. Returns the names of unexpected files.
+    ///
+    /// - Parameter walDirectory: The directory for the log; nil for `member/`.
+    package func openForServing(walDirectory: String? = nil) throws(StorageError) -> [String] {
         if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
+        let wal = walDirectory.map(WALDirectory.init)
+        if let wal, !isInitialised, FileOperations.kind(walLinkFile) == nil {
+            try wal.requireVacant(for: self)
+            try wal.requireNoEtcdWAL(for: self)
+        }
         try FileOperations.makeDirectories(path)
         if FileOperations.exists(path + "/proxy"), FileOperations.exists(member) {
             throw .rejected("invalid datadir. Both member and proxy directories exist.")
         }
-        if FileOperations.exists(member + "/wal") || FileOperations.exists(member + "/snap") {
+        let isWALOurs = [wal?.path ?? member, logDirectory].contains { FileOperations.isSame($0, member + "/wal") }
+        if FileOperations.exists(member + "/wal") && !isWALOurs || FileOperations.exists(member + "/snap") {
             throw .rejected(
                 "\(path) belongs to etcd (member/wal or member/snap exists); give etclite its own directory with --data-dir")
         }
@@ -78,14 +92,25 @@ package final class DataDirectory {
             }
         }
         try lock()
+        placement = try LogPlacement(self, in: walDirectory)
         try FileOperations.makeDirectories(transfer)
         for name in FileOperations.names(in: transfer) { try FileOperations.remove(transfer + "/" + name) }
         return FileOperations.names(in: path).filter { !["member", "proxy", "fixtures", "lost+found"].contains($0) }
     }
 
+    /// Moves the log of a stopped member to a WAL directory.
+    package func moveLog(to walDirectory: String) throws(StorageError) {
+        try lock()
+        // A lock file of root would keep the server's user out.
+        FileOperations.copyPermissions(from: stateDatabase, to: lockFile)
+        defer { unlock(isClean: !endedUncleanly) }
+        placement = try LogPlacement(self, in: walDirectory)
+    }
+
     /// For read-only tools: throws unless the directory contains a readable member.
     package func requireMember() throws(StorageError) {
         guard FileOperations.isDirectory(path) else { throw .rejected("\(path): no such directory") }
+        try requireOwnLog()
         for file in [log, stateDatabase] {
             guard FileOperations.exists(file) else {
                 throw .rejected("\(path) is not an etclite data directory: \(file) is missing")
@@ -133,6 +158,7 @@ package final class DataDirectory {
     /// Releases the lock. The file stays, because removing it would race with the next holder. An empty file marks a clean
     /// shutdown.
     package func unlock(isClean: Bool = false) {
+        placement = nil
         if lockDescriptor >= 0 {
             if isClean { _ = ftruncate(lockDescriptor, 0) }
             close(lockDescriptor)

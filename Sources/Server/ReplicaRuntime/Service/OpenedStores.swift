@@ -45,12 +45,13 @@ struct OpenedStores: @unchecked Sendable {
                     directory.log, identity: identity,
                     members: configuration.initialMembers.isEmpty ? singleMember : configuration.initialMembers)
             }
-            try FileOperations.synchronize(directory.member)
+            try FileOperations.synchronize(directory.logDirectory)
             logEvent(
                 configuration.isJoining
                     ? .joining(configuration.member, cluster: configuration.cluster)
                     : .founded(configuration.member, cluster: configuration.cluster))
         }
+        directory.linkLog()
         let log = try LogStore(directory.log)
         if log.framesDropped > 0 { logEvent(.tornTail(file: directory.log + "-wal", frames: log.framesDropped)) }
         try FileReplacement.resumeState(in: directory, log: log)

@@ -33,6 +33,8 @@ final class LogWriter: @unchecked Sendable {
     private var nextInspection: Int64 = 0
     private var lastWrite = WallClock.monotonic
     private let directory: String
+    private let logDirectory: String
+    private let isOnStateDisk: Bool
     private let applyWorker: ApplyWorker
     private let mailbox: LoopMailbox
     private let fail: @Sendable (StorageError) -> Never
@@ -59,6 +61,7 @@ final class LogWriter: @unchecked Sendable {
         let paths = DataDirectory(path: directory)
         readerGuard = LongReaderGuard(file: paths.log, logEvent: logEvent)
         self.directory = directory
+        (logDirectory, isOnStateDisk) = (paths.logDirectory, paths.isLogOnStateDisk)
         dataFiles = FilePresence([paths.log, paths.log + "-wal"])
         lockFiles = FilePresence([paths.lockFile, paths.log + "-shm"])
         self.applyWorker = applyWorker
@@ -149,7 +152,7 @@ final class LogWriter: @unchecked Sendable {
 
     private func measureSpace() {
         bytesUnmeasured = 0
-        let budget = SpaceBudget(diskOf: directory)
+        let budget = SpaceBudget(diskOf: logDirectory)
         guard budget != store.budget else { return }
         store.budget = budget
         mailbox.post([.logBytesAllowed(budget.logBytes)])
@@ -230,7 +233,7 @@ final class LogWriter: @unchecked Sendable {
             let start = WallClock.monotonic
             guard
                 try retryingWhileStalled({ () throws(StorageError) in
-                    store.bytesReservedForState = applyWorker.flushWorker.bytesNeeded
+                    store.bytesReservedForState = isOnStateDisk ? applyWorker.flushWorker.bytesNeeded : 0
                     try store.write(changes)
                 })
             else { return false }

@@ -22,7 +22,9 @@ package final class Scrubber: @unchecked Sendable {
     }
 
     private let statePath: String
-    private let logPath: String
+    private let directory: String
+    /// Not stored, because the log may be moved between `init` and the start.
+    private var logPath: String { DataDirectory(path: directory).log }
     private let interval: Int64
     private let onLogDamage: @Sendable (StorageError) -> Void
     private let counters = Mutex(Metrics())
@@ -43,7 +45,7 @@ package final class Scrubber: @unchecked Sendable {
     ///   - interval: The minimum pause between passes, in nanoseconds; 0 turns the scrub off.
     ///   - onLogDamage: Called once for as long as the damage lasts. It does not stop the member, which may never need the entry.
     package init(_ directory: DataDirectory, interval: Int64, onLogDamage: @escaping @Sendable (StorageError) -> Void) {
-        (statePath, logPath, self.onLogDamage) = (directory.stateDatabase, directory.log, onLogDamage)
+        (statePath, self.directory, self.onLogDamage) = (directory.stateDatabase, directory.path, onLogDamage)
         self.interval = min(interval, .max / 2)
     }
 

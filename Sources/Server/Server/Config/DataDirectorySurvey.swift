@@ -1,4 +1,5 @@
 import GoCompat
+import Storage
 
 /// The result of inspecting the data directory before anything in it is opened.
 struct DataDirectorySurvey {
@@ -9,7 +10,7 @@ struct DataDirectorySurvey {
     let notices: [StartupLogEvent]
 
     /// - Throws: `.fatal` if this version cannot use the directory.
-    init(_ directory: String, hostEnvironment: HostEnvironment) throws(StartupError) {
+    init(_ directory: String, walDirectory: String? = nil, hostEnvironment: HostEnvironment) throws(StartupError) {
         let names = try Self.names(in: directory, hostEnvironment)
         let unexpected = names.filter { !["member", "proxy", "fixtures"].contains($0) }.sorted()
         notices =
@@ -30,8 +31,9 @@ struct DataDirectorySurvey {
             holdsMember = false
             return
         }
-        holdsMember = files.contains("log.db")
-        if !holdsMember, files.contains("wal") || files.contains("snap") {
+        holdsMember = files.contains("log.db") || files.contains("wal-dir") && files.contains("tree.db")
+        let isWALOurs = walDirectory.map { FileOperations.isSame($0, directory + "/member/wal") } ?? false
+        if !holdsMember, files.contains("wal") && !isWALOurs || files.contains("snap") {
             throw .fatal(
                 "data dir \(directory) holds files of etcd (member/wal, member/snap). Choose another --data-dir, or import its "
                     + "keys. For a cluster, copy one "

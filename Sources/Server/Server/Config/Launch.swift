@@ -67,7 +67,8 @@ private struct LaunchAttempt {
         configuration.joinPeers = try LegacyAddresses.peers(
             settings, own: configuration.initialAdvertisePeerURLs, hostEnvironment: hostEnvironment)
         notices += identityLines(configuration, settings)
-        let survey = try DataDirectorySurvey(configuration.dataDirectory, hostEnvironment: hostEnvironment)
+        let survey = try DataDirectorySurvey(
+            configuration.dataDirectory, walDirectory: configuration.walDirectory, hostEnvironment: hostEnvironment)
         notices += survey.notices
         configuration.proxy.isStored = survey.holdsProxy
         // An existing member stays a member. etcd ignores `--proxy` silently here.

@@ -25,7 +25,7 @@ enum OptionTable {
         Option("name", .text, "default", in: .member, "Name of this member, unique in its cluster."),
         Option(
             "data-dir", .path, "", in: .member, "Path of the data directory; defaults to <name>.etcd in the working directory."),
-        Option("wal-dir", .path, "", .unsupported, in: .member, "Separate directory for the Raft log."),
+        Option("wal-dir", .path, "", in: .member, "Separate directory for the Raft log, usually on another disk."),
         Option(
             "snapshot-count", .unsigned(.uint64), "100000", in: .member,
             "Maximum number of applied entries between two compactions of the Raft log; its size may trigger one earlier."),

@@ -25,6 +25,8 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var name = "default"
     /// As given, or `<name>.etcd`; relative to the working directory.
     package var dataDirectory = "default.etcd"
+    /// The directory of the Raft log; nil if that is in the data directory.
+    package var walDirectory: String?
     package var listenClientURLs: [EndpointURL] = []
     package var listenPeerURLs: [EndpointURL] = []
     package var listenMetricsURLs: [EndpointURL] = []
@@ -163,6 +165,7 @@ extension ServerConfiguration {
         let count = { (name: String) in Int(clamping: settings.unsigned(name)) }
         name = text("name")
         dataDirectory = settings.isGiven("data-dir") ? text("data-dir") : name + ".etcd"
+        walDirectory = settings.isGiven("wal-dir") ? text("wal-dir") : nil
         listenClientURLs = urls("listen-client-urls") + urls("listen-client-http-urls")
         listenPeerURLs = urls("listen-peer-urls")
         listenMetricsURLs = urls("listen-metrics-urls")

@@ -58,7 +58,9 @@ struct NextStep {
                 "Replace this member if the others have a majority. Otherwise, to save its keys",
                 run: "etcliteutl backup --tree-only \(path) \(quoted(directory.path + ".saved.db"))")
         case .corrupted: return findRemedy(directory)
-        case .diskFull: return NextStep("Free some space and start again. To see how much is left", run: "df -h \(path)")
+        case .diskFull:
+            let paths = directory.isLogOnStateDisk ? path : "\(path) \(quoted(directory.logDirectory))"
+            return NextStep("Free some space and start again. To see how much is left", run: "df -h \(paths)")
         case .locked(let file): return NextStep("To find that program", run: "fuser -v \(quoted(file))")
         case .removed, .failed: return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl check \(path)")
         case .rejected:

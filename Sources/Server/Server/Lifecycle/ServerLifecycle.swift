@@ -85,10 +85,13 @@ final class ServerLifecycle: @unchecked Sendable {
                     return try becomeProxy(handlers, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
                 }
             }
-            for stray in try directory.openForServing() {
+            for stray in try directory.openForServing(walDirectory: configuration.walDirectory) {
                 Logger(label: "etcdserver").warning(
                     "found invalid file/dir \(stray) under data dir \(configuration.dataDirectory) (Ignore this if you are upgrading etcd)"
                 )
+            }
+            if let old = directory.previousLogDirectory {
+                embed.notice("moved the Raft log from \(old) to \(directory.logDirectory)")
             }
             try openReplica(handlers)
         } catch let failure as StartupError {

@@ -69,8 +69,10 @@ package enum BackupFile {
             )
         }
         // The identity never changes, so it can be read without the WAL.
-        let identity = try? LogContents(mapErrors { () throws(SQLiteError) in try Connection(directory.log, as: .immutable) })
-            .identity
+        let identity = try? { () throws(StorageError) in
+            try directory.requireOwnLog()
+            return try LogContents(mapErrors { () throws(SQLiteError) in try Connection(directory.log, as: .immutable) }).identity
+        }()
         return try write(to: path, identity: identity ?? Identity(member: .none, cluster: .none, origin: "unknown")) {
             (partial: String) throws(StorageError) in
             progress?("copying the state database", 0, nil)

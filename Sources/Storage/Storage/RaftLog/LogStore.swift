@@ -102,7 +102,7 @@ package final class LogStore {
 
     /// Inspects the WAL. Must run before SQLite first opens the file and rebuilds the WAL index, which may be the only way to
     /// tell a bit flip from a torn write.
-    private static func frames(inWALOf path: String) throws(StorageError) -> (committed: Int, dropped: Int) {
+    static func frames(inWALOf path: String) throws(StorageError) -> (committed: Int, dropped: Int) {
         switch try WALFile.inspect(path + "-wal") {
         case .intact(let frames): return (frames, 0)
         case .torn(let frames, let dropped): return (frames, dropped)

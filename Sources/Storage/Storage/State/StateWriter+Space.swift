@@ -63,7 +63,8 @@ extension StateWriter {
     func requireSpaceForBlockedCheckpoint() throws(StorageError) {
         guard blockedWALBytes > 0, let free = FileOperations.freeBytes(connection.path) else { return }
         // The log's next checkpoint may need as much space as its WAL.
-        let log = FileOperations.size(FileOperations.directoryOf(connection.path) + "/log.db-wal") ?? 0
+        let directory = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(connection.path)))
+        let log = directory.isLogOnStateDisk ? FileOperations.size(directory.log + "-wal") ?? 0 : 0
         // The next transaction takes its size twice: in the WAL, and in the database file.
         let transaction = 2 * min(budget.walBytes, 16 << 20)
         guard try free < checkpointGrowthBytes() + log + transaction + SpaceBudget.headroomBytes else { return }

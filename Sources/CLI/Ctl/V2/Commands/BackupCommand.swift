@@ -5,18 +5,18 @@ import Recovery
 enum BackupCommand {
     @Sendable static func run(_ invocation: Invocation) async throws {
         let flags = invocation.flags
-        for name in ["wal-dir", "backup-wal-dir"] where !flags.string(name).isEmpty {
-            throw CommandError(
-                lines: "--\(name) is not supported, because etclite keeps the log in the data directory; omit the flag")
-        }
+        // `--wal-dir` is not needed, because the data directory records where its log is.
+        let walDirectory = flags.string("backup-wal-dir").isEmpty ? nil : flags.string("backup-wal-dir")
         let (source, target) = (flags.string("data-dir"), flags.string("backup-dir"))
         guard !target.isEmpty else { throw CommandError(lines: "no backup directory provided (use --backup-dir)") }
         let report: Restore.Report
         do {
             report =
                 source.isEmpty
-                ? try await download(invocation, into: target)
-                : try Restore.backUp(source, into: target, progress: invocation.console.progress("reading \(source)").report)
+                ? try await download(invocation, into: target, walDirectory)
+                : try Restore.backUp(
+                    source, into: target, walDirectory: walDirectory,
+                    progress: invocation.console.progress("reading \(source)").report)
         } catch let error as RecoveryError {
             throw CommandError(lines: error.description)
         } catch let failure as ClusterError {
@@ -30,11 +30,13 @@ enum BackupCommand {
     }
 
     /// Downloads from the first reachable endpoint. There is no timeout, because the duration is unpredictable.
-    private static func download(_ invocation: Invocation, into target: String) async throws -> Restore.Report {
+    private static func download(_ invocation: Invocation, into target: String, _ walDirectory: String?) async throws
+        -> Restore.Report
+    {
         let client = try await invocation.connectWithoutSync()
         let progress = invocation.console.progress("waiting for the server's copy")
         defer { withExtendedLifetime(progress) {} }
-        return try await Restore.backUp(into: target) { incoming in
+        return try await Restore.backUp(into: target, walDirectory: walDirectory) { incoming in
             try await client.withStreamedResponse(to: "/etclite/backup") { head, body in
                 guard head.status == 200 else {
                     throw CommandError(lines: "backup request failed: the server returned \(head.status) \(head.reason)")

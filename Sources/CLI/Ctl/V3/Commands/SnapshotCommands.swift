@@ -168,10 +168,6 @@ extension V3 {
                 throw AuthCommands.usageError("snapshot restore requires exactly one argument")
             }
             let flags = invocation.flags
-            guard flags.string("wal-dir").isEmpty else {
-                throw CommandError(
-                    v3: "--wal-dir is not supported, because etclite keeps the log in the data directory; omit the flag")
-            }
             let name = flags.string("name")
             let urls = flags.string("initial-advertise-peer-urls").split(separator: ",").map(String.init)
             let others =
@@ -185,6 +181,7 @@ extension V3 {
                 name: name, peerURLs: urls, otherMembers: others, token: flags.string("initial-cluster-token"),
                 indexBump: revisionBump)
             plan.marksCompacted = flags.bool("mark-compacted")
+            plan.walDirectory = flags.string("wal-dir").isEmpty ? nil : flags.string("wal-dir")
             plan.skipsDigest = flags.bool("skip-hash-check")
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")
