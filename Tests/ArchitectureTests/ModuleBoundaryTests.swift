@@ -64,7 +64,9 @@ private enum Boundaries {
         "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
         "ReplicaRuntime": network.union(system).union(["Dispatch"]),
-        "TLS": network.union(system).union(["NIOSSL", "X509", "SwiftASN1", "Crypto", "FoundationEssentials"]),
+        "TLS": network.union(system).union([
+            "NIOSSL", "NIOTLS", "Dispatch", "X509", "SwiftASN1", "Crypto", "FoundationEssentials",
+        ]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["FoundationEssentials"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,

@@ -183,9 +183,8 @@ struct TLSListenerTests {
         let isUncleanShutdown = loop.makePromise(of: Bool.self)
         let channel = try await ClientBootstrap(group: loop).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
-                try channel.pipeline.syncOperations.addHandlers([
-                    policy.clientHandler(to: "127.0.0.1"), ShutdownObserver(isUncleanShutdown),
-                ])
+                try policy.addClientHandlers(to: channel.pipeline.syncOperations, host: "127.0.0.1")
+                try channel.pipeline.syncOperations.addHandler(ShutdownObserver(isUncleanShutdown))
             }
         }.connect(host: "127.0.0.1", port: server.port).get()
         try await channel.writeAndFlush(ByteBuffer(string: "GET /watch HTTP/1.0\r\n\r\n")).get()

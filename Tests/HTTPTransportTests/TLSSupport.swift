@@ -47,7 +47,7 @@ final class TLSTunnel: Sendable {
                     .channelOption(.autoRead, value: false)
                     .channelInitializer { upstream in
                         upstream.eventLoop.makeCompletedFuture {
-                            try upstream.pipeline.syncOperations.addHandler(policy.clientHandler(to: "127.0.0.1"))
+                            _ = try policy.addClientHandlers(to: upstream.pipeline.syncOperations, host: "127.0.0.1")
                         }
                     }
                     .connect(host: "127.0.0.1", port: port).flatMapThrowing { upstream in

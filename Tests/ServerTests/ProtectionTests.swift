@@ -36,9 +36,20 @@ struct ProtectionTests {
         #expect(hosts.clientTLS.allowedHostnames == ["a"] && hosts.peerTLS.allowedHostnames == ["b", "c"])
     }
 
+    @Test func separateClientCertificatesOfSecurityBlocksReachBothPorts() {
+        let configuration = start(
+            Self.encrypted + """
+                client-transport-security: {client-cert-file: /a, client-key-file: /b, skip-client-san-verification: false}
+                peer-transport-security: {client-cert-file: /c, client-key-file: /d, skip-client-san-verification: true}
+                """
+        ).configuration
+        let files = [configuration.clientTLS, configuration.peerTLS].flatMap { [$0.clientCertificateFile, $0.clientKeyFile] }
+        #expect(files == ["/a", "/b", "/c", "/d"] && !configuration.peerTLS.checksAddress)
+    }
+
     @Test(arguments: [
         ("client-transport-security: {crl-file: /r}", "unknown key \"client-transport-security.crl-file\""),
-        ("peer-transport-security: {client-cert-file: /c}", "unknown key \"peer-transport-security.client-cert-file\""),
+        ("peer-transport-security: {client-cert-file: /c}", "ClientKeyFile and ClientCertFile must both be present"),
         ("client-transport-securty: {client-cert-auth: true}", "unknown key"),
         ("allowed-cn: [a]", "unknown key"),
         ("trusted_ca_file: /ca", "unknown key"),

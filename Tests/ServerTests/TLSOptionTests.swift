@@ -14,8 +14,13 @@ struct TLSOptionTests {
     @Test(
         "Inconsistent TLS options are rejected at startup",
         arguments: [
-            (["--cert-file=/c"], "KeyFile and CertFile must both be present[key: , cert: /c]"),
+            (encrypted + ["--cert-file=/c"], "KeyFile and CertFile must both be present[key: , cert: /c]"),
             (["--peer-key-file=/k"], "KeyFile and CertFile must both be present[key: /k, cert: ]"),
+            (["--peer-client-key-file=/k"], "ClientKeyFile and ClientCertFile must both be present[key: /k, cert: ]"),
+            (
+                ["--tls-max-version=TLS1.2", "--cipher-suites=TLS_AES_128_GCM_SHA256"],
+                "--cipher-suites has no usable suite for TLS1.2. Add one, or remove --tls-max-version"
+            ),
             (["--cipher-suites=TLS_NULL"], "unexpected TLS cipher suite \"TLS_NULL\""),
             (
                 ["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"],
@@ -34,6 +39,23 @@ struct TLSOptionTests {
         let outcome = LaunchResult(flags)
         #expect(outcome.code == 1)
         #expect(outcome.lines.last == LaunchResult.fatal(message))
+    }
+
+    @Test func everyCipherSuiteOfGoIsAcceptedAndWeakOnesAreNotOffered() {
+        let modern = LaunchResult(["--cipher-suites=TLS_AES_256_GCM_SHA384,TLS_RSA_WITH_RC4_128_SHA", "--tls-max-version="])
+        #expect(modern.code == nil && !modern.configuration.clientTLS.offersTLS12)
+        #expect(modern.notices.contains { $0.contains("TLS_RSA_WITH_RC4_128_SHA is too weak") })
+        let mixed = LaunchResult(["--cipher-suites=TLS_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305"])
+        #expect(mixed.code == nil && mixed.configuration.peerTLS.offersTLS12)
+    }
+
+    @Test func clientFilesAreNeededOnlyByAnEncryptedPortOrAProxy() {
+        let unused = LaunchResult(["--cert-file=/c"])
+        #expect(unused.code == nil && !unused.configuration.usesClientTLSFiles)
+        for flags in [["--proxy=on"], ["--listen-metrics-urls=https://127.0.0.1:3", "--client-cert-auth"]] {
+            let outcome = LaunchResult(Self.pair + flags)
+            #expect(outcome.code == nil && outcome.configuration.usesClientTLSFiles, "\(outcome.stderr)")
+        }
     }
 
     @Test("The ca-file flags of etcd 0.4 and 2.x also require certificates")

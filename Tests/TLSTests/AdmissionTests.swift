@@ -80,6 +80,18 @@ struct AdmissionTests {
         #expect(reason == #"tls: "192.0.2.1" does not match any of DNSNames ["localhost"]"#)
     }
 
+    @Test(arguments: [
+        ("a.svc.test", true), ("a.b.svc.test", true), ("Exact.test", true), ("svc.test", false), ("asvc.test", false),
+    ])
+    func reverseLookupAdmitsAnAddressWhoseNameIsInTheCertificate(name: String, isExpected: Bool) throws {
+        let info = try CertificateInfo(certificate(authority.issue("x", hosts: ["*.svc.test", "exact.test"])), in: nil)
+        let admission = TLSPolicy.admitByDNSLookup(info, from: "192.0.2.1", isCancelled: { false }, reverse: { _ in name }) { _ in
+            []
+        }
+        let isAdmitted = if case .admitted = admission { true } else { false }
+        #expect(isAdmitted == isExpected)
+    }
+
     @Test("DNS lookups per certificate are limited, and stop when cancelled")
     func dnsLookupsAreLimitedAndStopWhenCancelled() throws {
         let info = try CertificateInfo(certificate(authority.issue("x", hosts: (0..<100).map { "host\($0).example" })), in: nil)

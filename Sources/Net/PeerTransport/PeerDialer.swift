@@ -47,10 +47,10 @@ enum PeerDialer {
         // A name may resolve to several addresses, and each attempt has its own channel.
         let encrypting = bootstrap.channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
-                let handler = try tls.clientHandler(to: url.serverName)
+                let handler = try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: url.serverName)
                 let gate = TLSHandshakeGate(
                     handler, tls, completion: channel.eventLoop.makePromise(), timeoutSeconds: timeoutSeconds)
-                try channel.pipeline.syncOperations.addHandlers([handler, gate])
+                try channel.pipeline.syncOperations.addHandler(gate)
             }
         }
         return connect(encrypting, to: url, for: purpose).flatMap { channel in

@@ -5,6 +5,9 @@ import X509
 
 /// A self-signed certificate for `--auto-tls`. It encrypts connections but authenticates neither side.
 package enum AutoCertificate {
+    /// X.509 has no dates after the year 9999.
+    private static let maxYears = 7000
+
     /// Generates `cert.pem` and `key.pem` in the directory unless both exist: P-521, subject `O=etcd`, for server authentication.
     ///
     /// - Parameters:
@@ -44,7 +47,7 @@ package enum AutoCertificate {
         let now = Date()
         let certificate = try Certificate(
             version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey), notValidBefore: now - 3600,
-            notValidAfter: now + Double(years) * 365 * 86_400, issuer: subject, subject: subject,
+            notValidAfter: now + Double(min(years, maxYears)) * 365 * 86_400, issuer: subject, subject: subject,
             signatureAlgorithm: .ecdsaWithSHA512,
             extensions: Certificate.Extensions {
                 // A client may use this certificate as its CA, so it needs `keyCertSign`.

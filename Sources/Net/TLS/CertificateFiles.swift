@@ -1,12 +1,14 @@
-/// The key pair, CA file and CRL of one `TLSPolicy`. Each is reloaded independently, so an invalid one does not block the others.
+/// The key pairs, CA file and CRL of one `TLSPolicy`. Each is reloaded independently, so an invalid one does not block the others.
 struct CertificateFiles: Sendable {
     private let settings: TLSSettings
     /// Holds nil if no certificate is configured.
     private var keyPairSource: ReloadableFile<KeyPair?>
+    private var clientKeyPairSource: ReloadableFile<KeyPair?>
     private var trustRootsSource: ReloadableFile<TrustRoots>
     private var revocationSource: ReloadableFile<RevocationList?>
 
     var keyPair: KeyPair? { keyPairSource.value }
+    var clientKeyPair: KeyPair? { clientKeyPairSource.value }
     var trustRoots: TrustRoots { trustRootsSource.value }
     /// Nil if no CRL is configured.
     var revocations: RevocationList? { revocationSource.value }
@@ -25,27 +27,20 @@ struct CertificateFiles: Sendable {
         } else {
             revocationSource = ReloadableFile(constant: nil)
         }
-        if let (certificate, key) = settings.keyPairFiles {
-            keyPairSource = try ReloadableFile([certificate, key]) { () throws(TLSError) in try KeyPair(certificate, key) }
-        } else {
-            keyPairSource = ReloadableFile(constant: nil)
-        }
+        keyPairSource = try Self.load(settings.keyPairFiles)
+        clientKeyPairSource = try Self.load(settings.clientKeyPairFiles)
+    }
+
+    private static func load(_ files: (String, String)?) throws(TLSError) -> ReloadableFile<KeyPair?> {
+        guard let (certificate, key) = files else { return ReloadableFile(constant: nil) }
+        return try ReloadableFile([certificate, key]) { () throws(TLSError) in try KeyPair(certificate, key) }
     }
 
     /// Reloads the files that have changed, or all of them if `force` is set.
     mutating func reload(force: Bool) -> TLSPolicy.ReloadOutcome {
         var outcome = TLSPolicy.ReloadOutcome.unchanged
-        if let (certificate, key) = settings.keyPairFiles {
-            let keyPairResult = keyPairSource.reload(force: force) { () throws(TLSError) in
-                let keyPair = try KeyPair(certificate, key)
-                // Every handshake would fail with this certificate, while the previous one may still be valid.
-                if let problem = keyPair.leaf.validityError(at: CertificateTime.now()) {
-                    throw TLSError("\(certificate): \(problem)")
-                }
-                return keyPair
-            }
-            outcome.record(keyPairResult, Self.describe(keyPair?.leaf, certificate))
-        }
+        Self.reload(&keyPairSource, from: settings.keyPairFiles, force: force, into: &outcome)
+        Self.reload(&clientKeyPairSource, from: settings.clientKeyPairFiles, force: force, into: &outcome)
         var hasNewTrustRoots = false
         if let file = settings.trustedCAFile {
             let trustRootsResult = trustRootsSource.reload(force: force) { () throws(TLSError) in try TrustRoots(file: file) }
@@ -61,6 +56,22 @@ struct CertificateFiles: Sendable {
             outcome.record(revocationResult, "revocation list \(file)")
         }
         return outcome
+    }
+
+    private static func reload(
+        _ source: inout ReloadableFile<KeyPair?>, from files: (String, String)?, force: Bool,
+        into outcome: inout TLSPolicy.ReloadOutcome
+    ) {
+        guard let (certificate, key) = files else { return }
+        let result = source.reload(force: force) { () throws(TLSError) in
+            let keyPair = try KeyPair(certificate, key)
+            // Every handshake would fail with this certificate, while the previous one may still be valid.
+            if let problem = keyPair.leaf.validityError(at: CertificateTime.now()) {
+                throw TLSError("\(certificate): \(problem)")
+            }
+            return keyPair
+        }
+        outcome.record(result, describe(source.value?.leaf, certificate))
     }
 
     private static func describe(_ leaf: CertificateInfo?, _ file: String) -> String {

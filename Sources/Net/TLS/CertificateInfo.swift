@@ -1,3 +1,4 @@
+import FoundationEssentials
 import NIOSSL
 import SwiftASN1
 import X509
@@ -26,11 +27,24 @@ package struct CertificateInfo: Sendable, Equatable {
 
     /// - Parameter file: The file that holds the certificate; nil if the other side presented it.
     /// - Throws: If swift-certificates cannot parse a certificate that BoringSSL accepted.
-    init(_ certificate: NIOSSLCertificate, in file: String?) throws(TLSError) {
+    static func parse(_ certificate: NIOSSLCertificate, in file: String?) throws(TLSError) -> Certificate {
         do {
-            let parsed = try Certificate(derEncoded: certificate.toDERBytes())
-            notBefore = certificate.notValidBefore
-            notAfter = certificate.notValidAfter
+            return try Certificate(derEncoded: certificate.toDERBytes())
+        } catch {
+            throw TLSError(
+                "\(file ?? "x509"): cannot parse certificate (\(error)). Use one with an ECDSA, Ed25519 or RSA key of at least 2048 bits, "
+                    + "whose signature is not RSA-PSS")
+        }
+    }
+
+    init(_ certificate: NIOSSLCertificate, in file: String?) throws(TLSError) {
+        try self.init(Self.parse(certificate, in: file), in: file)
+    }
+
+    init(_ parsed: Certificate, in file: String?) throws(TLSError) {
+        do {
+            notBefore = Int(parsed.notValidBefore.timeIntervalSince1970)
+            notAfter = Int(parsed.notValidAfter.timeIntervalSince1970)
             subject = parsed.subject.isEmpty ? "(no subject)" : parsed.subject.description
             commonName =
                 parsed.subject.lazy.flatMap { $0 }.filter { $0.type == .RDNAttributeType.commonName }

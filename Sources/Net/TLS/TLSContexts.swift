@@ -1,44 +1,46 @@
 import NIOSSL
 
-/// The immutable NIOSSL server context and client configuration built from one version of the certificate files.
+/// The immutable NIOSSL server contexts, client configuration and verifier built from one version of the certificate files.
 struct TLSContexts: Sendable {
     /// Nil if no certificate is configured.
-    let server: NIOSSLContext?
+    private(set) var server: NIOSSLContext?
     /// Like `server`, but prefers HTTP/2 in ALPN (RFC 7301). gRPC needs it, and a client may offer both versions.
-    let http2Server: NIOSSLContext?
-    let clientConfiguration: TLSConfiguration
-    /// The local certificate, if any.
-    let leaf: CertificateInfo?
+    private(set) var http2Server: NIOSSLContext?
+    private(set) var clientConfiguration: TLSConfiguration
+    /// The local certificates, if any: the main one, and the separate one for outbound connections.
+    private(set) var leaf, clientLeaf: CertificateInfo?
+    let trustRoots: TrustRoots
     let revocations: RevocationList?
-    /// Nil with the system's trust store.
-    let nextExpiringCA: CertificateInfo?
+    let verifier: ChainVerifier
 
     /// Uses the system's trust store and presents no certificate.
-    static var system: TLSContexts { TLSContexts(clientConfiguration: makeClientConfiguration(TLSSettings(), .system)) }
+    static var system: TLSContexts { TLSContexts(TLSSettings(), .system, nil) }
 
-    private init(clientConfiguration: TLSConfiguration) {
-        (server, http2Server, leaf, revocations, nextExpiringCA) = (nil, nil, nil, nil, nil)
-        self.clientConfiguration = clientConfiguration
+    private init(_ settings: TLSSettings, _ trustRoots: TrustRoots, _ revocations: RevocationList?) {
+        (self.trustRoots, self.revocations, verifier) = (trustRoots, revocations, ChainVerifier(trustRoots, revocations))
+        var client = TLSConfiguration.makeClientConfiguration()
+        // `ChainVerifier` has the trust anchors and checks the host name. NIOSSL would also accept the common name, unlike Go.
+        client.trustRoots = .certificates([])
+        client.certificateVerification = settings.trustsAnyServer ? .none : .noHostnameVerification
+        TLSContexts.apply(settings, to: &client)
+        clientConfiguration = client
     }
 
     /// - Throws: If NIOSSL rejects the combination of files that are each valid on their own.
     init(_ settings: TLSSettings, _ files: CertificateFiles) throws(TLSError) {
-        (leaf, revocations, nextExpiringCA) = (files.keyPair?.leaf, files.revocations, files.trustRoots.nextToExpire)
-        var client = TLSContexts.makeClientConfiguration(settings, files.trustRoots)
-        guard let keyPair = files.keyPair else {
-            (server, http2Server, clientConfiguration) = (nil, nil, client)
-            return
+        self.init(settings, files.trustRoots, files.revocations)
+        (leaf, clientLeaf) = (files.keyPair?.leaf, files.clientKeyPair?.leaf)
+        if let keyPair = files.clientKeyPair ?? files.keyPair {
+            clientConfiguration.certificateChain = keyPair.chain.map { .certificate($0) }
+            clientConfiguration.privateKey = .privateKey(keyPair.key)
         }
-        client.certificateChain = keyPair.chain.map { .certificate($0) }
-        client.privateKey = .privateKey(keyPair.key)
-        clientConfiguration = client
-
+        guard let keyPair = files.keyPair else { return }
         var server = TLSConfiguration.makeServerConfiguration(
-            certificateChain: client.certificateChain, privateKey: .privateKey(keyPair.key))
-        server.trustRoots = files.trustRoots.roots
+            certificateChain: keyPair.chain.map { .certificate($0) }, privateKey: .privateKey(keyPair.key))
         if settings.verifiesClientCertificate {
             server.certificateVerification = .noHostnameVerification
-            // Lets a client that has several certificates choose one.
+            // Their names let a client that has several certificates choose one.
+            server.trustRoots = .certificates(trustRoots.certificates)
             server.sendCANameList = true
         }
         server.applicationProtocols = ["http/1.1"]
@@ -54,23 +56,17 @@ struct TLSContexts: Sendable {
         }
     }
 
-    private static func makeClientConfiguration(_ settings: TLSSettings, _ trustRoots: TrustRoots) -> TLSConfiguration {
-        var client = TLSConfiguration.makeClientConfiguration()
-        client.trustRoots = trustRoots.roots
-        client.certificateVerification = settings.trustsAnyServer ? .none : .fullVerification
-        apply(settings, to: &client)
-        return client
-    }
-
     private static func apply(_ settings: TLSSettings, to configuration: inout TLSConfiguration) {
-        configuration.minimumTLSVersion = settings.minimumVersion == .tls13 ? .tlsv13 : .tlsv12
+        configuration.minimumTLSVersion = settings.offersTLS12 ? .tlsv12 : .tlsv13
         configuration.maximumTLSVersion = settings.maximumVersion == .tls12 ? .tlsv12 : .tlsv13
-        // BoringSSL's defaults omit the last algorithm, which etcd uses for its self-signed certificates.
+        // BoringSSL's defaults omit P-521, which etcd uses for its self-signed certificates.
         configuration.verifySignatureAlgorithms = [
             .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384, .rsaPkcs1Sha384,
             .rsaPssRsaeSha512, .rsaPkcs1Sha512, .ed25519, .ecdsaSecp521R1Sha512,
         ]
-        if !settings.cipherSuites.isEmpty { configuration.cipherSuiteValues = settings.cipherSuites.map(\.cipher) }
+        configuration.curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]
+        let suites = settings.cipherSuites.filter { $0.kind == .tls12 }
+        if !suites.isEmpty { configuration.cipherSuites = suites.map(\.name).joined(separator: ":") }
         // Time to wait for the other side's close_notify.
         configuration.shutdownTimeout = .seconds(2)
         configuration.renegotiationSupport = .none

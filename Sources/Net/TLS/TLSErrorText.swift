@@ -9,21 +9,13 @@ package enum TLSErrorText {
     package static func text(_ error: any Error) -> String? {
         switch error {
         case let error as TLSError: return error.description
-        case let error as NIOSSLExtraError:
-            return error == .failedToValidateHostname
-                ? "x509: certificate is not valid for the requested name or address (\(detail(error)))" : "tls: \(error)"
+        case let error as NIOSSLExtraError: return "tls: \(error)"
         case NIOSSLError.uncleanShutdown: return "unexpected EOF"
         case NIOSSLError.handshakeFailed(let inner): return text(of: inner)
-        case NIOSSLError.unableToValidateCertificate: return "x509: certificate is not valid for the requested address"
         case let error as NIOSSLError: return "tls: \(error)"
         case let error as BoringSSLError: return text(of: error)
         default: return nil
         }
-    }
-
-    private static func detail(_ error: NIOSSLExtraError) -> String {
-        let text = "\(error)"
-        return text.firstRange(of: ": ").map { String(text[$0.upperBound...]) } ?? text
     }
 
     private static func text(of error: BoringSSLError) -> String {
@@ -39,7 +31,7 @@ package enum TLSErrorText {
 
     /// Most specific first.
     private static let known: [(key: String, text: String)] = [
-        ("CERTIFICATE_VERIFY_FAILED", "x509: certificate signed by unknown authority, or expired or not yet valid"),
+        ("KEY_USAGE_BIT_INCORRECT", "tls: the certificate's key usage lacks digitalSignature. Issue it again with that usage"),
         ("PEER_DID_NOT_RETURN_A_CERTIFICATE", "tls: client didn't provide a certificate"),
         ("ALERT_BAD_CERTIFICATE", "remote error: tls: bad certificate"),
         ("ALERT_CERTIFICATE_REQUIRED", "remote error: tls: certificate required"),

@@ -28,6 +28,7 @@ package final class TLSPolicy: Sendable {
     /// Locked during file I/O, so connections never take this lock. Nil if the policy has no files.
     private let files: Mutex<CertificateFiles?>
     private let state: Mutex<State>
+    private let verifications = VerificationQueue()
 
     /// Loads and validates the files.
     ///
@@ -53,45 +54,50 @@ package final class TLSPolicy: Sendable {
     /// Whether a server certificate is configured.
     package var canListen: Bool { state.withLock { $0.contexts.server != nil } }
 
-    /// Creates the TLS handler for an inbound connection.
+    /// Adds the handlers that encrypt an inbound connection.
     ///
-    /// - Parameters:
-    ///   - offersHTTP2: Whether the port serves HTTP/2.
-    ///   - onRevoked: Called during the handshake, which then fails, with the reason when the chain has a revoked certificate.
+    /// - Parameter offersHTTP2: Whether the port serves HTTP/2.
     /// - Throws: If no certificate is configured.
-    package func serverHandler(offersHTTP2: Bool = false, onRevoked: @escaping (String) -> Void = { _ in }) throws
-        -> NIOSSLServerHandler
-    {
+    package func addServerHandlers(
+        to pipeline: ChannelPipeline.SynchronousOperations, before next: any ChannelHandler, offersHTTP2: Bool
+    ) throws -> NIOSSLServerHandler {
         let contexts = state.withLock { $0.contexts }
         guard let context = offersHTTP2 ? contexts.http2Server : contexts.server else {
             throw TLSError("no server certificate is configured")
         }
-        guard let revocations = contexts.revocations else { return NIOSSLServerHandler(context: context) }
-        return try RevocationCheck.make(revocations, onRevoked: onRevoked).serverHandler(context)
+        let verification = HandshakeVerification(contexts.verifier, for: .client, on: verifications)
+        let handler = NIOSSLServerHandler(context: context, customVerificationCallback: verification.verify)
+        try pipeline.addHandlers([handler, verification], position: .before(next))
+        return handler
     }
 
-    /// Creates the TLS handler for an outbound connection. The server's certificate must be valid for `host` unless
+    /// Appends the handlers that encrypt an outbound connection. The server's certificate must be valid for `host` unless
     /// `trustsAnyServer` is set.
     ///
     /// - Parameter host: A name or an IP address; nil for a Unix domain socket, which is verified as `localhost`.
-    package func clientHandler(to host: String?) throws -> NIOSSLClientHandler {
-        let host = host ?? "localhost"
-        // An IP address is not sent as SNI; NIOSSL then verifies the certificate against the address it connected to.
-        let (context, name) = (try clientContext(), IPAddress.bytes(host) == nil ? host : nil)
-        guard let revocations = state.withLock({ $0.contexts.revocations }) else {
-            return try NIOSSLClientHandler(context: context, serverHostname: name)
-        }
-        return try RevocationCheck.make(revocations, onRevoked: { _ in }).clientHandler(context, serverName: name)
-    }
-
-    private func clientContext() throws -> NIOSSLContext {
-        try state.withLock { state in
-            if let context = state.client { return context }
-            // With the system's trust store this takes tens of milliseconds, so the context is cached.
-            let context = try NIOSSLContext(configuration: state.contexts.clientConfiguration)
+    @discardableResult
+    package func addClientHandlers(to pipeline: ChannelPipeline.SynchronousOperations, host: String?) throws
+        -> NIOSSLClientHandler
+    {
+        // The zone of an IPv6 address is not part of a certificate's names.
+        let host = String((host ?? "localhost").prefix { $0 != "%" })
+        let (context, verifier) = try state.withLock { state in
+            let context = try state.client ?? NIOSSLContext(configuration: state.contexts.clientConfiguration)
             state.client = context
-            return context
+            return (context, state.contexts.verifier)
         }
+        // An IP address is not sent as SNI.
+        let name = IPAddress.bytes(host) == nil ? host : nil
+        guard !settings.trustsAnyServer else {
+            let handler = try NIOSSLClientHandler(context: context, serverHostname: name)
+            try pipeline.addHandler(handler)
+            return handler
+        }
+        let verification = HandshakeVerification(verifier, for: .server(host: host), on: verifications)
+        let handler = try NIOSSLClientHandler(
+            context: context, serverHostname: name, customVerificationCallback: verification.verify)
+        try pipeline.addHandlers([handler, verification])
+        return handler
     }
 
     // MARK: Admission
@@ -143,27 +149,33 @@ package final class TLSPolicy: Sendable {
     /// The most names of one certificate that are resolved. A member's certificate has only a few.
     static let maxDNSLookups = 16
 
-    /// Admits the certificate if one of its DNS names resolves to the address. Blocks.
+    /// Admits the certificate if one of its DNS names resolves to the address, or the address to one of them. Blocks.
     ///
     /// - Parameter isCancelled: Checked before each lookup; true once the caller has stopped waiting.
     package static func admitByDNSLookup(_ info: CertificateInfo, from address: String, isCancelled: () -> Bool) -> Admission {
-        admitByDNSLookup(info, from: address, isCancelled: isCancelled, resolve: IPAddress.resolve)
+        admitByDNSLookup(
+            info, from: address, isCancelled: isCancelled, reverse: IPAddress.reverseLookup, resolve: IPAddress.resolve)
     }
 
     /// - Parameter resolve: Returns the addresses of a name, 4 or 16 bytes each.
     static func admitByDNSLookup(
-        _ info: CertificateInfo, from address: String, isCancelled: () -> Bool, resolve: (String) -> [[UInt8]]
+        _ info: CertificateInfo, from address: String, isCancelled: () -> Bool, reverse: (String) -> String? = { _ in nil },
+        resolve: (String) -> [[UInt8]]
     ) -> Admission {
         guard let bytes = IPAddress.bytes(address) else { return .rejected(mismatchMessage(address, info)) }
-        let (hasWildcard, exactNames) = (
-            info.dnsNames.contains { $0.hasPrefix("*.") }, info.dnsNames.filter { !$0.hasPrefix("*.") }
-        )
-        for name in exactNames.prefix(maxDNSLookups) {
+        for name in info.dnsNames.filter({ !$0.hasPrefix("*.") }).prefix(maxDNSLookups) {
             if isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
             if resolve(name).contains(bytes) { return .admitted(info) }
         }
-        if hasWildcard, isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
-        if hasWildcard, let host = IPAddress.reverseLookup(of: address), info.matchesHost(host) { return .admitted(info) }
+        if isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
+        // As in etcd, a wildcard stands for any number of labels here.
+        if let host = reverse(address)?.lowercased(),
+            info.dnsNames.map({ $0.lowercased() }).contains(where: {
+                $0.hasPrefix("*.") ? host.hasSuffix($0.dropFirst()) : host == $0
+            })
+        {
+            return .admitted(info)
+        }
         return .rejected(mismatchMessage(address, info))
     }
 
@@ -205,7 +217,7 @@ package final class TLSPolicy: Sendable {
 
     /// Values for `/metrics`.
     package struct TLSMetrics: Sendable, Equatable {
-        /// Unix time in seconds; nil without a certificate.
+        /// The earliest expiry of the local certificates, as Unix time in seconds; nil without a certificate.
         package var certificateExpires: Int?
         /// The earliest expiry among the CA certificates; nil with the system's trust store.
         package var caExpires: Int?
@@ -217,21 +229,29 @@ package final class TLSPolicy: Sendable {
     package var metrics: TLSMetrics {
         state.withLock {
             TLSMetrics(
-                certificateExpires: $0.contexts.leaf?.notAfter, caExpires: $0.contexts.nextExpiringCA?.notAfter,
+                certificateExpires: [$0.contexts.leaf, $0.contexts.clientLeaf].compactMap { $0?.notAfter }.min(),
+                caExpires: $0.contexts.trustRoots.nextToExpire?.notAfter,
                 renewals: $0.renewals,
                 failures: $0.failures)
         }
     }
 
     /// Returns a warning with file, subject and date for each certificate in use that is not valid now or expires within
-    /// `secondsAhead`.
+    /// `secondsAhead`, and for each certificate of the CA file that is not trusted.
     package func validityWarnings(at now: Int = CertificateTime.now(), secondsAhead: Int = 0) -> [String] {
-        let (leaf, authority) = state.withLock { ($0.contexts.leaf, $0.contexts.nextExpiringCA) }
-        return [(leaf, settings.certificateFile), (authority, settings.trustedCAFile)].compactMap { info, file in
-            guard let info, let file else { return nil }
-            if let problem = info.validityError(at: now) { return "\(file): \(problem)" }
-            guard info.validityError(at: now + secondsAhead) != nil else { return nil }
-            return "\(file): certificate \(info.subject) expires soon: it is valid until \(CertificateTime.format(info.notAfter))"
-        }
+        let contexts = state.withLock { $0.contexts }
+        let certificates = [
+            (contexts.leaf, settings.certificateFile), (contexts.clientLeaf, settings.clientCertificateFile),
+            (contexts.trustRoots.nextToExpire, settings.trustedCAFile),
+        ]
+        let skipped = contexts.trustRoots.skipped.map { "a CA certificate is not trusted: \($0)" }
+        return skipped
+            + certificates.compactMap { info, file in
+                guard let info, let file else { return nil }
+                if let problem = info.validityError(at: now) { return "\(file): \(problem)" }
+                guard info.validityError(at: now + secondsAhead) != nil else { return nil }
+                return
+                    "\(file): certificate \(info.subject) expires soon: it is valid until \(CertificateTime.format(info.notAfter))"
+            }
     }
 }

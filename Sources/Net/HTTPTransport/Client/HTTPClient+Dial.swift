@@ -22,9 +22,8 @@ extension HTTPClient {
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 if let handshakeDone {
-                    try pipeline.addHandlers([
-                        tls.clientHandler(to: url.serverName), TLSHandshakeWaiter(handshakeDone, until: deadline),
-                    ])
+                    try tls.addClientHandlers(to: pipeline, host: url.serverName)
+                    try pipeline.addHandler(TLSHandshakeWaiter(handshakeDone, until: deadline))
                 }
                 try pipeline.addHTTPClientHandlers()
                 try initialize(channel)

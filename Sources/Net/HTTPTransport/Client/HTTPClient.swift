@@ -83,7 +83,7 @@ package struct HTTPClient: Sendable {
                     try channel.pipeline.syncOperations.addHandler(
                         ProxyTunnel(to: target, via: url.address, until: start + TimeAmount(deadlines.connect)))
                 }
-                if url.isEncrypted { try channel.pipeline.syncOperations.addHandler(tls.clientHandler(to: url.serverName)) }
+                if url.isEncrypted { try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: url.serverName) }
                 try channel.pipeline.syncOperations.addHTTPClientHandlers()
                 try channel.pipeline.syncOperations.addHandler(ResponseDeadlines(responseDeadlines))
                 return try AsyncChannel(wrappingChannelSynchronously: channel)

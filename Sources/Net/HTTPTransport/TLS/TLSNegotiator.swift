@@ -30,8 +30,6 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     private var phase = Phase.waiting
     private var input = ByteBuffer()
     private var isReadDeferred = false
-    /// Set when the handshake is about to fail because of a revoked certificate; the library's error does not name it.
-    private var revocationReason: String?
     private var context: ChannelHandlerContext?
 
     /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with it.
@@ -76,11 +74,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         }
         do {
             let offersHTTP2 = listener.secondaryProtocol?.isHTTP2 ?? false
-            let handler = try policy.serverHandler(offersHTTP2: offersHTTP2) { [weak self] reason in
-                self?.revocationReason = reason
-            }
             let pipeline = context.pipeline.syncOperations
-            try pipeline.addHandler(handler, position: .before(self))
+            let handler = try policy.addServerHandlers(to: pipeline, before: self, offersHTTP2: offersHTTP2)
             phase = .handshaking(handler, try TLSSocketHandle(of: handler, in: pipeline))
             // Replay the bytes from the head of the pipeline, through the new TLS handler.
             pipeline.fireChannelRead(NIOAny(bytes))
@@ -159,7 +154,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         case .waiting, .resolvingNames: close()
         case .handshaking:
             // A disconnect during the handshake is not logged, because port scanners and load balancers cause many.
-            if let reason = revocationReason ?? TLSErrorText.text(error), reason != "EOF" {
+            if let reason = TLSErrorText.text(error), reason != "EOF" {
                 listener.reportRejectedHandshake(context.remoteAddress, reason)
             }
             close()

@@ -15,7 +15,10 @@ enum ConfigFile {
 
     private static func securityKeys(prefix: String, allowed: String) -> [String: String] {
         var keys = ["allowed-cn": allowed + "cn", "allowed-hostname": allowed + "hostname"]
-        for key in ["cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "ca-file", "auto-tls"] {
+        for key in [
+            "cert-file", "key-file", "client-cert-file", "client-key-file", "client-cert-auth", "trusted-ca-file", "ca-file",
+            "auto-tls",
+        ] {
             keys[key] = prefix + key
         }
         return keys
@@ -63,10 +66,8 @@ enum ConfigFile {
         for pair in mapping {
             let (key, value) = (pair.key.scalar?.string.lowercased() ?? "", pair.value)
             guard let name = keys[key] else {
-                // Generated files list etcd's keys for a separate client certificate without a value.
-                if ["client-cert-file", "client-key-file"].contains(key), value.isNull || value.scalar?.string == "" {
-                    continue
-                }
+                // etcd has this key in both blocks, but checks only the addresses of peers.
+                if key == "skip-client-san-verification" { continue }
                 throw .verification(
                     "unknown key \(GoFormat.quoted("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))"
                 )

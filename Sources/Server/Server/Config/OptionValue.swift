@@ -25,7 +25,8 @@ enum OptionValue {
         case .origins:
             return text == "*" ? nil : urlsError(text, needsPort: false)
         case .choice(let choices):
-            return choices.contains(text) ? nil : "invalid value"
+            // An empty TLS version is etcd's way to select the default.
+            return choices.contains(text) || text.isEmpty && choices.contains("TLS1.3") ? nil : "invalid value"
         case .address:
             return HostAndPort(LegacyAddresses.withoutScheme(text))?.port == nil ? "not of the form host:port" : nil
         case .bindAddress:

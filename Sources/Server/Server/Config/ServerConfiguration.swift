@@ -95,6 +95,8 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// Whether this member generates self-signed certificates.
     package var clientAutoTLS = false
     package var peerAutoTLS = false
+    /// False if unusable files in `clientTLS` only cause a warning.
+    package var usesClientTLSFiles = true
     package var autoTLSYears = 1
 }
 
@@ -246,6 +248,7 @@ extension ServerConfiguration {
         limits.maxPendingProposals = count("max-pending-proposals")
         (clientTLS, clientAutoTLS) = (TLSOptions.clients(settings), TLSOptions.isAutomatic("", settings))
         (peerTLS, peerAutoTLS) = (TLSOptions.peers(settings), TLSOptions.isAutomatic("peer-", settings))
+        usesClientTLSFiles = TLSOptions.usesClientFiles(settings)
         autoTLSYears = max(1, count("self-signed-cert-validity"))
     }
 

@@ -43,6 +43,8 @@ enum TLSOptions {
         var tls = TLSSettings()
         tls.certificateFile = given(prefix + "cert-file", settings)
         tls.keyFile = given(prefix + "key-file", settings)
+        tls.clientCertificateFile = given(prefix + "client-cert-file", settings)
+        tls.clientKeyFile = given(prefix + "client-key-file", settings)
         // As in etcd 0.4 and 2.x, `ca-file` sets the CA and also requires certificates.
         let old = given(prefix + "ca-file", settings)
         tls.trustedCAFile = given(prefix + "trusted-ca-file", settings) ?? old
@@ -71,10 +73,15 @@ enum TLSOptions {
         if minVersion == "TLS1.3", settings.isGiven("cipher-suites") {
             throw .fatal("cipher suites cannot be configured when only TLS1.3 is enabled")
         }
-        for prefix in ["", "peer-"] {
-            let (certificate, key) = (settings.text(prefix + "cert-file"), settings.text(prefix + "key-file"))
-            guard certificate.isEmpty == key.isEmpty else {
-                throw .fatal("KeyFile and CertFile must both be present[key: \(key), cert: \(certificate)]")
+        if maxVersion == "TLS1.2", !clients(settings).offersTLS12 {
+            throw .fatal("--cipher-suites has no usable suite for TLS1.2. Add one, or remove --tls-max-version")
+        }
+        for prefix in usesClientFiles(settings) ? ["", "peer-"] : ["peer-"] {
+            for (name, infix) in [("", ""), ("Client", "client-")] {
+                let (certificate, key) = (settings.text(prefix + infix + "cert-file"), settings.text(prefix + infix + "key-file"))
+                guard certificate.isEmpty == key.isEmpty else {
+                    throw .fatal("\(name)KeyFile and \(name)CertFile must both be present[key: \(key), cert: \(certificate)]")
+                }
             }
         }
         for kind in ["client", "peer"] {
@@ -89,17 +96,25 @@ enum TLSOptions {
         {
             throw .fatal("cannot listen on TLS for \(url.hostAndPort): KeyFile and CertFile are not presented")
         }
-        let forClients = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"].flatMap { settings.urls($0) }
+        let forClients = clientURLs(settings)
         if !hasServerCertificate("", settings), let url = forClients.first(where: \.scheme.isEncrypted) {
             throw .fatal(
                 "TLS key/cert (--cert-file, --key-file) must be provided for client url \(url.text) with HTTPS scheme")
         }
-        try verifyEnforced(
-            "", clients(settings), on: settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls"), settings)
+        try verifyEnforced("", clients(settings), on: forClients, settings)
         // A proxy has no peer port: its peer options only affect how it dials members.
         if ["off", ""].contains(settings.text("proxy")) {
             try verifyEnforced("peer-", peers(settings), on: settings.urls("listen-peer-urls"), settings)
         }
+    }
+
+    private static func clientURLs(_ settings: Settings) -> [EndpointURL] {
+        ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"].flatMap { settings.urls($0) }
+    }
+
+    /// Whether a port or the proxy needs the client certificate files. Templates often name them, with `http` URLs, before they exist.
+    static func usesClientFiles(_ settings: Settings) -> Bool {
+        clientURLs(settings).contains(where: \.scheme.isEncrypted) || !["off", ""].contains(settings.text("proxy"))
     }
 
     /// Rejects a certificate check that would never apply to any connection. etcd starts in that case and serves all clients.
@@ -130,7 +145,9 @@ enum TLSOptions {
 
     /// Warnings about options without effect and about plaintext ports.
     static func notices(_ settings: Settings) -> [StartupLogEvent] {
-        var notices: [StartupLogEvent] = []
+        var notices = clients(settings).cipherSuites.filter { $0.kind == .weak }.map {
+            StartupLogEvent(.warning, "embed", "--cipher-suites: \($0.name) is too weak and is not offered")
+        }
         for (prefix, kind, urls) in [
             ("", "client", settings.urls("listen-client-urls")), ("peer-", "peer", settings.urls("listen-peer-urls")),
         ] {

@@ -35,10 +35,22 @@ final class Certificates: Sendable {
                     "peer", for: configuration.listenPeerURLs, configuration)
             }
             isPeerSet = !peers.isEmpty
-            self.clients = clients.isEmpty ? nil : try TLSPolicy(clients)
+            self.clients =
+                clients.isEmpty
+                ? nil : try Self.load(clients, isNeeded: configuration.usesClientTLSFiles || configuration.isProxy)
             self.peers = isPeerSet ? try TLSPolicy(peers) : .system
         } catch {
             throw .fatal(error.description)
+        }
+    }
+
+    private static func load(_ settings: TLSSettings, isNeeded: Bool) throws(TLSError) -> TLSPolicy? {
+        do {
+            return try TLSPolicy(settings)
+        } catch {
+            if isNeeded { throw error }
+            Logger(label: "embed").warning("ignoring the client certificate files, because no client URL uses TLS: \(error)")
+            return nil
         }
     }
 

@@ -1,5 +1,4 @@
 import GoCompat
-import NIOSSL
 import SwiftASN1
 import X509
 
@@ -25,18 +24,27 @@ struct RevocationList: Sendable {
         return "transport: certificate \(certificate.subject) with serial number \(serial) revoked"
     }
 
+    /// The anchors that descend from a revoked anchor. A path ends at the first anchor, so it would not reach the revoked one.
+    func subordinatesOfRevoked(among anchors: [Certificate]) -> Set<Certificate> {
+        var issuers = anchors.filter { (try? CertificateInfo($0, in: nil)).map(contains) ?? false }
+        var subordinates = Set<Certificate>()
+        while let issuer = issuers.popLast() {
+            for anchor in anchors where anchor.issuer == issuer.subject && anchor.issuer != anchor.subject {
+                if issuer.publicKey.isValidSignature(anchor.signature, for: anchor), subordinates.insert(anchor).inserted {
+                    issuers.append(anchor)
+                }
+            }
+        }
+        return subordinates
+    }
+
     /// - Parameter trustRoots: A CRL issued by one of these CAs must carry its signature. CRLs of other issuers, such as
     ///   intermediate CAs, are accepted unverified, as in etcd.
     /// - Throws: A one-sentence error that names the file, if it is not a CRL or a signature is invalid.
     init(file: String, _ trustRoots: TrustRoots) throws(TLSError) {
         let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxCRLFileBytes)
-        let trusted: [Certificate]
-        do { trusted = try trustRoots.certificates.map { try Certificate(derEncoded: $0.toDERBytes()) } } catch {
-            // Skipping that CA would accept its CRLs unverified.
-            throw TLSError("\(file): cannot verify the signature because a CA certificate cannot be parsed: \(error)")
-        }
         do {
-            for der in try RevocationList.documents(bytes) { try add(SignedList(der), trusted) }
+            for der in try RevocationList.documents(bytes) { try add(SignedList(der), trustRoots.anchors) }
         } catch let failure as TLSError {
             throw TLSError("\(file): \(failure)")
         } catch {

@@ -1,0 +1,55 @@
+import FoundationEssentials
+import Glibc
+import NIOSSL
+import X509
+
+/// The trust anchors. As in Go, every certificate of the CA file is one: a root, an intermediate CA or a pinned leaf.
+struct TrustRoots: Sendable {
+    /// The certificates of the CA file. Empty means the system's trust store.
+    private(set) var anchors: [Certificate] = []
+    /// The same certificates, whose names a server sends to its clients.
+    private(set) var certificates: [NIOSSLCertificate] = []
+    /// The CA certificate that expires first; nil with the system's trust store.
+    private(set) var nextToExpire: CertificateInfo?
+    /// Why certificates of the file are not trusted. One unsupported certificate does not make a whole bundle unusable.
+    private(set) var skipped: [TLSError] = []
+
+    static let system = TrustRoots()
+
+    private init() {}
+
+    /// - Throws: A one-sentence error that names the file.
+    init(file: String) throws(TLSError) {
+        for certificate in try SecretFile.certificates(in: file, maxBytes: SecretFile.maxCAFileBytes) {
+            do throws(TLSError) {
+                let parsed = try CertificateInfo.parse(certificate, in: file)
+                let info = try CertificateInfo(parsed, in: file)
+                anchors.append(parsed)
+                certificates.append(certificate)
+                if info.notAfter < nextToExpire?.notAfter ?? .max { nextToExpire = info }
+            } catch {
+                skipped.append(error)
+            }
+        }
+        if anchors.isEmpty, let error = skipped.first { throw error }
+    }
+
+    /// The system's trust store, from the places where Go looks for it. The first use reads the files.
+    static let systemAnchors: CertificateStore = {
+        func paths(_ variable: String) -> [String]? {
+            getenv(variable).flatMap { $0.pointee == 0 ? nil : String(cString: $0).split(separator: ":").map(String.init) }
+        }
+        let bundles =
+            paths("SSL_CERT_FILE") ?? [
+                "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
+                "/etc/ssl/cert.pem",
+            ]
+        let singles = (paths("SSL_CERT_DIR") ?? ["/etc/ssl/certs", "/etc/pki/tls/certs"]).flatMap { directory in
+            ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).map { directory + "/" + $0 }
+        }
+        let certificates = (bundles + singles).flatMap {
+            (try? SecretFile.certificates(in: $0, maxBytes: SecretFile.maxCAFileBytes)) ?? []
+        }
+        return CertificateStore(Set(certificates).compactMap { try? CertificateInfo.parse($0, in: nil) })
+    }()
+}
