@@ -98,7 +98,8 @@ let targets: [Target] = [
     module("Server/InspectProto", ["History", "MVCC"]),
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
     module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
-    module("Net/GRPCTransport", ["HTTPTransport", deque] + nio),
+    .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
+    module("Net/GRPCTransport", ["CZlib", "HTTPTransport", deque] + nio),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "Codec"]),
     module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
@@ -176,7 +177,7 @@ let targets: [Target] = [
     tests(
         "GRPCTransportTests",
         [
-            "TestSupport", "TestCertificates", "GRPCTransport", "HTTPTransport", "TLS",
+            "TestSupport", "TestCertificates", "GRPCTransport", "HTTPTransport", "TLS", "CZlib",
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + nioTLS + [hpack]),
     tests(

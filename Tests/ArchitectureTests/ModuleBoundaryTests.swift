@@ -21,7 +21,7 @@ private enum Boundaries {
             ],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec"], "TLS": [],
             "HTTPTransport": ["TLS"],
-            "GRPCTransport": ["HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
+            "CZlib": [], "GRPCTransport": ["CZlib", "HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": [

@@ -139,13 +139,13 @@ struct AccessMatrixTests {
     ]
 
     private static let methods: [(Audience, String)] = [
-        (.everyone, "Authenticate Check Health/Watch"),
+        (.everyone, "Authenticate AuthStatus Check Health/Watch"),
         (.v3Keys, "Range RangeStream Put DeleteRange Txn Watch/Watch Lock Unlock Campaign Proclaim Leader Resign Observe"),
         (.v3Keys, "LeaseGrant LeaseRevoke LeaseTimeToLive LeaseLeases LeaseKeepAlive"),
         (.v3Info, "MemberList Status Alarm"),
         (.administration, "MemberAdd MemberRemove MemberUpdate MemberPromote"),
         (.administration, "Defragment Hash HashKV MoveLeader Downgrade Snapshot"),
-        (.v3Users, "Compact AuthEnable AuthDisable AuthStatus UserAdd UserList UserDelete UserChangePassword UserGrantRole"),
+        (.v3Users, "Compact AuthEnable AuthDisable UserAdd UserList UserDelete UserChangePassword UserGrantRole"),
         (.v3Users, "UserRevokeRole RoleAdd RoleList RoleDelete RoleGrantPermission RoleRevokePermission"),
         (.ownV3Account, "UserGet RoleGet"),
     ]

@@ -24,6 +24,8 @@ final class FakeStore {
     var onApply: ((MVCCCommand) -> Void)?
     /// If not nil, catch-up requests queue here instead of completing at once.
     var heldCatchUps: [(Unavailable?) -> Void]?
+    /// If not nil, keep-alives wait here for the test to answer them.
+    var heldKeepAlives: [(Result<LeaseTime?, Unavailable>) -> Void]?
     var unavailable: Unavailable?
     fileprivate var streams: [UInt64: Stream] = [:]
     fileprivate var lastStream: UInt64 = 0
@@ -117,6 +119,7 @@ extension FakeReplica: KVBackend {
     var leases: [Int64] { store.store.table.leases.map(\.id) }
 
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+        if store.heldKeepAlives?.append(completion) != nil { return }
         if let seconds = store.store.table.grantedTTL(ofLease: lease) {
             store.dueTimes[lease] = FakeStore.seconds + Double(seconds)
         }

@@ -11,6 +11,7 @@ struct NotReadyTests {
     private func server(milliseconds: Int = 7000) throws -> APIServer {
         var configuration = ClientAPIConfiguration()
         configuration.requestTimeoutMilliseconds = milliseconds
+        configuration.serverVersion = "3.7.1"
         return try APIServer(configuration, isReady: false)
     }
 
@@ -19,6 +20,7 @@ struct NotReadyTests {
         let server = try server()
         #expect(try server.send("GET", "/health").body == "{\"health\":\"false\",\"reason\":\"NOT READY, STARTING\"}\n")
         #expect(try server.send("GET", "/health").status == 503)
+        #expect(try server.send("GET", "/livez").status == 200 && server.send("GET", "/readyz").status == 503)
         #expect(try server.send("GET", "/version").body.contains("not_decided"))
         #expect(try server.send("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
         #expect(try server.send("GET", "/nothing").status == 404)
@@ -27,7 +29,9 @@ struct NotReadyTests {
             replica.leader = 0
             router.attach(replica)
         }
-        #expect(try server.send("GET", "/health").body.contains("NOT READY, NO LEADER"))
+        #expect(try server.send("GET", "/health").body.contains("RAFT NO LEADER"))
+        #expect(try server.send("GET", "/readyz").status == 503)
+        #expect(try server.send("GET", "/livez").status == 200 && server.send("GET", "/health?serializable=true").status == 200)
         #expect(try server.send("GET", "/debug/vars").status == 200)
         #expect(try server.send("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
     }

@@ -97,12 +97,13 @@ struct CallTests {
         var frames = try client.frames()
         #expect(TestClient.response(frames, stream: 1).trailers.contains("grpc: received message larger than max (101 vs. 100)"))
         #expect(frames.last == TestFrame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 0]))
-        try client.send(1, 4, 3, TestClient.headerBlock("/t/Echo", [("grpc-encoding", "gzip")]))
+        try client.send(1, 4, 3, TestClient.headerBlock("/t/Echo", [("grpc-encoding", "snappy")]))
         try client.send(0, 1, 3, [1, 0, 0, 0, 1, 9])
         frames = try client.frames()
         #expect(TestClient.response(frames, stream: 3).trailers.contains("grpc-status: 12"))
         #expect(
-            TestClient.response(frames, stream: 3).trailers.hasSuffix("Decompressor is not installed for grpc-encoding \"gzip\""))
+            TestClient.response(frames, stream: 3).trailers.hasSuffix(
+                "Decompressor is not installed for grpc-encoding \"snappy\""))
     }
 
     @Test("Without a listener, a non-gRPC request gets 415 and the connection stays usable")

@@ -121,7 +121,7 @@ struct JoiningTests {
         #expect(
             joining(running(3, published: [1, 2, 3]), flags)?.hasPrefix("member 3 has already been bootstrapped, and its data")
                 == true)
-        for version in ["3.6.0", "2.3.0", "x"] {
+        for version in ["3.8.0", "2.3.0", "x"] {
             #expect(
                 joining(running(3, published: [1, 2], version: version), flags)?.hasPrefix(
                     "incompatible with current running cluster") == true)

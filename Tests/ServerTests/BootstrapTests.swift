@@ -208,7 +208,7 @@ struct BootstrapTests {
         let outcome = LaunchResult(["--name=solo", "--data-dir=/var/lib/x"])
         #expect(
             outcome.notices == [
-                "I | etcdmain: etcd Version: 3.5.24",
+                "I | etcdmain: etcd Version: 3.7.1",
                 "I | etcdmain: etclite Version: 0.1.0",
                 "I | embed: name = solo",
                 "I | embed: data dir = /var/lib/x",

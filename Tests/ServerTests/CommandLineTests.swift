@@ -114,7 +114,7 @@ struct CommandLineTests {
     func versionStartsWithEtcdLine() {
         let outcome = LaunchResult(["--version"])
         #expect(outcome.code == 0)
-        #expect(outcome.stdout.hasPrefix("etcd Version: 3.5.24\n"))
+        #expect(outcome.stdout.hasPrefix("etcd Version: 3.7.1\n"))
         #expect(outcome.stdout.split(separator: "\n").count == 4)
         #expect(outcome.stderr.isEmpty)
     }

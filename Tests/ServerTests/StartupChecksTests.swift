@@ -216,7 +216,7 @@ struct StartupChecksTests {
 
     @Test("A version that is not three numbers is rejected", arguments: ["3.x.5.24", "3.5.24.", "+3.5.24", "3.5", "3..24"])
     func malformedEtcdVersionIsRejected(text: String) {
-        let expected = LaunchResult.verifying("--etcd-version must be like 3.5.24 (set to \"\(text)\")")
+        let expected = LaunchResult.verifying("--etcd-version must be like 3.7.1 (set to \"\(text)\")")
         #expect(LaunchResult(["--etcd-version=\(text)"]).lines.last == expected)
     }
 

@@ -2,7 +2,7 @@
 package enum BuildVersion {
     /// The etcd release whose API and behaviour etclite follows. Clients and scripts compare it; `--etcd-version` overrides what
     /// clients see.
-    package static let etcdCompatibility = "3.5.24"
+    package static let etcdCompatibility = "3.7.1"
 
     /// The release of this program, `major.minor.patch`.
     package static let etclite = "0.1.0"

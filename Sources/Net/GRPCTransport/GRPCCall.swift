@@ -65,8 +65,15 @@ package final class GRPCCall {
     var receivedBytes = 0
     /// Received bytes that are not delivered: the beginning of a message, or whole messages if `hasUndelivered`.
     var partial = ByteBuffer()
-    /// A whole message waits, because there is no `onMessage` yet or the client does not read its responses.
+    /// A whole message waits: there is no `onMessage` yet, the input is paused, the client does not read its responses, or the
+    /// message is being decompressed.
     var hasUndelivered = false
+    /// The calls of `pauseInput` without a `resumeInput`.
+    private(set) var inputPauses = 0
+    /// The partly decompressed first message of `partial`.
+    var inflater: GzipInflater?
+    /// Whether the call is in the connection's `inflatingCalls`.
+    var isWaitingToInflate = false
     /// See `chargeRequest`.
     var requestBytes = 0
     /// The part of the connection's account that this call is charged with.
@@ -122,6 +129,20 @@ package final class GRPCCall {
     /// streams.
     package var isWritable: Bool { !isFull && connection.mayStream(self) }
 
+    /// Stops the delivery of messages until a matching `resumeInput`. Flow control then stops the client.
+    package func pauseInput() { inputPauses += 1 }
+
+    /// Waiting messages are delivered in a later event-loop tick.
+    package func resumeInput() {
+        inputPauses -= 1
+        guard inputPauses == 0, hasUndelivered else { return }
+        let bound = NIOLoopBound(self, eventLoop: eventLoop)
+        eventLoop.execute {
+            let call = bound.value
+            if !call.isClosed, call.hasUndelivered { call.connection.resumeInput(of: call) }
+        }
+    }
+
     /// Charges the request that the responder keeps until the call ends.
     package func chargeRequest(bytes: Int) {
         // A small request that waits for a lock is no backlog.
@@ -149,6 +170,7 @@ package final class GRPCCall {
     package var token: String? { headers.token }
     package var hasLeader: String? { headers.hasLeader }
     package var authorization: String? { headers.authorization }
+    package var clientAPIVersion: String? { headers.clientAPIVersion }
 
     /// False for a large response while the memory budget is exhausted.
     package func hasCapacity(for bytes: Int) -> Bool { connection.account.maySend(bytes) }

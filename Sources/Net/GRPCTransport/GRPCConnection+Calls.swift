@@ -47,7 +47,7 @@ extension GRPCConnection {
         if isEndOfStream, !call.isClosed { endInput(of: call) }
     }
 
-    private static let exhaustedMessage = "etcdserver: too many requests"
+    static let exhaustedMessage = "etcdserver: too many requests"
 
     /// The responses of grpc-go to requests that are not valid gRPC calls.
     private func rejection(of requestHeaders: RequestHeaders) -> (http: Int, status: Int, text: String)? {
@@ -131,22 +131,21 @@ extension GRPCConnection {
         }
         call.hasUndelivered = false
         while let (flag, length) = data.getMultipleIntegers(at: data.readerIndex, as: (UInt8, UInt32).self) {
-            // Compression is unsupported, as in etcd 3.4; a small compressed message could expand enormously.
-            if flag != 0 {
-                return abort(call, 12, "grpc: Decompressor is not installed for grpc-encoding \"\(call.headers.encoding)\"")
-            }
+            if let (status, text) = rejection(ofMessageFlag: flag, for: call) { return abort(call, status, text) }
             let maxBytes = server.limits.maxMessageBytes
             guard length <= maxBytes else {
                 return abort(call, 8, "grpc: received message larger than max (\(length) vs. \(maxBytes))")
             }
-            guard data.readableBytes >= 5 + Int(length) else { break }
-            guard let onMessage = call.onMessage, call.unsentBytes == 0 || call.isWritable else {
+            guard let wire = data.getSlice(at: data.readerIndex + 5, length: Int(length)) else { break }
+            guard let onMessage = call.onMessage, call.inputPauses == 0, call.unsentBytes == 0 || call.isWritable,
+                let message = flag == 0 ? wire : decompress(wire, for: call)
+            else {
+                if call.isClosed { return }
                 call.hasUndelivered = true
                 break
             }
-            data.moveReaderIndex(forwardBy: 5)
-            guard let message = data.readSlice(length: Int(length)) else { break }
-            server.receivedBytes &+= UInt64(length)
+            data.moveReaderIndex(forwardBy: 5 + Int(length))
+            server.receivedBytes &+= UInt64(message.readableBytes)
             onMessage(message)
             if call.isClosed { return }
         }
@@ -189,7 +188,7 @@ extension GRPCConnection {
 
     /// Ends a call on the transport's initiative. Unlike `finish`, it frees the unsent bytes and notifies the responder, which
     /// would otherwise keep the call's watches forever.
-    private func abort(_ call: GRPCCall, _ status: Int, _ message: String) {
+    func abort(_ call: GRPCCall, _ status: Int, _ message: String) {
         // Trailers cannot follow a partly sent message.
         if call.unsentBytes > 0 { writeReset(call.id, .enhanceYourCalm) } else { writeStatus(of: call, status, message) }
         cancel(call)
@@ -217,6 +216,7 @@ extension GRPCConnection {
             if !limiters[index].waiting.isEmpty { flushSoon() }
         }
         (call.partial, call.queuedMessage, call.queue) = (ByteBuffer(), ByteBuffer(), SendQueue())
+        call.inflater = nil
         call.end()
         if isDraining, calls.isEmpty { flushSoon() }
     }

@@ -26,6 +26,9 @@ final class GRPCConnection: ChannelDuplexHandler {
     var hasSettings = false
     /// Bytes received since the last WINDOW_UPDATE for the connection.
     var receivedBytes = 0
+    /// What remains of `GRPCLimits.inflateBytesPerTurn`, and the calls that wait for the next turn.
+    var inflateAllowance = GRPCLimits.inflateBytesPerTurn
+    var inflatingCalls = CircularBuffer<GRPCCall>()
     private var isReading = false
     private var isReadDeferred = false
 
@@ -165,6 +168,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         for index in limiters.indices { limiters[index].waiting.removeAll() }
         latestCall = nil
         sendableCalls.removeAll()
+        inflatingCalls.removeAll()
         (newlyWritable, throttled) = ([], [])
         (input, out, partialHeaderBlock) = (ByteBuffer(), ByteBuffer(), nil)
         account.close()
@@ -176,7 +180,8 @@ final class GRPCConnection: ChannelDuplexHandler {
     func updateCharge(of call: GRPCCall) {
         // The listener charges the buffers of a plain HTTP request.
         if call.isClosed || call.plainRequest != nil { return }
-        let bytes = call.partial.allocatedBytes + call.requestBytes + server.budget.cappedCharge(call.queue.allocatedBytes)
+        let inputBytes = call.partial.allocatedBytes + (call.inflater?.allocatedBytes ?? 0)
+        let bytes = inputBytes + call.requestBytes + server.budget.cappedCharge(call.queue.allocatedBytes)
         account.addBuffered(bytes - call.charged.buffered)
         call.charged.buffered = bytes
     }

@@ -18,10 +18,13 @@ private final class CollectingResponseStream: ResponseStream {
     var onFinish: () -> Void = {}
     private(set) var messages: [ByteBuffer] = []
     private(set) var stateBytes = 0
+    private(set) var pauses = 0
     private(set) var end: V3Error??
 
     func send(_ message: ByteBuffer) { messages.append(message) }
     func flush() {}
+    func pauseRequests() { pauses += 1 }
+    func resumeRequests() { pauses -= 1 }
     func chargeState(_ bytes: Int) { stateBytes += bytes }
     func finish(_ error: V3Error?) {
         end = .some(error)
@@ -122,8 +125,8 @@ struct CallTests {
         #expect(responseStream.stateBytes == 0)
     }
 
-    @Test("A stream allows 100,000 watches at a time; one more ends it")
-    func tooManyWatchesEndStream() throws {
+    @Test("A stream allows 100,000 watches at a time; one more is cancelled alone")
+    func watchBeyondLimitIsCancelledAlone() throws {
         let responseStream = CollectingResponseStream()
         let call = try open("/etcdserverpb.Watch/Watch", responseStream)
         let request = watch("a")
@@ -135,9 +138,35 @@ struct CallTests {
         let responseCount = responseStream.messages.count
         #expect(responseCount == 100_002 && replica.openStreams == 1)
         call.receive(request)
-        let error: V3Error? = responseStream.end ?? nil
-        #expect(error == V3Error.tooManyRequests)
-        #expect(replica.openStreams == 0)
+        let refusal = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
+        #expect(refusal.created && refusal.canceled && refusal.watchID == -1 && refusal.cancelReason.contains("too many watches"))
+        #expect(responseStream.end == nil && replica.openStreams == 1)
+    }
+
+    @Test("A watch with a negative start revision is cancelled as compacted, and the stream stays open")
+    func negativeStartRevisionIsCancelled() throws {
+        let responseStream = CollectingResponseStream()
+        let call = try open("/etcdserverpb.Watch/Watch", responseStream)
+        call.receive(watch("a", since: -1))
+        call.receive(watch("a"))
+        let responses = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
+        #expect(responses.map(\.watchID) == [-1, 0] && responses.map(\.canceled) == [true, false])
+        #expect(responses.first?.cancelReason == "etcdserver: mvcc: required revision has been compacted")
+    }
+
+    @Test("With 10,000 keep-alives in flight, a stream pauses its requests until half of them are answered")
+    func manyKeepAlivesPauseStream() throws {
+        let responseStream = CollectingResponseStream()
+        let call = try open("/etcdserverpb.Lease/LeaseKeepAlive", responseStream)
+        replica.store.heldKeepAlives = []
+        for _ in 0..<10_000 { call.receive(ByteBuffer(bytes: [8, 7])) }
+        #expect(responseStream.pauses == 1 && responseStream.end == nil)
+        let held = try #require(replica.store.heldKeepAlives)
+        for answer in held.prefix(4_999) { answer(.success(nil)) }
+        #expect(responseStream.pauses == 1)
+        for answer in held.dropFirst(4_999) { answer(.success(nil)) }
+        #expect(responseStream.pauses == 0 && responseStream.messages.count == 10_000)
+        withExtendedLifetime(call) {}
     }
 
     @Test(
@@ -194,21 +223,18 @@ struct CallTests {
         #expect(replica.store.heldCatchUps?.count ?? 0 < 10)
     }
 
-    @Test("A stream that sends too much before authentication is rejected and never opened; a single message always fits")
-    func bufferedStreamRejectsExcessBeforeAuth() {
-        let cases: [(Int, Int, Bool)] = [(1000, 1, true), (1001, 1, false), (1, 2_000_000, true), (2, 600_000, false)]
-        for (count, bytes, isServed) in cases {
-            let responseStream = CollectingResponseStream()
-            var isOpened = false
-            let buffered = BufferedRequestStream(responseStream) {
-                isOpened = true
-                return HealthWatchCall(CollectingResponseStream())
-            }
-            for _ in 0..<count { buffered.receive(ByteBuffer(repeating: 0, count: bytes)) }
+    @Test("A stream that sends much before authentication is paused until it is opened, and loses no message")
+    func bufferedStreamPausesBeforeAuth() {
+        let cases: [(Int, Int, Int)] = [(999, 0, 0), (1001, 0, 1), (1, 2_000_000, 1), (2, 600_000, 1)]
+        for (count, bytes, pauses) in cases {
+            let (responseStream, served) = (CollectingResponseStream(), CollectingResponseStream())
+            let buffered = BufferedRequestStream(responseStream) { HealthWatchCall(served) }
+            var request = Grpc_Health_V1_HealthCheckRequest()
+            request.service = String(repeating: "s", count: bytes)
+            for _ in 0..<count { buffered.receive(request.encoded) }
+            #expect(responseStream.pauses == pauses, "\(count) of \(bytes) bytes")
             buffered.begin()
-            let error: V3Error? = responseStream.end ?? nil
-            let expected: V3Error? = isServed ? nil : V3Error.tooManyRequests
-            #expect(isOpened == isServed && error == expected, "\(count) of \(bytes) bytes")
+            #expect(responseStream.pauses == 0 && served.messages.count == count, "\(count) of \(bytes) bytes")
         }
     }
 

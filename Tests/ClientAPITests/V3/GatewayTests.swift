@@ -220,14 +220,18 @@ struct GatewayTests {
         #expect(try server.send("GET", "/livez").body == "ok\n")
         #expect(
             try server.send("GET", "/readyz?verbose").body
-                == "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n")
+                == "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\nok\n")
         try server.onLoop { $0.leader = 0 }
         #expect(try server.send("GET", "/livez").status == 200)
         let failed = try server.send("GET", "/readyz")
         #expect(failed.status == 503 && failed.body.contains("[-]linearizable_read failed: etcdserver: no leader"), "\(failed)")
         #expect(try server.send("GET", "/readyz?exclude=linearizable_read").status == 200)
         #expect(try server.send("GET", "/readyz/data_corruption").status == 200)
-        #expect(try server.send("GET", "/readyz/other").status == 404)
+        #expect(try server.send("GET", "/readyz/linearizable_read?exclude=linearizable_read").status == 503)
+        #expect(try server.send("GET", "/readyz/other").status == 404 && server.send("GET", "/livez/non_learner").status == 404)
+        let page = try server.send("GET", "/metrics")
+        #expect(page.contains(#"etcd_server_healthcheck{name="linearizable_read",type="readyz"} 0"#))
+        #expect(page.contains(#"etcd_server_healthchecks_total{name="linearizable_read",status="error",type="readyz"} 2"#))
     }
 
     @Test("A request that requires a leader is rejected by a member without one")

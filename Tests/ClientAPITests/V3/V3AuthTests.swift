@@ -73,10 +73,10 @@ struct V3AuthTests {
         #expect(
             try errorMessage("kv/txn", #"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"YQ=="}}]}}]}"#, as: user)
                 == denied)
-        for path in ["auth/user/list", "auth/disable", "auth/status", "cluster/member/remove", "maintenance/transfer-leadership"]
-        {
+        for path in ["auth/user/list", "auth/disable", "cluster/member/remove", "maintenance/transfer-leadership"] {
             #expect(try errorMessage(path, "{}", as: user) == denied, "\(path)")
         }
+        #expect(try errorMessage("auth/status", "{}") == "" && errorMessage("auth/status", "{}", as: "wrong.1") == "")
         #expect(try errorMessage("maintenance/hash", "{}", as: user) == "auth: permission denied")
         #expect(try errorMessage("lease/grant", #"{"TTL":60}"#) == "etcdserver: user name is empty")
         #expect(try errorMessage("kv/compaction", #"{"revision":1}"#) == "etcdserver: user name is empty")

@@ -13,7 +13,7 @@ struct BootstrapTests {
         for member in members {
             #expect(
                 try eventually {
-                    try member.client().request("GET", "/version").text == #"{"etcdserver":"3.5.24","etcdcluster":"3.5.0"}"#
+                    try member.client().request("GET", "/version").text == #"{"etcdserver":"3.7.1","etcdcluster":"3.7.0"}"#
                 })
             // On a busy host an initial member may join late. The cluster version is then raised separately, which takes one more
             // index.
@@ -49,7 +49,7 @@ struct BootstrapTests {
         #expect(known.contains(#""name":"c","peerURLs":["\#(members[2].peerURL)"],"clientURLs":[]"#), "\(known)")
         try members[2].spawn(members)
         try members[2].awaitReady()
-        #expect(try eventually { try members[2].client().request("GET", "/version").text.contains("3.5.0") })
+        #expect(try eventually { try members[2].client().request("GET", "/version").text.contains("3.7.0") })
     }
 
     private func startThreeMembers(in testDir: TestDirectory) throws -> [ManualMember] {

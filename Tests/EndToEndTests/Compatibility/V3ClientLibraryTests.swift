@@ -13,7 +13,8 @@ private func hasPythonModule(_ module: String) -> Bool {
 
 private let hasCurlWithHTTP2 = (try? Run("curl", ["--version"]))?.text.contains("HTTP2") ?? false
 
-/// Runs the scripts in `Clients`. Each either checks its own results or prints output that must match that of etcd 3.5.
+/// Runs the scripts in `Clients`. Each either checks its own results or prints output that must match that of etcd 3.5,
+/// except for what 3.7 has changed: the fields of Status, and AuthStatus without a user.
 @Suite("v3 client libraries", .blocking)
 struct V3ClientLibraryTests {
     private func runScript(_ script: String, on members: [String], flags: [String] = [], seconds: Double) throws -> Run {
@@ -60,6 +61,14 @@ struct V3ClientLibraryTests {
         let run = try runScript("kube-apiserver.py", on: members, flags: flags, seconds: 300)
         let failures = run.text.split(separator: "\n").filter { !$0.hasPrefix("ok") }.joined(separator: "\n")
         #expect(run.succeeded, "\(failures)")
+    }
+
+    @Test(
+        "Requests that gRPC's C core compresses are served, up to the size limit",
+        .enabled(if: hasPythonModule("grpc"), "needs python3-grpcio"))
+    func compressedRequestsAreServed() throws {
+        let run = try runScript("python-grpc.py", on: ["m"], seconds: 300)
+        #expect(run.succeeded, "\(run.text.suffix(2000))")
     }
 
     /// Uses curl because etcdctl sends at most 2 MiB.

@@ -61,7 +61,10 @@ struct ClientPortTests {
             client.hangUp()
         }
         let health = try a.client(timeoutSeconds: 5).request("GET", "/health")
-        #expect(health.status == 503 && health.text.contains("NOT READY"))
+        #expect(health.status == 503 && (health.text.contains("RAFT NO LEADER") || health.text.contains("NOT READY")))
+        for path in ["/livez", "/health?serializable=true"] {
+            #expect(try a.client().request("GET", path).status == 200, "\(path)")
+        }
         #expect(try a.client(timeoutSeconds: 5).request("GET", "/metrics").text.contains("etcd_server_has_leader 0"))
         #expect(try a.client(timeoutSeconds: 20).put("/early", "1").text.contains("\"errorCode\":300"))
 

@@ -76,10 +76,14 @@ struct MetricsTests {
             flags: ["--listen-metrics-urls=http://127.0.0.1:\(port)", "--quota-backend-bytes=50000000"])
         try cluster.start()
         let own = HTTPClient(port: port, timeoutSeconds: 20)
-        for path in ["/metrics", "/health", "/livez", "/readyz", "/readyz?verbose"] {
+        for path in [
+            "/metrics", "/health", "/livez", "/readyz", "/readyz?verbose", "/livez/serializable_read", "/readyz/non_learner",
+        ] {
             #expect(try own.request("GET", path).status == 200, "\(path)")
         }
-        for path in ["/v2/keys", "/version", "/livezz"] { #expect(try own.request("GET", path).status == 404, "\(path)") }
+        for path in ["/v2/keys", "/version", "/livezz", "/readyz/../version", "/v3/kv/range"] {
+            #expect(try own.request("GET", path).status == 404, "\(path)")
+        }
         let client = V3JSONClient(port: cluster.members[0].port)
         for number in 1...5 { _ = try client.put("/k\(number)", String(repeating: "x", count: 1_000_000)) }
         #expect(

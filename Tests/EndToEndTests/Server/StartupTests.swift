@@ -19,7 +19,7 @@ struct StartupTests {
         let first = [
             "etcdmain: etcd Version:", "embed: name = default", "embed: data dir = \(testDir("data"))",
             "embed: listening for peers on 127.0.0.1:", "etcdserver: starting member", "became leader at term",
-            "elected leader", "enabled capabilities for version 3.5",
+            "elected leader", "enabled capabilities for version 3.7",
             "etcdserver: published {Name:default ClientURLs:[http://127.0.0.1:\(server.port)]} to cluster",
             "embed: ready to serve client requests", "embed: serving insecure client requests on 127.0.0.1:\(server.port)",
         ]
@@ -40,7 +40,7 @@ struct StartupTests {
             logged: [
                 "already initialized as member before", "etcdserver: restarting member",
                 "set the cluster version to 3.5 from store",
-                "enabled capabilities for version 3.5", "published {Name:renamed",
+                "enabled capabilities for version 3.7", "published {Name:renamed",
                 "ready to serve client requests",
             ])
         #expect(try server.client().get("/a").decodeBody().node?.value == "1")

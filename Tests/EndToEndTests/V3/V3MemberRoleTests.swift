@@ -54,6 +54,8 @@ struct V3MemberRoleTests {
         try learner.start()
         let rejected = try learner.client().request("POST", "/v3/kv/put", json: #"{"key":"aw=="}"#)
         #expect(rejected.text.contains("etcdserver: rpc not supported for learner"), "\(rejected.text)")
+        let readiness = try learner.client().request("GET", "/readyz")
+        #expect(readiness.status == 503 && readiness.text.contains("[-]non_learner failed"), "\(readiness.text)")
         let id = try learner.id()
         var output = ""
         // The promotion is rejected until the leader knows that the learner has caught up.

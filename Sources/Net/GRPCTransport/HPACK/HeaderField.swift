@@ -2,7 +2,7 @@
 struct HeaderField {
     enum Name: UInt8 {
         case method, scheme, authority, path
-        case contentType, encoding, timeout, te, token, hasLeader, authorization
+        case contentType, encoding, timeout, te, token, hasLeader, authorization, clientAPIVersion
         /// A connection-specific field of HTTP/1, such as `connection` (RFC 9113 §8.2.2).
         case forbidden
         /// A name with characters that HTTP/2 forbids, or an unknown pseudo-header.
@@ -11,7 +11,7 @@ struct HeaderField {
 
         private static let byText: [String: Name] = [
             ":method": .method, ":scheme": .scheme, ":authority": .authority, ":path": .path, "content-type": .contentType,
-            "grpc-encoding": .encoding,
+            "grpc-encoding": .encoding, "client-api-version": .clientAPIVersion,
             "grpc-timeout": .timeout, "te": .te, "token": .token, "hasleader": .hasLeader, "authorization": .authorization,
             "connection": .forbidden, "keep-alive": .forbidden,
             "proxy-connection": .forbidden, "transfer-encoding": .forbidden, "upgrade": .forbidden,
@@ -52,7 +52,8 @@ struct HeaderField {
         size = nameBytes + text.count + 32
         value =
             switch name {
-            case .path, .encoding, .token, .hasLeader, .authorization: .text(String(decoding: text, as: UTF8.self))
+            case .path, .encoding, .token, .hasLeader, .authorization, .clientAPIVersion:
+                .text(String(decoding: text, as: UTF8.self))
             case .method: .isExpected(text.elementsEqual("POST".utf8))
             case .te: .isExpected(text.elementsEqual("trailers".utf8))
             case .contentType: .isExpected(Self.isGRPC(text))

@@ -6,6 +6,7 @@ struct RequestHeaders {
     private(set) var token: String?
     private(set) var hasLeader: String?
     private(set) var authorization: String?
+    private(set) var clientAPIVersion: String?
     /// `grpc-timeout` in nanoseconds; nil if absent, negative if malformed.
     private(set) var timeout: Int64?
     private(set) var isPost = false
@@ -32,6 +33,7 @@ struct RequestHeaders {
         case (.token, .text(let text)): token = token ?? text
         case (.hasLeader, .text(let text)): hasLeader = text
         case (.authorization, .text(let text)): authorization = authorization ?? text
+        case (.clientAPIVersion, .text(let text)): clientAPIVersion = clientAPIVersion ?? text
         case (.te, .isExpected(true)), (.scheme, _), (.authority, _): break
         default: hasInvalidField = true
         }

@@ -97,6 +97,8 @@ package enum HTTPField: Sendable {
     case hasLeader
     /// `Grpc-Metadata-Token` or `Grpc-Metadata-Authorization`.
     case token
+    /// `Grpc-Metadata-Client-Api-Version`.
+    case clientAPIVersion
 }
 
 /// The positions of the target and the known fields, as offsets from the start of the head.
@@ -108,6 +110,7 @@ struct HeadFields {
     var authorization: Range<Int>?
     var hasLeader: Range<Int>?
     var token: Range<Int>?
+    var clientAPIVersion: Range<Int>?
 
     subscript(field: HTTPField) -> Range<Int>? {
         switch field {
@@ -117,6 +120,7 @@ struct HeadFields {
         case .authorization: authorization
         case .hasLeader: hasLeader
         case .token: token
+        case .clientAPIVersion: clientAPIVersion
         }
     }
 }

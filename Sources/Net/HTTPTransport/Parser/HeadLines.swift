@@ -125,6 +125,8 @@ struct HeadLines {
             if fields.token == nil { fields.token = range }
         case 23 where name.equalsIgnoringCase("grpc-metadata-hasleader"):
             if fields.hasLeader == nil { fields.hasLeader = range }
+        case 32 where name.equalsIgnoringCase("grpc-metadata-client-api-version"):
+            if fields.clientAPIVersion == nil { fields.clientAPIVersion = range }
         default:
             break
         }

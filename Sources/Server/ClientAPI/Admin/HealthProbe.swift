@@ -1,10 +1,11 @@
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 import ReplicaRuntime
 import V2Store
 
 /// Serves `/health`. A member is healthy if it is ready, has free disk space, knows a leader, and completes a quorum read within
-/// a second.
+/// a second. With `?serializable=true` it is a liveness probe, which needs neither a quorum nor a finished start.
 final class HealthProbe {
     /// Nil until the replica exists.
     var replica: (any V2Backend)?
@@ -19,35 +20,42 @@ final class HealthProbe {
     private static let path = TreePath("/_etclite/health")
     private static let timeout = TimeAmount.seconds(1)
 
-    private static let healthy = ByteBuffer(string: "{\"health\":\"true\"}")
-    private static let unhealthy = ByteBuffer(string: "{\"health\":\"false\"}\n")
-    /// etcd raises this alarm when its quota is full, and exits when its disk is full. The `reason` field follows etcd 3.5.
-    private static let full = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n")
+    private let healthy: ByteBuffer
+    /// Whether a failed quorum read has a `reason`, as since etcd 3.5.
+    private let explainsQuorum: Bool
 
-    private static let corrupt = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"ALARM CORRUPT\"}\n")
-
-    private static let starting = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"NOT READY, STARTING\"}\n")
-    private static let healing = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"NOT READY, HEALING\"}\n")
-    private static let leaderless = ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"NOT READY, NO LEADER\"}\n")
+    init(configuration: ClientAPIConfiguration) {
+        explainsQuorum = ReportedVersion(server: configuration.serverVersion).isAtLeast(.etcd35)
+        // Scripts that were written for the v2 API compare the whole text.
+        let hasEmptyReason = explainsQuorum && !configuration.isV2Enabled
+        healthy = ByteBuffer(string: hasEmptyReason ? #"{"health":"true","reason":""}"# : #"{"health":"true"}"#)
+    }
 
     func respond(to request: HTTPRequest, query: Range<Int>?, on exchange: HTTPExchange) {
-        guard let replica else { return finish(false, isHealing ? Self.healing : Self.starting, on: exchange) }
-        if replica.isQuarantined { return finish(false, Self.corrupt, on: exchange) }
-        let status = replica.status
-        if !isReady { return finish(false, status.leader == 0 ? Self.leaderless : Self.starting, on: exchange) }
         let query = ProbeQuery(request, query)
-        let alarms = (replica as? any MaintenanceBackend)?.alarms ?? []
-        if let stall = status.writeStall, stall != .diskFull {
-            return finish(
-                false, ByteBuffer(string: "{\"health\":\"false\",\"reason\":\"\(V3Error(stall).message)\"}\n"), on: exchange)
+        if let reason = localProblem(excluding: query.excluded) { return fail(reason, on: exchange) }
+        if query.isSerializable { return succeed(on: exchange) }
+        guard let replica else { return fail(isHealing ? "NOT READY, HEALING" : "NOT READY, STARTING", on: exchange) }
+        if replica.status.leader == 0 { return fail(explainsQuorum ? "RAFT NO LEADER" : nil, on: exchange) }
+        guard isReady else { return fail("NOT READY, STARTING", on: exchange) }
+        confirmQuorum(on: exchange) { [self] problem in
+            guard let problem else { return succeed(on: exchange) }
+            fail(explainsQuorum ? "RANGE ERROR:\(problem)" : nil, on: exchange)
         }
-        let isFull = status.writeStall != nil || alarms.contains { $0.kind == .noSpace }
-        if isFull, !query.excluded.contains("NOSPACE") { return finish(false, Self.full, on: exchange) }
-        if alarms.contains(where: { $0.kind == .corrupt }), !query.excluded.contains("CORRUPT") {
-            return finish(false, Self.corrupt, on: exchange)
-        }
-        if query.isSerializable { return finish(true, on: exchange) }
-        confirmQuorum(on: exchange) { [self] problem in finish(problem == nil, on: exchange) }
+    }
+
+    private var alarms: [MemberAlarm] { (replica as? any MaintenanceBackend)?.alarms ?? [] }
+
+    private var isCorrupt: Bool { replica?.isQuarantined == true || alarms.contains { $0.kind == .corrupt } }
+
+    /// The alarm or the fault of this member's files that makes it unhealthy, if any.
+    private func localProblem(excluding excluded: Set<String>) -> String? {
+        if isCorrupt, !excluded.contains("CORRUPT") { return "ALARM CORRUPT" }
+        let stall = replica?.status.writeStall
+        if let stall, stall != .diskFull { return V3Error(stall).message }
+        // etcd raises this alarm when its quota is full, and exits when its disk is full.
+        let isFull = stall != nil || alarms.contains { $0.kind == .noSpace }
+        return isFull && !excluded.contains("NOSPACE") ? "ALARM NOSPACE" : nil
     }
 
     /// Performs a linearizable read to confirm that this member is up to date.
@@ -73,23 +81,29 @@ final class HealthProbe {
     /// Runs the local part of a check and returns the reason for its failure, if any.
     func problem(with check: ReadinessHandler.Check) -> String? {
         switch check {
-        case .dataCorruption:
-            let alarms = (replica as? any MaintenanceBackend)?.alarms ?? []
-            return replica?.isQuarantined == true || alarms.contains { $0.kind == .corrupt } ? "alarm activated: CORRUPT" : nil
-        // This is the liveness check, and a restart would begin the healing again.
-        case .serializableRead: return isReady || isHealing ? nil : "not ready"
-        case .linearizableRead: return isReady ? nil : "not ready"
+        case .dataCorruption: isCorrupt ? "alarm activated: CORRUPT" : nil
+        // This is the liveness check. A restart does not help a member that waits for a quorum, and begins a healing again.
+        case .serializableRead: nil
+        case .linearizableRead: isReady ? nil : "not ready"
+        case .nonLearner: (replica as? any MaintenanceBackend)?.isLearner == true ? "not supported for learner" : nil
         }
     }
 
-    private func finish(_ isHealthy: Bool, _ reason: ByteBuffer = unhealthy, on exchange: HTTPExchange) {
+    private func succeed(on exchange: HTTPExchange) {
         guard exchange.isOpen else { return }
-        if isHealthy {
-            successes &+= 1
-            exchange.respond(.ok, .text, body: Self.healthy)
-        } else {
-            failures &+= 1
-            exchange.respond(.serviceUnavailable, .text, body: reason, fields: HTTPResponses.addNoSniff)
+        successes &+= 1
+        exchange.respond(.ok, .text, body: healthy)
+    }
+
+    private func fail(_ reason: String?, on exchange: HTTPExchange) {
+        guard exchange.isOpen else { return }
+        failures &+= 1
+        var body = ByteBuffer(string: #"{"health":"false""#)
+        if let reason {
+            body.writeStaticString(#","reason":"#)
+            body.writeJSONString(reason)
         }
+        body.writeStaticString("}\n")
+        exchange.respond(.serviceUnavailable, .text, body: body, fields: HTTPResponses.addNoSniff)
     }
 }

@@ -20,6 +20,7 @@ final class PrometheusHandler {
     /// Nil until the member serves the v3 API.
     var services: V3Services?
     weak var listener: Listener?
+    var readiness: ReadinessHandler?
     var bufferedBytes: () -> Int = { 0 }
     /// The total size of gRPC messages.
     var messageBytes: () -> (received: UInt64, sent: UInt64) = { (0, 0) }
@@ -135,12 +136,13 @@ final class PrometheusHandler {
             help: "Whether a snapshot is being installed (1) or not (0).")
         page.writeMetric("etcd_server_health_success", .counter, health.successes, help: "Number of health checks that passed.")
         page.writeMetric("etcd_server_health_failures", .counter, health.failures, help: "Number of health checks that failed.")
+        readiness?.writeMetrics(into: &page)
         page.writeMetric(
             "etcd_server_version", .gauge, [("server_version", configuration.serverVersion, "1")],
             help: "Always 1, with the etcd version reported to clients as a label.")
-        if !status.clusterVersion.isEmpty {
+        if let cluster = ReportedVersion(server: configuration.serverVersion, agreed: status.clusterVersion).cluster {
             page.writeMetric(
-                "etcd_cluster_version", .gauge, [("cluster_version", status.clusterVersion, "1")],
+                "etcd_cluster_version", .gauge, [("cluster_version", cluster, "1")],
                 help: "Always 1, with the cluster version as a label.")
         }
         page.writeMetric(

@@ -12,23 +12,58 @@ final class ReadinessHandler {
         case serializableRead = "serializable_read"
         /// A quorum confirms that this member is up to date.
         case linearizableRead = "linearizable_read"
-
-        static let liveness: [Check] = [.serializableRead]
+        /// This member votes. A learner rejects nearly all calls.
+        case nonLearner = "non_learner"
     }
 
+    enum Endpoint: String, CaseIterable {
+        case livez, readyz
+
+        var checks: [Check] { self == .livez ? [.serializableRead] : Check.allCases }
+    }
+
+    /// What a path asks for: all checks of an endpoint, or a single one.
+    struct Probe: Hashable {
+        let endpoint: Endpoint
+        let check: Check?
+
+        static let all = Endpoint.allCases.flatMap { endpoint in
+            [Probe(endpoint: endpoint, check: nil)] + endpoint.checks.map { Probe(endpoint: endpoint, check: $0) }
+        }
+        static let byPath = Dictionary(uniqueKeysWithValues: all.map { (Array($0.path.utf8), $0) })
+
+        private var path: String { "/" + endpoint.rawValue + (check.map { "/" + $0.rawValue } ?? "") }
+    }
+
+    /// The outcomes of one check of one endpoint, for `/metrics`.
+    struct Outcomes {
+        var successes: UInt64 = 0
+        var failures: UInt64 = 0
+        var isPassing = false
+    }
+
+    private(set) var outcomes: [Probe: Outcomes] = [:]
     private let health: HealthProbe
 
     init(health: HealthProbe) { self.health = health }
 
-    /// - Parameter checks: All checks of the endpoint, or the single one that was requested.
-    func respond(to request: HTTPRequest, _ checks: [Check], query: Range<Int>?, on exchange: HTTPExchange) {
+    func respond(to request: HTTPRequest, _ probe: Probe, query: Range<Int>?, on exchange: HTTPExchange) {
         let query = ProbeQuery(request, query)
-        let included = checks.filter { !query.excluded.contains($0.rawValue) }
-        let local = included.filter { $0 != .linearizableRead }.map { ($0, health.problem(with: $0)) }
-        guard included.contains(.linearizableRead) else { return finish(local, isVerbose: query.isVerbose, on: exchange) }
-        health.confirmQuorum(on: exchange) { [self] problem in
-            finish(local + [(.linearizableRead, problem)], isVerbose: query.isVerbose, on: exchange)
+        // A single check cannot be excluded.
+        let included = probe.check.map { [$0] } ?? probe.endpoint.checks.filter { !query.excluded.contains($0.rawValue) }
+        let respond = { [self] (quorumProblem: String?) in
+            let results = included.map { ($0, $0 == .linearizableRead ? quorumProblem : health.problem(with: $0)) }
+            for (check, problem) in results { record(Probe(endpoint: probe.endpoint, check: check), hasPassed: problem == nil) }
+            finish(results, isVerbose: query.isVerbose, on: exchange)
         }
+        if included.contains(.linearizableRead) { health.confirmQuorum(on: exchange, respond) } else { respond(nil) }
+    }
+
+    private func record(_ probe: Probe, hasPassed: Bool) {
+        var counts = outcomes[probe] ?? Outcomes()
+        if hasPassed { counts.successes &+= 1 } else { counts.failures &+= 1 }
+        counts.isPassing = hasPassed
+        outcomes[probe] = counts
     }
 
     private func finish(_ results: [(check: Check, problem: String?)], isVerbose: Bool, on exchange: HTTPExchange) {

@@ -20,7 +20,7 @@ package final class ClientRouter: HTTPResponder {
     private let configuration: ClientAPIConfiguration
     private let policy: BrowserPolicy
     private let requests = RequestMetrics()
-    private let health = HealthProbe()
+    private let health: HealthProbe
     private let readiness: ReadinessHandler
     private let metrics: PrometheusHandler
     private let debug: DebugEndpoint
@@ -36,11 +36,13 @@ package final class ClientRouter: HTTPResponder {
         self.loop = loop
         policy = BrowserPolicy(
             origins: configuration.corsOrigins, hosts: configuration.isHostChecked ? configuration.hostWhitelist : [])
+        health = HealthProbe(configuration: configuration)
         readiness = ReadinessHandler(health: health)
         metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration)
         debug = DebugEndpoint(configuration: configuration)
         startupQueue = StartupQueue(
             loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds, maxCount: configuration.maxQueuedRequests)
+        metrics.readiness = readiness
         metrics.bufferedBytes = { [weak self] in self?.listener?.budget.usedBytes ?? 0 }
         metrics.messageBytes = { [weak self] in (self?.grpc.server?.receivedBytes ?? 0, self?.grpc.server?.sentBytes ?? 0) }
     }
@@ -112,6 +114,21 @@ package final class ClientRouter: HTTPResponder {
                 return HTTPResponses.message(exchange, .forbidden, "the origin is not allowed by --cors")
             }
             admit(route, request, path, query: query, on: exchange)
+        }
+    }
+
+    /// Responds on a port of `--listen-metrics-urls`, which serves only `/metrics` and the probes. As in etcd, `--host-whitelist`
+    /// does not apply, since probes address a member by its IP address.
+    package func respondOnMetricsPort(to request: HTTPRequest, on exchange: HTTPExchange) {
+        guard case .clean(let path, let query) = request.withTarget({ RequestPath.parse($0) }),
+            let route = Route(path, isV2Enabled: false, isJSONEnabled: false)
+        else { return HTTPResponses.notFound(exchange) }
+        switch route {
+        case .metrics, .health, .checks:
+            if let successor { return successor.respond(to: request, on: exchange) }
+            guard route.accepts(request.verb) else { return HTTPResponses.methodNotAllowed(exchange, allowed: route.allowed) }
+            admit(route, request, path, query: query, on: exchange)
+        default: HTTPResponses.notFound(exchange)
         }
     }
 

@@ -61,7 +61,8 @@ package final class PeerHandler: HTTPResponder {
         if isMembers {
             respondWithMembers(on: exchange)
         } else if isVersion {
-            VersionHandler.respond(configuration, clusterVersion: info().clusterVersion, on: exchange)
+            // A joining member compares its own version with the cluster's, so `--etcd-version` must not lower that one here.
+            VersionHandler.respond(server: configuration.serverVersion, cluster: info().clusterVersion, on: exchange)
         } else {
             var body = ByteBuffer(string: "{\"OK\":true,\"Now\":\"")
             body.writeTime(info().now)

@@ -26,7 +26,7 @@ enum Route {
     case inspect(Inspect.Query, KeySpace)
     case traffic
     /// `/livez` or `/readyz`: all their checks, or a single one.
-    case checks([ReadinessHandler.Check])
+    case checks(ReadinessHandler.Probe)
     /// Carries the rest of the path after `/v3/`, `/v3beta/` or `/v3alpha/`.
     case v3(ArraySlice<UInt8>)
 
@@ -43,10 +43,8 @@ enum Route {
         if prefixBytes > 0 {
             guard isJSONEnabled else { return nil }
             self = .v3(path[prefixBytes...])
-        } else if let checks = Self.checks(path, "/livez", ReadinessHandler.Check.liveness)
-            ?? Self.checks(path, "/readyz", ReadinessHandler.Check.allCases)
-        {
-            self = .checks(checks)
+        } else if let probe = ReadinessHandler.Probe.byPath[path] {
+            self = .checks(probe)
         } else if span.equals("/version") {
             self = .version
         } else if span.equals("/health") {
@@ -104,16 +102,6 @@ enum Route {
             }
         }
         return nil
-    }
-
-    private static func checks(_ path: [UInt8], _ endpoint: StaticString, _ all: [ReadinessHandler.Check]) -> [ReadinessHandler
-        .Check]?
-    {
-        guard let rest = rest(of: path, after: endpoint) else { return nil }
-        if rest.isEmpty { return all }
-        guard let check = ReadinessHandler.Check(rawValue: String(decoding: rest.dropFirst(), as: UTF8.self)), all.contains(check)
-        else { return nil }
-        return [check]
     }
 
     private static func entry(_ rest: ArraySlice<UInt8>, all: Route, _ one: ([UInt8]) -> Route) -> Route {

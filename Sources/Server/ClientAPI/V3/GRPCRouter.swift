@@ -94,9 +94,11 @@ package final class GRPCRouter: GRPCResponder {
             call.responderState = client
         }
         let token = call.token ?? call.authorization
-        return V3Caller(
+        let caller = V3Caller(
             address: client.address, commonName: call.commonName, token: token.map { Array($0.utf8) } ?? [],
             requiresLeader: call.hasLeader == "true")
+        caller.apiVersion = call.clientAPIVersion
+        return caller
     }
 
     private func enqueue(_ call: GRPCCall) {
@@ -126,6 +128,8 @@ private final class GRPCResponseStream: ResponseStream {
     /// Messages are flushed at the end of the event-loop tick.
     func flush() {}
     func chargeState(_ bytes: Int) { call.chargeState(bytes) }
+    func pauseRequests() { call.pauseInput() }
+    func resumeRequests() { call.resumeInput() }
     func finish(_ error: V3Error?) {
         caller.recordEnd(error?.code ?? .ok)
         caller.clearCancelHandlers()

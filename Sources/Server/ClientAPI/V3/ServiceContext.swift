@@ -102,7 +102,7 @@ package struct V3Limits: Sendable {
     /// Whether `/metrics` includes call latency histograms (`--metrics`).
     package var recordsLatency = false
     /// The etcd version reported to clients (`Status`, `/version`).
-    package var serverVersion = "3.5.24"
+    package var serverVersion = "3.7.1"
     /// Signs tokens (`--auth-token`); nil for simple tokens, which are random and replicated through the log.
     package var jwtProvider: JWTProvider?
 

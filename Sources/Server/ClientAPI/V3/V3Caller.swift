@@ -12,6 +12,8 @@ final class V3Caller {
     let token: [UInt8]
     /// Whether the call must fail if this member has no leader (`hasleader`).
     let requiresLeader: Bool
+    /// The `client-api-version` metadata, such as `3.6`, which etcd's Go client sends with every call.
+    var apiVersion: String?
 
     struct Identity {
         let user: AuthName
@@ -42,6 +44,9 @@ final class V3Caller {
         self.token = token
         self.requiresLeader = requiresLeader
     }
+
+    /// Whether the client knows errors as etcd 3.6 and later return them. Go clients compare the code as well as the message.
+    var expects36Errors: Bool { apiVersion.flatMap { ClusterVersion($0) }.map { $0 >= .etcd36 } ?? false }
 
     /// The `client` field of a log entry. Never empty, because that denotes the cluster itself.
     var client: [UInt8] {

@@ -137,9 +137,13 @@ extension V3Error {
 // Transient unavailability.
 extension V3Error {
     static let noLeader = V3Error(.unavailable, "etcdserver: no leader")
-    static let notForLearners = V3Error(.unavailable, "etcdserver: rpc not supported for learner")
     static let stopped = V3Error(.unavailable, "etcdserver: server stopped")
     static let timedOut = V3Error(.unavailable, "etcdserver: request timed out")
+
+    /// A Go client retries on another member only if the code is that of its own etcd version. Other clients retry Unavailable.
+    static func notForLearners(_ caller: V3Caller) -> V3Error {
+        V3Error(caller.expects36Errors ? .failedPrecondition : .unavailable, "etcdserver: rpc not supported for learner")
+    }
 
     init(_ reason: Unavailable) {
         switch reason {

@@ -17,10 +17,17 @@ protocol ResponseStream: AnyObject {
     /// Charges the memory budget for state that the handler keeps for this call; negative to release. The rest is released when
     /// the call ends.
     func chargeState(_ bytes: Int)
+    /// Stops the delivery of requests until a matching `resumeRequests`, so that a handler with many requests in progress slows
+    /// the client down instead of ending the call.
+    func pauseRequests()
+    /// Waiting requests are delivered in a later event-loop tick.
+    func resumeRequests()
 }
 
 extension ResponseStream {
     func chargeState(_ bytes: Int) {}
+    func pauseRequests() {}
+    func resumeRequests() {}
 }
 
 /// The handler of a streaming call's requests. Cancellation is reported through the call's `V3Caller`.

@@ -140,7 +140,7 @@ final class V3Services {
         let (auth, root) = (AuthService(context), AuthService.accessRule)
         add("Auth/AuthEnable", ["auth/enable"], root, Etcdserverpb_AuthEnableResponse.self, auth.enable)
         add("Auth/AuthDisable", ["auth/disable"], root, Etcdserverpb_AuthDisableResponse.self, auth.disable)
-        add("Auth/AuthStatus", ["auth/status"], root, Etcdserverpb_AuthStatusResponse.self, auth.status)
+        add("Auth/AuthStatus", ["auth/status"], .anyone, Etcdserverpb_AuthStatusResponse.self, auth.status)
         add("Auth/Authenticate", ["auth/authenticate"], .anyone, Etcdserverpb_AuthenticateResponse.self, auth.authenticate)
         add("Auth/UserAdd", ["auth/user/add"], root, Etcdserverpb_AuthUserAddResponse.self, auth.addUser)
         add("Auth/UserGet", ["auth/user/get"], .v3Account, Etcdserverpb_AuthUserGetResponse.self, auth.getUser)
@@ -212,7 +212,7 @@ final class V3Services {
                 }
                 if context.replica.isQuarantined, !Quarantine.allows(path) { return counted(.failure(.corrupt)) }
                 if context.cluster.isLearner, !Self.isAllowedOnLearner(path, message) {
-                    return counted(.failure(.notForLearners))
+                    return counted(.failure(.notForLearners(caller)))
                 }
                 guard authorizer.needsVerification(caller) else {
                     return Self.serveWhenCurrent(message, caller, context, serve, counted)
@@ -236,7 +236,8 @@ final class V3Services {
                 else { return open(caller, responseStream) }
                 // Finish in a later tick: the transport cannot end a call while opening it.
                 let boundStream = NIOLoopBound(responseStream, eventLoop: context.loop)
-                context.loop.execute { boundStream.value.finish(.notForLearners) }
+                let error = V3Error.notForLearners(caller)
+                context.loop.execute { boundStream.value.finish(error) }
                 return DiscardingStream()
             }
         }

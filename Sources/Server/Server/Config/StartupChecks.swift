@@ -39,7 +39,7 @@ enum StartupChecks {
         let version = settings.text("etcd-version")
         let parts = version.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 3, parts.allSatisfy({ $0.allSatisfy(\.isNumber) && UInt16($0) != nil }) else {
-            throw .verification("--etcd-version must be like 3.5.24 (set to \(GoFormat.quoted(version)))")
+            throw .verification("--etcd-version must be like 3.7.1 (set to \(GoFormat.quoted(version)))")
         }
         try verifyLimits(settings)
         try verifyHistory(settings)

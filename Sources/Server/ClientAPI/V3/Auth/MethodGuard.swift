@@ -5,7 +5,8 @@ import ReplicaCore
 struct MethodGuard {
     let context: ServiceContext
     let rule: AccessRule
-    /// etcd 3.5's maintenance service returns authorization errors with different messages and without their codes.
+    /// etcd 3.5's maintenance service returns authorization errors with different messages and without their codes. A
+    /// later client gets the usual ones, by which it knows to renew its token.
     var usesMaintenanceErrors = false
 
     func guarding(_ handler: V3Method.Handler) -> V3Method.Handler {
@@ -32,7 +33,7 @@ struct MethodGuard {
             if caller.isCancelled { return }
             switch rejection {
             case nil: then(nil)
-            case .denied(let error)?: then(usesMaintenanceErrors ? error.untranslated : error)
+            case .denied(let error)?: then(usesMaintenanceErrors && !caller.expects36Errors ? error.untranslated : error)
             case .unavailable(let reason)?: then(V3Error(reason))
             }
         }

@@ -125,10 +125,12 @@ final class JSONGateway {
     private static let maxOnLoopBytes = 32 << 10
 
     static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
-        V3Caller(
+        let caller = V3Caller(
             address: request.remoteAddress, commonName: isCertificateTrusted(request) ? request.commonName : [],
             token: token ?? request.bytes(of: .token) ?? request.bytes(of: .authorization) ?? [],
             requiresLeader: request.bytes(of: .hasLeader).map { $0 == Array("true".utf8) } ?? false)
+        caller.apiVersion = request.bytes(of: .clientAPIVersion).map { String(decoding: $0, as: UTF8.self) }
+        return caller
     }
 
     /// Whether the client certificate identifies the request's author. A proxy presents its own certificate for all its clients,

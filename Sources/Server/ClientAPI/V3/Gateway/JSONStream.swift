@@ -20,6 +20,8 @@ final class JSONStream: ResponseStream {
     private var unsentBytes = 0
     private var wasFull = false
     private var isRetryScheduled = false
+    /// The calls of `pauseRequests` without a `resumeRequests`.
+    private var pauses = 0
 
     /// Above the first limit, backpressure stops the replica from producing more. Above the second, the client is disconnected,
     /// because it keeps sending requests without reading.
@@ -51,8 +53,16 @@ final class JSONStream: ResponseStream {
         return false
     }
 
-    /// The client has unread responses, and further requests have to wait.
-    var isBacklogged: Bool { unsentBytes > 0 && !isWritable }
+    /// Further requests have to wait, because the handler has paused them or the client has unread responses.
+    var isBacklogged: Bool { pauses > 0 || unsentBytes > 0 && !isWritable }
+
+    func pauseRequests() { pauses += 1 }
+
+    func resumeRequests() {
+        pauses -= 1
+        let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
+        exchange.eventLoop.execute { stream.value.input?.feed() }
+    }
 
     func chargeState(_ bytes: Int) { exchange.chargeState(bytes) }
 

@@ -27,12 +27,14 @@ final class AuthService {
         change(.disable, caller, completion)
     }
 
+    /// Open to all, as in etcd 3.7: a client that signs its own JWTs needs the auth revision before it has a valid token.
     func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        readAuthStore(completion) { (access) throws(V3Error) in
+        caller.catchUp(context.kv, withdrawingFrom: context.replica) { [self] reason in
+            if let reason { return completion(.failure(V3Error(reason))) }
+            let access = authorizer.backend.v3AuthStore
             var status = Etcdserverpb_AuthStatusResponse()
-            status.enabled = access.isEnabled
-            status.authRevision = access.revision
-            return status.encoded(self.context.header)
+            (status.enabled, status.authRevision) = (access.isEnabled, access.revision)
+            completion(.success(status.encoded(context.header)))
         }
     }
 

@@ -133,10 +133,11 @@ final class KeepAliveCall: RequestStream {
     private var pending: Deque<PendingRenewal> = []
     /// The sequence number of the first element of `pending`.
     private var firstSequence = 0
+    private var isPaused = false
     private var isInputEnded = false
     private var hasEnded = false
 
-    /// The maximum number of requests in flight; exceeding it ends the call.
+    /// With this many requests in flight, the client has to wait until half of them are done.
     private static let maxPending = 10_000
     /// The approximate memory per request in flight, here and in the replica.
     private static let bytesPerRequest = 256
@@ -156,10 +157,13 @@ final class KeepAliveCall: RequestStream {
             // A stream cannot be given a new token, and its leases would expire if it ended with its token.
             let isAuthenticated = try context.authorizer.isStillAuthenticated(caller)
             try context.authorize(caller, isAuthenticated ? .anyone : .authenticatedUser)
-            guard pending.count < Self.maxPending else { throw .tooManyRequests }
             let sequence = firstSequence + pending.count
             pending.append(PendingRenewal(lease: lease))
             responseStream.chargeState(Self.bytesPerRequest)
+            if !isPaused, pending.count >= Self.maxPending {
+                isPaused = true
+                responseStream.pauseRequests()
+            }
             context.leaseAuthorizer.check(caller, may: .write, leases: [lease]) { [weak self, lease] error in
                 guard let self, !hasEnded else { return }
                 if let error { return finish(error) }
@@ -190,6 +194,10 @@ final class KeepAliveCall: RequestStream {
             response.writeField(2, next.lease)
             response.writeField(3, seconds)
             responseStream.send(response)
+        }
+        if isPaused, pending.count <= Self.maxPending / 2 {
+            isPaused = false
+            responseStream.resumeRequests()
         }
         if isInputEnded, pending.isEmpty { finish(nil) } else { responseStream.flush() }
     }

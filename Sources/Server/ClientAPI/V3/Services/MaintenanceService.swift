@@ -13,7 +13,13 @@ final class MaintenanceService {
         let status = context.replica.status
         let bytes = context.cluster.storeBytes
         var message = Etcdserverpb_StatusResponse()
-        message.version = context.limits.serverVersion
+        let version = context.version
+        message.version = version.server
+        if version.isAtLeast(.etcd36) {
+            message.storageVersion = version.storage ?? ""
+            message.dbSizeQuota = Int64(clamping: context.cluster.maxStoreBytes)
+            message.downgradeInfo = Etcdserverpb_DowngradeInfo()
+        }
         (message.dbSize, message.dbSizeInUse) = (Int64(clamping: bytes.total), Int64(clamping: bytes.inUse))
         (message.leader, message.raftTerm) = (status.leader, status.term)
         (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
@@ -83,7 +89,8 @@ final class MaintenanceService {
     func hashKV(_ request: Etcdserverpb_HashKVRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         hash(revision: max(0, request.revision), caller, completion) { found, buffer in
             buffer.writeField(2, UInt64(found.hash))
-            buffer.writeField(3, found.compacted)
+            // etcd reports -1 until the first compaction.
+            buffer.writeField(3, found.compacted > 0 ? found.compacted : -1)
             buffer.writeField(4, found.revision)
         }
     }

@@ -117,10 +117,11 @@ final class SnapshotCall: RequestStream {
     }
 
     private func send(_ blob: ByteBuffer, remaining: UInt64) {
-        var message = ByteBufferAllocator().buffer(capacity: blob.readableBytes + 24)
+        var message = ByteBufferAllocator().buffer(capacity: blob.readableBytes + 48)
         message.writeField(2, remaining)
         message.writeMessageHead(3, bytes: blob.readableBytes)
         message.writeImmutableBuffer(blob)
+        if let storage = context.version.storage { message.writeField(4, Array(storage.utf8)) }
         responseStream.send(message)
     }
 

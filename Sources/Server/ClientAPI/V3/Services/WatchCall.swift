@@ -120,8 +120,7 @@ final class WatchCall: RequestStream {
             switch field {
             case 1: key = value.array
             case 2: end = value.array
-            // In etcd, a negative revision means before all history, not the current revision.
-            case 3: watch.since = value.signed < 0 ? 1 : value.signed
+            case 3: watch.since = value.signed
             case 4: watch.wantsProgress = value.isTrue
             case 5:
                 let filters = try value.packed()
@@ -133,6 +132,7 @@ final class WatchCall: RequestStream {
             default: break
             }
         }
+        if watch.since < 0 { return reject(V3Error.compacted.message) }
         // The smallest possible key.
         if key.isEmpty { key = [0] }
         watch.range = KeyRange(key: key, rangeEnd: end)
@@ -145,6 +145,9 @@ final class WatchCall: RequestStream {
         if case .before(let end) = watch.range.end, !key.lexicographicallyPrecedes(end) {
             return reject("mvcc: watcher range is empty")
         }
+        guard numbers.count < Self.maxWatches, let stream else {
+            return reject("etcdserver: too many watches on this stream (limit \(Self.maxWatches)); open another stream")
+        }
         if id == 0 {
             while numbers[nextID] != nil { nextID += 1 }
             id = nextID
@@ -152,7 +155,6 @@ final class WatchCall: RequestStream {
         } else if numbers[id] != nil {
             return reject("mvcc: duplicate watch ID provided on the WatchStream")
         }
-        guard numbers.count < Self.maxWatches, let stream else { throw .tooManyRequests }
         lastNumber += 1
         watch.id = lastNumber
         numbers[id] = lastNumber

@@ -1,0 +1,32 @@
+import ReplicaCore
+
+/// The etcd versions that clients are told, derived from `--etcd-version` and the version that the members have agreed on.
+struct ReportedVersion {
+    /// For example `3.7.1`.
+    let server: String
+    /// For example `3.7.0`; nil until the members have agreed. As in etcd, it is never newer than the server.
+    let cluster: String?
+    private let release: ClusterVersion
+
+    /// - Parameter agreed: The cluster version; empty if there is none yet.
+    init(server: String, agreed: String = "") {
+        let release = ClusterVersion(server) ?? .minimum
+        self.server = server
+        self.release = release
+        cluster = ClusterVersion(agreed).map { min($0, release).text }
+    }
+
+    func isAtLeast(_ version: ClusterVersion) -> Bool { release >= version }
+
+    /// The storage version, which etcd reports since 3.6 and which follows the cluster version.
+    var storage: String? { isAtLeast(.etcd36) ? cluster : nil }
+}
+
+extension ClusterVersion {
+    static let etcd35 = ClusterVersion(major: 3, minor: 5)
+    static let etcd36 = ClusterVersion(major: 3, minor: 6)
+}
+
+extension ServiceContext {
+    var version: ReportedVersion { ReportedVersion(server: limits.serverVersion, agreed: replica.status.clusterVersion) }
+}
