@@ -36,6 +36,8 @@ struct Etcliteutl: ParsableCommand {
         abstract: "Inspect, back up, restore and rebuild etclite data directories. The input is never modified.",
         discussion: """
             A data directory can be inspected or backed up while a server is running on it.
+            The commands of etcd's etcdutl also work, with its syntax and exit codes: snapshot status, snapshot restore, hashkv, \
+            defrag and version. Only defrag changes its directory.
             Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
             """,
         version: "etcliteutl version: \(BuildVersion.etclite)",

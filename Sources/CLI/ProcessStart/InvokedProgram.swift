@@ -2,7 +2,7 @@ import Glibc
 
 /// The program that the executable was started as.
 package enum InvokedProgram {
-    case server, client, recoveryTool
+    case server, client, recoveryTool, etcdutl
 
     /// Decides by the name in `firstArgument` and the names of the symbolic links that it leads to. A user's own link to
     /// `etclitectl` therefore starts the client, although it ends at `etclite`. Any other name starts the server.
@@ -26,6 +26,8 @@ package enum InvokedProgram {
             self = .client
         } else if name.hasPrefix("etcliteutl") {
             self = .recoveryTool
+        } else if name.hasPrefix("etcdutl") {
+            self = .etcdutl
         } else {
             return nil
         }

@@ -18,7 +18,10 @@ enum Main {
         switch InvokedProgram(firstArgument: arguments[0], searchPath: environment["PATH"] ?? "") {
         case .server: EtcliteServer.run(arguments: Array(arguments.dropFirst()), environment: environment)
         case .client: exit(await runControlClient(arguments: arguments, environment: environment))
-        case .recoveryTool: exit(await runRecoveryTool(arguments: Array(arguments.dropFirst())))
+        case .recoveryTool where !Etcdutl.hasCommand(in: Array(arguments.dropFirst())):
+            exit(await runRecoveryTool(arguments: Array(arguments.dropFirst())))
+        case .recoveryTool, .etcdutl:
+            exit(await runControlClient(arguments: arguments, environment: environment, asEtcdutl: true))
         }
     }
 }

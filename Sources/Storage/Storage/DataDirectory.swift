@@ -121,7 +121,8 @@ package final class DataDirectory {
         }
     }
 
-    private func lock() throws(StorageError) {
+    /// Takes the lock that keeps a server out.
+    package func lock() throws(StorageError) {
         let descriptor = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else {
             throw .rejected("cannot write to member directory: open \(lockFile): \(FileOperations.errorText(errno))")

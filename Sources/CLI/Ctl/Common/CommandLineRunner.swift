@@ -1,13 +1,11 @@
 import GoCompat
+import Recovery
 
 /// Resolves a command line to a command, parses its flags and runs it, or prints help.
 struct CommandLineRunner: Sendable {
     let context: ControlContext
-    private let commands = CommandTable.commands
-
-    init(context: ControlContext) {
-        self.context = context
-    }
+    var isEtcdutl = false
+    private var commands: [Command] { CommandTable.commands }
 
     /// - Parameter arguments: The command line, including the program name.
     /// - Returns: The exit status.
@@ -16,19 +14,28 @@ struct CommandLineRunner: Sendable {
         let program = path.split(separator: "/").last.map(String.init) ?? "etclitectl"
         let words = Array(arguments.dropFirst())
         do {
-            if InspectCommands.commands.contains(where: { $0.name == Self.commandName(in: words) }) {
-                var context = context
-                context.environment = InspectCommands.translated(context.environment)
-                try await V3.Runner(context: context, help: V3.HelpPages(program: program)).run(InspectCommands.translated(words))
-            } else if try selectsV3(words) {
-                try await V3.Runner(context: context, help: V3.HelpPages(program: program)).run(words)
-            } else {
-                try await dispatch(words, help: HelpText(program: program))
+            var context = context
+            if isEtcdutl {
+                context.environment = context.environment.filter { $0.key == "ETCDCTL_ETCD_VERSION" }
+                let help = V3.HelpPages(program: program, summary: "etcd's offline commands.", globalFlags: Etcdutl.flags)
+                try await V3.Runner(context: context, help: help, commands: Etcdutl.commands).run(words)
+                return 0
+            }
+            switch try APIChoice(words, environment: context.environment) {
+            case .v2: try await dispatch(words, help: HelpText(program: program))
+            case .v3(isExplicit: true): try await V3.Runner(context: context, help: V3.HelpPages(program: program)).run(words)
+            case .v3(isExplicit: false):
+                (context.isAPIExplicit, context.environment) = (false, V2Spelling.translated(context.environment))
+                let help = V3.HelpPages(program: program, footer: Self.v2Note)
+                try await V3.Runner(context: context, help: help).run(V2Spelling.translated(words))
             }
             return 0
         } catch let failure as CommandError {
             context.console.err(failure.text)
             return failure.status
+        } catch let error as RecoveryError {
+            context.console.errorLine("Error: \(error)")
+            return 1
         } catch {
             context.console.errorLine("Error:  \(error)")
             return CommandError.serverError
@@ -42,7 +49,7 @@ struct CommandLineRunner: Sendable {
         do throws(FlagError) {
             global = try FlagParser(flags: globalFlags).parse(words)
         } catch {
-            throw incorrectUsage(error, separator: ".", page: page, path: "")
+            throw incorrectUsage(error, separator: ".", page: page)
         }
         var rest = global.arguments[...]
         if global.bool("help") { return context.console.out(page) }
@@ -60,22 +67,11 @@ struct CommandLineRunner: Sendable {
     /// The flags that print something and exit.
     static let programFlags = [Flag.help, Flag("version", "v", kind: .bool, usage: "print the version")]
 
-    private static func commandName(in words: [String]) -> String? {
-        V3.Runner.operands(of: words).map(\.word).first { $0 != "help" }
-    }
+    private static let v2Note = """
+        The commands of API 2 (set, mk, ls, rm, cluster-health, ...) also work. Set ETCDCTL_API=2 to list them, and to select
+        API 2 for the commands that exist in both APIs (get, watch, member, user, role, auth).
 
-    /// Selects the API version. If ETCDCTL_API is unset, it is version 2, so that older tutorials work as written, except for
-    /// commands that exist only in version 3.
-    private func selectsV3(_ words: [String]) throws(CommandError) -> Bool {
-        switch context.environment["ETCDCTL_API"] ?? "" {
-        case "":
-            guard let name = Self.commandName(in: words) else { return false }
-            return !commands.contains { $0.name == name } && V3.CommandTable.commands.contains { $0.name == name }
-        case "2": return false
-        case "3": return true
-        case let other: throw CommandError(lines: "unsupported API version \(other)")
-        }
-    }
+        """
 
     private func run(
         _ command: Command, path: String, words: [String], global: ParsedFlags, help: HelpText
@@ -88,7 +84,7 @@ struct CommandLineRunner: Sendable {
             do throws(FlagError) {
                 flags = try parser.parse(words)
             } catch {
-                throw incorrectUsage(error, separator: ".", page: page, path: path)
+                throw incorrectUsage(error, separator: ".", page: page)
             }
             guard !flags.bool("help"), let name = flags.arguments.first else { return context.console.out(page) }
             let rest = Array(flags.arguments.dropFirst())
@@ -103,7 +99,7 @@ struct CommandLineRunner: Sendable {
             do throws(FlagError) {
                 flags = try parser.parseAnywhere(words, operandsBeforeRest: command.operandsBeforeRest)
             } catch {
-                throw incorrectUsage(error, separator: ":", page: page, path: path)
+                throw incorrectUsage(error, separator: ":", page: page)
             }
             if flags.bool("help") { return context.console.out(page) }
             guard case .v2(let body) = command.action else {
@@ -130,9 +126,8 @@ struct CommandLineRunner: Sendable {
     }
 
     /// Prints the error and the help to stdout, and returns the error for stderr.
-    private func incorrectUsage(_ error: FlagError, separator: String, page: String, path: String) -> CommandError {
+    private func incorrectUsage(_ error: FlagError, separator: String, page: String) -> CommandError {
         context.console.out("Incorrect Usage\(separator) \(error.text)\n\n\(page)")
-        let isV3Flag = context.environment["ETCDCTL_API"] ?? "" == "" && V3.CommandTable.hasFlag(in: error, path: path)
-        return CommandError(lines: error.text + (isV3Flag ? "\nThis flag requires API 3: set ETCDCTL_API=3" : ""))
+        return CommandError(lines: error.text)
     }
 }

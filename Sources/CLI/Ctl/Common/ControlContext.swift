@@ -5,6 +5,8 @@ import TLS
 /// The environment of a command. Tests substitute their own.
 struct ControlContext: Sendable {
     var environment: [String: String]
+    /// False if API 3 was chosen without `ETCDCTL_API`.
+    var isAPIExplicit = true
     let console: Console
     private(set) var http: HTTPClient
     /// After this is called, Ctrl-C exits with status 0.

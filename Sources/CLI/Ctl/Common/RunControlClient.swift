@@ -8,11 +8,11 @@ import NIOPosix
     import Musl
 #endif
 
-/// Runs one etclitectl command line on the process's standard streams.
+/// Runs one command line of etclitectl or etcdutl on the process's standard streams.
 ///
 /// - Parameter arguments: The command line, including the program name.
 /// - Returns: The exit status.
-package func runControlClient(arguments: [String], environment: [String: String]) async -> Int32 {
+package func runControlClient(arguments: [String], environment: [String: String], asEtcdutl: Bool = false) async -> Int32 {
     // The event loop lives until the process exits, because a cancelled call may still schedule work on it.
     NIOSingletons.groupLoopCountSuggestion = 1
     let loop = MultiThreadedEventLoopGroup.singleton.next()
@@ -22,5 +22,5 @@ package func runControlClient(arguments: [String], environment: [String: String]
         console: .standard(style: isCalledEtcdctl ? .plain : OutputStyle(of: STDOUT_FILENO, environment: environment)),
         http: HTTPClient(eventLoop: loop),
         exitOnInterrupt: { signal(SIGINT) { _ in _exit(0) } }, waitForInterrupt: Interrupt.wait)
-    return await CommandLineRunner(context: context).run(arguments)
+    return await CommandLineRunner(context: context, isEtcdutl: asEtcdutl).run(arguments)
 }

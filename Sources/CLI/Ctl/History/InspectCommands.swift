@@ -63,38 +63,6 @@ enum InspectCommands {
         name: "status", usage: "Shows how far back the history of each member reaches", argumentsUsage: "[options]",
         flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), consistency],
         action: .v3(HistoryCommands.status))
-
-    // MARK: The global options of API 2
-
-    private static let v2Flags = [
-        "output": "--write-out", "o": "--write-out", "discovery-srv": "--discovery-srv", "D": "--discovery-srv",
-        "peers": "--endpoints", "C": "--endpoints", "endpoint": "--endpoints", "endpoints": "--endpoints", "cert-file": "--cert",
-        "key-file": "--key", "ca-file": "--cacert", "username": "--user", "u": "--user", "timeout": "--dial-timeout",
-        "total-timeout": "--command-timeout", "json": "--write-out=json",
-    ]
-    private static let v2Variables = [
-        ("ENDPOINT", "ENDPOINTS"), ("PEERS", "ENDPOINTS"), ("CERT_FILE", "CERT"), ("KEY_FILE", "KEY"), ("CA_FILE", "CACERT"),
-        ("USERNAME", "USER"),
-    ]
-
-    /// Replaces the global flags of API 2, and `--json`, with their equivalents in API 3.
-    static func translated(_ words: [String]) -> [String] {
-        let end = words.firstIndex(of: "--") ?? words.endIndex
-        let flags = words[..<end].filter { $0 != "--no-sync" }.map { word in
-            let flag = word.prefix { $0 != "=" }
-            guard word.hasPrefix("-"), let replacement = v2Flags[String(flag.drop { $0 == "-" })] else { return word }
-            return replacement + word.dropFirst(flag.count)
-        }
-        return flags + words[end...]
-    }
-
-    static func translated(_ environment: [String: String]) -> [String: String] {
-        var translated = environment
-        for (old, new) in v2Variables where translated["ETCDCTL_" + new] ?? "" == "" {
-            translated["ETCDCTL_" + new] = environment["ETCDCTL_" + old]
-        }
-        return translated
-    }
 }
 
 extension V3.Invocation {

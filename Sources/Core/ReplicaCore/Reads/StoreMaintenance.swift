@@ -22,15 +22,13 @@ package final class StoreMaintenance: ReplicaComponent {
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         let now = v3Watches.revisions
         let targetRevision = revision == 0 ? now.current : revision
-        // An empty store has a hash too.
-        var sum = CRC32C()
-        sum.update(UInt64(bitPattern: targetRevision))
+        let sum = KeyValueHash(revision: targetRevision)
         hash(sum, from: [0], MVCCHash(hash: 0, compacted: now.compacted, revision: targetRevision), completion)
     }
 
     /// Hashes the keys at one revision chunk by chunk, so that other requests are not delayed for long.
     private func hash(
-        _ sum: CRC32C, from key: [UInt8], _ result: MVCCHash, _ completion: @escaping (MVCCResult<MVCCHash>) -> Void
+        _ sum: KeyValueHash, from key: [UInt8], _ result: MVCCHash, _ completion: @escaping (MVCCResult<MVCCHash>) -> Void
     ) {
         var request = RangeRequest(KeyRange(key, .open))
         (request.revision, request.limit, request.maxChunkBytes) = (result.revision, Self.hashChunkKeys, Self.hashChunkBytes)
@@ -41,13 +39,7 @@ package final class StoreMaintenance: ReplicaComponent {
             switch found {
             case .done(.range(let page), let revision):
                 var sum = sum
-                for state in page.keyValues {
-                    for number in [state.created, state.modified, state.version, state.lease, Int64(state.key.count)] {
-                        sum.update(UInt64(bitPattern: number))
-                    }
-                    sum.update(state.key)
-                    sum.update(state.value)
-                }
+                for state in page.keyValues { sum.add(state) }
                 guard page.hasMore, let last = page.keyValues.last, let self else {
                     var result = result
                     result.hash = sum.value

@@ -6,8 +6,8 @@ struct Command: Sendable {
         case v2(@Sendable (Invocation) async throws -> Void)
         case v3(@Sendable (V3.Invocation) async throws -> Void)
         case group([Command])
-        /// Parsed, then rejected with an error.
-        case unsupported
+        /// Rejected, whatever its arguments, with the reason and what to do instead. The help does not list it.
+        case unsupported(reason: String, status: Int32)
     }
 
     let name: String
@@ -19,6 +19,12 @@ struct Command: Sendable {
     /// See `FlagParser.parseAnywhere`.
     var operandsBeforeRest = Int.max
     let action: Action
+
+    var isSupported: Bool { if case .unsupported = action { false } else { true } }
+
+    static func unsupported(_ name: String, _ reason: String, status: Int32 = 1) -> Command {
+        Command(name: name, usage: "Not supported: \(reason)", action: .unsupported(reason: reason, status: status))
+    }
 }
 
 /// The flags, options and environment of a running v2 command.

@@ -3,7 +3,9 @@ import Manual
 
 /// The `completion` command: generates shell completion scripts and the manual page from the flag and command tables.
 enum CompletionCommand {
-    @Sendable static func run(_ invocation: Invocation) async throws {
+    @Sendable static func run(_ invocation: Invocation) async throws { try print(manual, invocation) }
+
+    static func print(_ manual: ProgramManual, _ invocation: Invocation) throws(CommandError) {
         guard invocation.arguments.count == 1, let text = invocation.arguments.first.flatMap(manual.text) else {
             throw CommandError(lines: "Provide a shell name (bash, zsh or fish), or man for the manual page")
         }
@@ -19,13 +21,13 @@ enum CompletionCommand {
                 ("Global options", (GlobalOptions.flags + CommandLineRunner.programFlags).map(describe)),
                 ("Global options of API 3", V3.Options.flags.filter { !isV2GlobalFlag($0) }.map(describe)),
             ],
-            commands: merged(CommandTable.commands.map(describe), V3.CommandTable.commands.map(describe)),
+            commands: merged(CommandTable.commands.map(describe), V3.CommandTable.commands.filter(\.isSupported).map(describe)),
             sections: [
                 ProgramManual.Section(
                     "Description",
                     [
                         "Reads, writes and watches the keys of a cluster, and manages its members, users and roles, as etcdctl does.",
-                        "If ETCDCTL_API is set, it selects the API version for all commands. Otherwise, a command that exists in only one version uses that version (2: set, mk, ls; 3: put, txn, lease), and a command that exists in both (get, watch, member, user, role, auth) uses version 2.",
+                        "If ETCDCTL_API is set, it selects the API version for all commands. Otherwise, a command that exists in only one version uses that version (2: set, mk, ls; 3: put, txn, lease), and a command that exists in both (get, watch, member, user, role, auth) uses version 3, unless it is written as only version 2 allows, such as watch --recursive or member add NAME URL. If version 3 has no such key, get KEY also looks in the v2 store.",
                         "The commands history, diff, revert, du, top and status work under either version and accept the global options of both. They use the v3 keys unless --v2 is given.",
                     ]),
                 ProgramManual.Section(
@@ -65,7 +67,7 @@ enum CompletionCommand {
         return both + secondary.filter { command in !primary.contains { $0.name == command.name } }
     }
 
-    private static func describe(_ flag: Flag) -> ProgramManual.Option {
+    static func describe(_ flag: Flag) -> ProgramManual.Option {
         let isFile = ["file", "snap", "cert", "key", "cacert"].contains { flag.names.first?.hasSuffix($0) == true }
         let value: ProgramManual.Option.Value =
             switch flag.kind {
@@ -79,12 +81,12 @@ enum CompletionCommand {
         return ProgramManual.Option(flag.names.map { ($0.count == 1 ? "-" : "--") + $0 }, value, flag.helpUsage)
     }
 
-    private static func describe(_ command: Command) -> ProgramManual.Command {
+    static func describe(_ command: Command) -> ProgramManual.Command {
         var members: [Command] = []
         if case .group(let commands) = command.action { members = commands }
         return ProgramManual.Command(
             command.name, command.usage, operands: command.argumentsUsage, options: command.flags.map(describe),
-            commands: members.map(describe),
+            commands: members.filter(\.isSupported).map(describe),
             words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [])
     }
 }

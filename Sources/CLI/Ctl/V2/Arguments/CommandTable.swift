@@ -89,7 +89,7 @@ enum CommandTable {
         flags: [Flag("forever", "f", kind: .bool, usage: "forever check the health every 10 second until CTRL+C")],
         action: .v2(ClusterHealthCommand.run))
 
-    private static let backup = Command(
+    static let backup = Command(
         name: "backup", usage: "backup an etcd directory", argumentsUsage: " ",
         flags: [
             Flag(

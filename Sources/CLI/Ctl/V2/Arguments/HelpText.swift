@@ -6,7 +6,7 @@ struct HelpText: Sendable {
     let program: String
 
     /// The etcdctl version that this client emulates. Scripts check it.
-    static let version = "3.4.23"
+    static let version = V3.EtcdRelease.standard.version
 
     func application(commands: [Command], flags: [Flag]) -> String {
         let help = ("help, h", "Shows a list of commands or help for one command")
@@ -17,8 +17,7 @@ struct HelpText: Sendable {
             USAGE:
                \(program) [global options] command [command options] [arguments...]
 
-               Commands that exist only in API 3 (put, txn, lease, endpoint, ...) also work. Set ETCDCTL_API=3 to list them, and to
-               select API 3 for commands that exist in both APIs (get, watch, member, user, role, auth).
+               These are the commands of API 2. Unset ETCDCTL_API, or set it to 3, for those of API 3 (put, txn, lease, ...).
 
             VERSION:
                \(Self.version)

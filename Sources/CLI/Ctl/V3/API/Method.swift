@@ -75,6 +75,9 @@ extension V3.Method {
     static var snapshot: V3.Method<Etcdserverpb_SnapshotRequest, Etcdserverpb_SnapshotResponse> {
         .init(path: "maintenance/snapshot", isStreamed: true)
     }
+    static var downgrade: V3.Method<Etcdserverpb_DowngradeRequest, Etcdserverpb_DowngradeResponse> {
+        .init(path: "maintenance/downgrade")
+    }
     static var moveLeader: V3.Method<Etcdserverpb_MoveLeaderRequest, Etcdserverpb_MoveLeaderResponse> {
         .init(path: "maintenance/transfer-leadership")
     }

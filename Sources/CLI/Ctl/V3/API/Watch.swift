@@ -10,6 +10,7 @@ extension V3 {
         private(set) var gateway: Gateway
         let range: KeyRange
         var includesPrevious = false
+        var reportsProgress = false
         /// The next revision to receive; 0 starts after the current revision.
         var revision: Int64 = 0
 
@@ -27,6 +28,7 @@ extension V3 {
                     $0.rangeEnd = Data(range.end)
                     $0.startRevision = revision
                     $0.prevKv = includesPrevious
+                    $0.progressNotify = reportsProgress
                 }
                 var requests: [Etcdserverpb_WatchRequest] = [.with { $0.createRequest = creation }]
                 if wantsProgress { requests.append(.with { $0.progressRequest = .init() }) }

@@ -3,16 +3,21 @@ import GoCompat
 extension V3 {
     /// The v3 help pages, in etcdctl's layout. Columns are aligned to multiples of eight.
     struct HelpPages: Sendable {
-        static let version = "3.4"
+        static let version = EtcdRelease.standard.rawValue
 
         /// The name under which the program was invoked.
         let program: String
+        var summary = "A simple command line client for etcd3."
+        var globalFlags = Options.flags
+        /// Follows the program's page.
+        var footer = ""
 
         func application(_ commands: [Command]) -> String {
-            let rows = commands.flatMap { Self.rows(of: $0, path: $0.name) } + [("help", "Help about any command")]
+            let rows =
+                commands.filter(\.isSupported).flatMap { Self.rows(of: $0, path: $0.name) } + [("help", "Help about any command")]
             return """
                 NAME:
-                \t\(program) - A simple command line client for etcd3.
+                \t\(program) - \(summary)
 
                 USAGE:
                 \t\(program) [flags]
@@ -27,8 +32,8 @@ extension V3 {
                 COMMANDS:
                 \(Self.aligned(rows.sorted { $0.0 < $1.0 }, indent: "\t"))
                 OPTIONS:
-                \(Self.flags(Options.flags + [Self.help(for: program)]))
-
+                \(Self.flags(globalFlags + [Self.help(for: program)]))
+                \(footer)
                 """
         }
 
@@ -40,7 +45,8 @@ extension V3 {
             text += (command.argumentsUsage.isEmpty ? "" : " " + command.argumentsUsage) + " [flags]\n"
             if case .group(let members) = command.action {
                 text += "\nAPI VERSION:\n\t\(Self.version)\n\n\nCOMMANDS:\n"
-                text += Self.aligned(members.map { ($0.name, $0.usage) }.sorted { $0.0 < $1.0 }, indent: "\t")
+                text += Self.aligned(
+                    members.filter(\.isSupported).map { ($0.name, $0.usage) }.sorted { $0.0 < $1.0 }, indent: "\t")
             }
             if let description = command.description {
                 text +=
@@ -48,14 +54,14 @@ extension V3 {
                     + description.split(separator: "\n", omittingEmptySubsequences: false).map { "\t\($0)\n" }.joined()
             }
             text += "\nOPTIONS:\n" + Self.flags(command.flags + [Self.help(for: command.name)])
-            return text + "\nGLOBAL OPTIONS:\n" + Self.flags(Options.flags + inherited) + "\n"
+            return text + "\nGLOBAL OPTIONS:\n" + Self.flags(globalFlags + inherited) + "\n"
         }
 
         static func help(for name: String) -> Flag { Flag("help", "h", kind: .bool, usage: "help for \(name)") }
 
         private static func rows(of command: Command, path: String) -> [(String, String)] {
             guard case .group(let members) = command.action else { return [(path, command.usage)] }
-            return members.map { ("\(path) \($0.name)", $0.usage) }
+            return members.filter(\.isSupported).map { ("\(path) \($0.name)", $0.usage) }
         }
 
         private static func flags(_ flags: [Flag]) -> String {

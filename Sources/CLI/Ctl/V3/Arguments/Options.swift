@@ -20,6 +20,11 @@ extension V3 {
         /// True if `commandTimeout` was set explicitly.
         let hasCommandTimeout: Bool
         let isDebug: Bool
+        let release: EtcdRelease
+        /// False if `endpoints` is the default.
+        let hasEndpoints: Bool
+        /// A token to use instead of a user and password.
+        let token: String?
         /// `name[:password]`.
         let user: String?
         let password: String?
@@ -28,6 +33,7 @@ extension V3 {
         let scheme: String
 
         static let flags: [Flag] = [
+            Flag("auth-jwt-token", kind: .string(), usage: "authenticate with this token instead of a user and password"),
             Flag("cacert", kind: .string(), usage: "verify certificates of TLS-enabled secure servers using this CA bundle"),
             Flag("cert", kind: .string(), usage: "identify secure client using this TLS certificate file"),
             Flag(
@@ -40,6 +46,9 @@ extension V3 {
                 "discovery-srv", "d", kind: .string(), usage: "domain name to query for SRV records describing cluster endpoints"),
             Flag("discovery-srv-name", kind: .string(), usage: "service name to query when using DNS discovery"),
             Flag("endpoints", kind: .strings, placeholder: "[\(defaultEndpoint)]", usage: "gRPC endpoints"),
+            Flag(
+                "etcd-version", kind: .string(default: EtcdRelease.standard.rawValue),
+                usage: "print the version and the columns of this release of etcd's tools (3.5, 3.6, 3.7)"),
             Flag("hex", kind: .bool, usage: "print byte strings as hex encoded strings"),
             Flag("insecure-discovery", kind: .boolDefaultTrue, usage: "accept insecure SRV records describing cluster endpoints"),
             Flag(
@@ -53,6 +62,8 @@ extension V3 {
                 "keepalive-timeout", kind: .duration(default: 6_000_000_000, text: "6s"),
                 usage: "keepalive timeout for client connections"),
             Flag("key", kind: .string(), usage: "identify secure client using this TLS key file"),
+            Flag("max-recv-bytes", kind: .int, usage: "no effect: responses of up to 1 GiB are accepted"),
+            Flag("max-request-bytes", kind: .int, usage: "no effect: only the server limits the size of a request"),
             Flag(
                 "password", kind: .string(),
                 usage: "password for authentication (if this option is used, --user option shouldn't include password)"),
@@ -82,6 +93,12 @@ extension V3 {
                 String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
             }
             endpoints = list.isEmpty ? [Self.defaultEndpoint] : list
+            hasEndpoints = !list.isEmpty
+            token = text("auth-jwt-token")
+            guard let release = EtcdRelease(version: flags.string("etcd-version")) else {
+                throw CommandError(v3: "--etcd-version must be 3.5, 3.6 or 3.7", status: CommandError.badUsage)
+            }
+            self.release = release
             discoveryDomain = text("discovery-srv")
             discoveryName = flags.string("discovery-srv-name")
             isInsecureDiscoveryAllowed = flags.bool("insecure-discovery")
@@ -128,6 +145,8 @@ extension V3 {
         }
     }
 
+    typealias Credentials = (name: String, password: String)
+
     /// The flags, options and environment of a running v3 command.
     struct Invocation: Sendable {
         let words: ParsedWords
@@ -149,14 +168,18 @@ extension V3 {
         /// Returns a client for the endpoints, authenticated if a user is configured.
         ///
         /// - Throws: `CommandError`.
-        func connect() async throws -> Gateway { try await authenticated(unauthenticatedGateway()) }
+        func connect() async throws -> Gateway { try await authenticated(unauthenticatedGateway(), as: credentials()) }
 
         /// Returns a client without authenticating.
-        func unauthenticatedGateway() async throws -> Gateway {
+        ///
+        /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
+        func unauthenticatedGateway(moreDefaults: [String] = []) async throws -> Gateway {
             var texts = try await discoveredEndpoints()
-            if texts.isEmpty { texts = options.endpoints }
-            return gateway(
+            if texts.isEmpty { texts = options.endpoints + (options.hasEndpoints ? [] : moreDefaults) }
+            var gateway = gateway(
                 try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
+            gateway.token = options.token
+            return gateway
         }
 
         func gateway(_ endpoints: [Endpoint], tls: TLSPolicy) -> Gateway {
@@ -176,16 +199,21 @@ extension V3 {
         }
 
         /// Returns the configured user, if any. Prompts for a password that was not given.
-        func credentials() throws(CommandError) -> (name: String, password: String)? {
-            guard let user = options.user else { return nil }
-            if let password = options.password { return (user, password) }
+        func credentials() throws(CommandError) -> Credentials? {
+            try options.token == nil ? credentials(user: options.user, password: options.password) : nil
+        }
+
+        /// - Parameter user: `name[:password]`.
+        func credentials(user: String?, password: String?) throws(CommandError) -> Credentials? {
+            guard let user else { return nil }
+            if let password { return (user, password) }
             if let colon = user.firstIndex(of: ":") { return (String(user[..<colon]), String(user[user.index(after: colon)...])) }
             guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
             return (user, typed)
         }
 
-        private func authenticated(_ gateway: Gateway) async throws -> Gateway {
-            guard let (name, password) = try credentials() else { return gateway }
+        func authenticated(_ gateway: Gateway, as user: Credentials?) async throws -> Gateway {
+            guard let (name, password) = user else { return gateway }
             var authorized = gateway
             do {
                 let request = Etcdserverpb_AuthenticateRequest.with {

@@ -7,23 +7,27 @@ extension V3 {
     struct Runner: Sendable {
         let context: ControlContext
         let help: HelpPages
+        var commands = CommandTable.commands
 
         /// - Parameter words: The arguments, without the program name.
         func run(_ words: [String]) async throws {
             let located = Self.operands(of: words)
             guard let first = located.first else {
                 _ = try parse(
-                    words, Options.flags + [HelpPages.help(for: help.program)], page: help.application(CommandTable.commands))
-                return context.console.out(help.application(CommandTable.commands))
+                    words, help.globalFlags + [HelpPages.help(for: help.program)], page: help.application(commands))
+                return context.console.out(help.application(commands))
             }
             guard first.word != "help" else { return try printHelp(located.dropFirst().map(\.word)) }
-            guard let command = Self.command(first.word, in: CommandTable.commands) else { throw unknownCommandError(first.word) }
+            guard let command = Self.command(first.word, in: commands) else { throw unknownCommandError(first.word) }
             var rest = words
             rest.remove(at: first.position)
             try await run(command, path: command.name, words: rest, inherited: [])
         }
 
         private func run(_ command: Command, path: String, words: [String], inherited: [Flag]) async throws {
+            if case .unsupported(let reason, let status) = command.action {
+                throw CommandError(v3: "\(help.program) \(path) is not supported: \(reason)", status: status)
+            }
             let page = help.command(command, path: path, inherited: inherited)
             if case .group(let members) = command.action {
                 if let next = Self.operands(of: words).first, let member = Self.command(next.word, in: members) {
@@ -31,10 +35,13 @@ extension V3 {
                     rest.remove(at: next.position)
                     return try await run(member, path: "\(path) \(member.name)", words: rest, inherited: command.flags)
                 }
-                _ = try parse(words, command.flags + Options.flags + [Flag.help], page: page)
+                _ = try parse(words, command.flags + help.globalFlags + [Flag.help], page: page)
                 return context.console.out(page)
             }
-            let parsed = try parse(words, command.flags + inherited + Options.flags + [Flag.help], page: page)
+            var parsed = try parse(words, command.flags + inherited + help.globalFlags + [Flag.help], page: page)
+            for flag in Options.flags where !help.globalFlags.contains(where: { $0.names == flag.names }) {
+                parsed.flags.setDefault(of: flag)
+            }
             if parsed.flags.bool("help") { return context.console.out(page) }
             switch command.action {
             case .v3(let body):
@@ -50,7 +57,7 @@ extension V3 {
             case .v2(let body):
                 let options = try GlobalOptions(FlagParser(flags: GlobalOptions.flags).defaults, environment: [:])
                 try await body(Ctl.Invocation(flags: parsed.flags, options: options, context: context))
-            case .group, .unsupported: throw CommandError(v3: "\(help.program) \(path) is not supported by this version")
+            case .group, .unsupported: break
             }
         }
 
@@ -66,8 +73,8 @@ extension V3 {
         }
 
         private func printHelp(_ path: [String]) throws {
-            guard let first = path.first else { return context.console.out(help.application(CommandTable.commands)) }
-            guard var command = Self.command(first, in: CommandTable.commands) else { throw unknownCommandError(first) }
+            guard let first = path.first else { return context.console.out(help.application(commands)) }
+            guard var command = Self.command(first, in: commands) else { throw unknownCommandError(first) }
             var (names, inherited) = ([command.name], [Flag]())
             if case .group(let members) = command.action, let second = path.dropFirst().first,
                 let member = Self.command(second, in: members)
@@ -82,7 +89,9 @@ extension V3 {
         private func unknownCommandError(_ word: String) -> CommandError {
             // Any two letters are similar to `du`, so the commands that etcdctl lacks must also share the first letter.
             let unrelated = InspectCommands.commands.map(\.name).filter { $0.first != word.first }
-            let similar = CommandTable.commands.map(\.name).filter { Self.isSimilar(word, $0) && !unrelated.contains($0) }
+            let similar = commands.filter(\.isSupported).map(\.name).filter {
+                Self.isSimilar(word, $0) && !unrelated.contains($0)
+            }
             let hint = similar.isEmpty ? "" : "\n\nDid you mean this?\n" + similar.map { "\t\($0)\n" }.joined()
             let text = "Error: unknown command \"\(word)\" for \"\(help.program)\"" + hint
             return CommandError(lines: "\(text)\nRun '\(help.program) --help' for usage.\n\(text)")
@@ -91,7 +100,7 @@ extension V3 {
         /// Finds a command by its full name or a unique prefix.
         private static func command(_ word: String, in commands: [Command]) -> Command? {
             if let command = commands.first(where: { $0.name == word }) { return command }
-            let candidates = commands.filter { $0.name.hasPrefix(word) }
+            let candidates = commands.filter { $0.isSupported && $0.name.hasPrefix(word) }
             return candidates.count == 1 ? candidates.first : nil
         }
 

@@ -1,22 +1,6 @@
 import GoCompat
 
 extension V3.CommandTable {
-    /// Returns true if the flag that API 2 rejected is valid for the same command in API 3.
-    ///
-    /// - Parameter path: The command name, preceded by its parent commands; empty for a global flag.
-    static func hasFlag(in error: FlagError, path: String) -> Bool {
-        guard let name = error.text.firstRange(of: "not defined: -").map({ String(error.text[$0.upperBound...]) }) else {
-            return false
-        }
-        var (flags, level) = (V3.Options.flags, commands)
-        for word in path.split(separator: " ") {
-            guard let command = level.first(where: { $0.name == word }) else { return false }
-            flags += command.flags
-            if case .group(let members) = command.action { level = members }
-        }
-        return flags.contains { $0.names.contains(name) }
-    }
-
     static let auth = Command(
         name: "auth", usage: "Enable or disable authentication", argumentsUsage: "<enable or disable>",
         action: .group([

@@ -8,7 +8,9 @@ extension V3 {
                 get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot,
                 mirror,
                 lock, elect, auth, user,
-                role, check, Ctl.CommandTable.completion,
+                role, check, DowngradeCommands.command, Ctl.CommandTable.completion,
+                .unsupported("diagnosis", "use the commands endpoint status, endpoint health and top instead"),
+                .unsupported("migrate", "etclite keeps serving the v2 keys, so they need no conversion"),
             ] + InspectCommands.commands
 
         private static func bool(_ name: String, _ usage: String) -> Flag { Flag(name, kind: .bool, usage: usage) }
@@ -16,7 +18,7 @@ extension V3 {
             Flag(name, kind: .string(default: value), usage: usage)
         }
 
-        private static let get = Command(
+        static let get = Command(
             name: "get", usage: "Gets the key or a range of keys", argumentsUsage: "[options] <key> [range_end]",
             flags: [
                 text("consistency", "Linearizable(l) or Serializable(s)", default: "l"),
@@ -27,6 +29,11 @@ extension V3 {
                 Flag("rev", kind: .int, usage: "Specify the kv revision"), bool("keys-only", "Get only the keys"),
                 bool("count-only", "Get only the count"),
                 bool("print-value-only", "Only write values when using the \"simple\" output format"),
+                Flag("min-create-rev", kind: .int, usage: "Leave out keys that were created before this revision"),
+                Flag("max-create-rev", kind: .int, usage: "Leave out keys that were created after this revision"),
+                Flag("min-mod-rev", kind: .int, usage: "Leave out keys that were last changed before this revision"),
+                Flag("max-mod-rev", kind: .int, usage: "Leave out keys that were last changed after this revision"),
+                bool("stream", "No effect: the result is the same"),
             ], action: .v3(KeyCommands.get))
 
         private static let put = Command(
@@ -56,6 +63,7 @@ extension V3 {
             flags: [
                 bool("prefix", "delete keys with matching prefix"), bool("prev-kv", "return deleted key-value pairs"),
                 bool("from-key", "delete keys that are greater than or equal to the given key using byte compare"),
+                bool("range", "no effect: a range is deleted without a warning or a delay"),
             ], action: .v3(KeyCommands.del))
 
         /// The commands that are allowed in a transaction.
@@ -117,12 +125,13 @@ extension V3 {
         static let watchFlags = [
             bool("prefix", "Watch on a prefix if prefix is set"), Flag("rev", kind: .int, usage: "Revision to start watching"),
             bool("prev-kv", "get the previous key-value pair before the event happens"),
+            bool("progress-notify", "print the revision periodically while there are no events"),
         ]
 
         private static let version = Command(name: "version", usage: "Prints the version of etcdctl", action: .v3(versionText))
 
         @Sendable private static func versionText(_ invocation: Invocation) async throws {
-            invocation.console.out("etcdctl version: \(HelpText.version)\nAPI version: \(HelpPages.version)\n")
+            invocation.console.out(invocation.options.release.versionText(of: "etcdctl"))
         }
 
         private static let lease = Command(
@@ -155,7 +164,8 @@ extension V3 {
                     description: """
                         When --write-out is set to simple, this command prints out comma-separated member lists for each endpoint.
                         The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learner.
-                        """, action: .v3(MemberCommands.list)),
+                        """, flags: [text("consistency", "Linearizable(l) or Serializable(s)", default: "l")],
+                    action: .v3(MemberCommands.list)),
                 Command(
                     name: "promote", usage: "Promotes a non-voting member in the cluster", argumentsUsage: "<memberID>",
                     description: "Promotes a non-voting learner member to a voting one in the cluster.",
@@ -172,40 +182,45 @@ extension V3 {
         private static let snapshot = Command(
             name: "snapshot", usage: "Manages etcd node snapshots", argumentsUsage: "<subcommand>",
             action: .group([
-                Command(
-                    name: "restore", usage: "Restores an etcd member snapshot to an etcd directory",
-                    argumentsUsage: "<filename> [options]",
-                    flags: [
-                        text("data-dir", "Path to the data directory"),
-                        text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
-                        text(
-                            "initial-cluster", "Initial cluster configuration for restore bootstrap",
-                            default: "default=http://localhost:2380"),
-                        text(
-                            "initial-cluster-token", "Initial cluster token for the etcd cluster during restore bootstrap",
-                            default: "etcd-cluster"),
-                        text(
-                            "initial-advertise-peer-urls",
-                            "List of this member's peer URLs to advertise to the rest of the cluster",
-                            default: "http://localhost:2380"),
-                        text("name", "Human-readable name for this member", default: "default"),
-                        bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
-                        text("bump-revision", "How much to increase the latest revision after restore", default: "0"),
-                        bool(
-                            "mark-compacted",
-                            "Mark the latest revision after restore as the point of scheduled compaction"
-                        ),
-                    ], action: .v3(SnapshotCommands.restore)),
+                snapshotRestore,
                 Command(
                     name: "save", usage: "Stores an etcd node backend snapshot to a given file", argumentsUsage: "<filename>",
                     action: .v3(SnapshotCommands.save)),
-                Command(
-                    name: "status", usage: "Gets backend snapshot status of a given file", argumentsUsage: "<filename>",
-                    description: """
-                        When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
-                        The items in the lists are hash, revision, total keys, total size.
-                        """, action: .v3(SnapshotCommands.status)),
+                snapshotStatus,
             ]))
+
+        static let snapshotRestore = Command(
+            name: "restore", usage: "Restores an etcd member snapshot to an etcd directory",
+            argumentsUsage: "<filename> [options]",
+            flags: [
+                text("data-dir", "Path to the data directory"),
+                text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
+                text(
+                    "initial-cluster", "Initial cluster configuration for restore bootstrap",
+                    default: "default=http://localhost:2380"),
+                text(
+                    "initial-cluster-token", "Initial cluster token for the etcd cluster during restore bootstrap",
+                    default: "etcd-cluster"),
+                text(
+                    "initial-advertise-peer-urls",
+                    "List of this member's peer URLs to advertise to the rest of the cluster",
+                    default: "http://localhost:2380"),
+                text("name", "Human-readable name for this member", default: "default"),
+                bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
+                text("initial-memory-map-size", "No effect: it tunes bbolt", default: "0"),
+                text("bump-revision", "How much to increase the latest revision after restore", default: "0"),
+                bool(
+                    "mark-compacted",
+                    "Mark the latest revision after restore as the point of scheduled compaction"
+                ),
+            ], action: .v3(SnapshotCommands.restore))
+
+        static let snapshotStatus = Command(
+            name: "status", usage: "Gets backend snapshot status of a given file", argumentsUsage: "<filename>",
+            description: """
+                When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
+                The items in the lists are hash, revision, total keys, total size.
+                """, action: .v3(SnapshotCommands.status))
 
         private static let mirror = Command(
             name: "make-mirror", usage: "Makes a mirror at the destination etcd cluster",
@@ -214,6 +229,12 @@ extension V3 {
                 text("prefix", "Key-value prefix to mirror"),
                 text("dest-prefix", "destination prefix to mirror a prefix to a different prefix in the destination cluster"),
                 bool("no-dest-prefix", "mirror key-values to the root of the destination cluster"),
+                text("dest-user", "username[:password] for the destination cluster"),
+                text("dest-password", "password for the destination cluster, if --dest-user has none"),
+                Flag("rev", kind: .int, usage: "replicate the changes from this revision on, without copying the keys first"),
+                Flag(
+                    "max-txn-ops", kind: .number(default: 128), usage: "the most operations in one transaction at the destination"
+                ),
                 text("dest-cert", "Identify secure client using this TLS certificate file for the destination cluster"),
                 text("dest-key", "Identify secure client using this TLS key file"),
                 text("dest-cacert", "Verify certificates of TLS enabled secure servers using this CA bundle"),

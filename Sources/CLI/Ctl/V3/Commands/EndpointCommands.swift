@@ -26,19 +26,36 @@ extension V3 {
                 } catch let failure as CallError {
                     error = failure.description
                 }
-                results.append(Health(endpoint: endpoint.text, took: GoFormat.duration(start.duration(to: .now)), error: error))
+                let took = GoFormat.duration(start.duration(to: .now))
+                if error == nil { error = try await alarmError(gateway.at(endpoint)) }
+                results.append(Health(endpoint: endpoint.text, took: took, error: error))
             }
             try printHealth(results, invocation)
             guard results.allSatisfy({ $0.error == nil }) else { throw CommandError(v3: "unhealthy cluster") }
         }
 
+        /// Nil if the cluster has no alarm, or if this user may not know.
+        private static func alarmError(_ gateway: Gateway) async throws -> String? {
+            do {
+                let alarms = try await gateway.call(.alarm).alarms
+                return alarms.isEmpty
+                    ? nil : "Active Alarm(s): " + alarms.map { MaintenanceCommands.name(of: $0.alarm) + " " }.joined()
+            } catch CallError.rejected(_, "etcdserver: permission denied") {
+                return nil
+            } catch is CallError {
+                return "Unable to fetch the alarm list"
+            }
+        }
+
         private static func printHealth(_ results: [Health], _ invocation: Invocation) throws {
             guard invocation.printer.format != .simple else {
                 for result in results {
-                    let text =
-                        result.error.map { "unhealthy: failed to commit proposal: \($0)" }
-                        ?? "healthy: successfully committed proposal: took = \(result.took)"
-                    invocation.console.errorLine("\(result.endpoint) is \(text)")
+                    if let error = result.error {
+                        invocation.console.errorLine("\(result.endpoint) is unhealthy: failed to commit proposal: \(error)")
+                    } else {
+                        invocation.console.line(
+                            "\(result.endpoint) is healthy: successfully committed proposal: took = \(result.took)")
+                    }
                 }
                 return
             }
@@ -73,24 +90,20 @@ extension V3 {
 
         @Sendable static func status(_ invocation: Invocation) async throws {
             let (responses, failure) = try await callEachEndpoint(invocation, .status, subject: "status")
-            let rows = responses.map { endpoint, status in
-                let id = status.header.memberID
-                return [
-                    endpoint, GoFormat.hex(id), status.version, GoFormat.size(status.dbSize),
-                    "\(status.leader == id)",
-                    "\(status.isLearner)", "\(status.raftTerm)", "\(status.raftIndex)",
-                    "\(status.raftAppliedIndex)", status.errors.joined(separator: ", "),
-                ]
-            }
+            let release = invocation.options.release
+            let rows = responses.map { columns($0, $1, release).map(\.text) }
             try invocation.printer.print(
                 Printer.Renderers(
                     simple: { Lines(rows) },
                     fields: {
                         var lines = Lines()
                         for (endpoint, status) in responses {
-                            lines.add(Printer.fields(ofHeader: status.header))
+                            lines.add(invocation.printer.fields(ofHeader: status.header))
                             lines.add("\"Version\" : \(GoFormat.quoted(status.version))")
+                            lines.add("\"StorageVersion\" : \(GoFormat.quoted(status.storageVersion))")
                             lines.add("\"DBSize\" : \(status.dbSize)")
+                            lines.add("\"DBSizeInUse\" : \(status.dbSizeInUse)")
+                            lines.add("\"DBSizeQuota\" : \(status.dbSizeQuota)")
                             lines.add("\"Leader\" : \(status.leader)")
                             lines.add("\"IsLearner\" : \(status.isLearner)")
                             lines.add("\"RaftIndex\" : \(status.raftIndex)")
@@ -102,36 +115,54 @@ extension V3 {
                         }
                         return lines
                     },
-                    json: { json(responses.map { ($0, $1.withoutNewerFields.goJSON) }, "Status") },
-                    table: {
-                        let header = [
-                            "endpoint", "ID", "version", "db size", "is leader", "is learner", "raft term", "raft index",
-                            "raft applied index", "errors",
-                        ]
-                        return FramedTable.text(header, rows)
-                    }))
+                    json: { json(responses.map { ($0, $1.goJSON) }, "Status") },
+                    table: { FramedTable.text(columns("", .init(), release).map(\.title), rows) }))
             if failure != nil { throw CommandError(text: "", status: 1) }
+        }
+
+        private static func columns(_ endpoint: String, _ status: Etcdserverpb_StatusResponse, _ release: EtcdRelease)
+            -> [(title: String, text: String)]
+        {
+            func new(_ columns: (String, String)...) -> [(String, String)] { release.hasNewColumns ? columns : [] }
+            let id = status.header.memberID
+            let used = status.dbSize > 0 ? Double(status.dbSizeInUse) * 100 / Double(status.dbSize) : 100
+            var columns = [("endpoint", endpoint), ("ID", GoFormat.hex(id)), ("version", status.version)]
+            columns += new(("storage version", status.storageVersion)) + [("db size", GoFormat.size(status.dbSize))]
+            columns += new(
+                ("in use", GoFormat.size(status.dbSizeInUse)), ("percentage not in use", "\(100 - Int(min(max(used, 0), 100)))%"),
+                ("quota", GoFormat.size(status.dbSizeQuota)))
+            columns += [
+                ("is leader", "\(status.leader == id)"), ("is learner", "\(status.isLearner)"),
+                ("raft term", "\(status.raftTerm)"),
+                ("raft index", "\(status.raftIndex)"), ("raft applied index", "\(status.raftAppliedIndex)"),
+                ("errors", status.errors.joined(separator: ", ")),
+            ]
+            let downgrade = status.downgradeInfo
+            return columns
+                + new(("downgrade target version", downgrade.targetVersion), ("downgrade enabled", "\(downgrade.enabled)"))
         }
 
         @Sendable static func hash(_ invocation: Invocation) async throws {
             let (responses, failure) = try await callEachEndpoint(
                 invocation, .hashKV, .with { $0.revision = invocation.flags.int("rev") }, subject: "hash")
-            let rows = responses.map { [$0, "\($1.hash)"] }
+            let header = ["endpoint", "hash"] + (invocation.options.release.hasNewColumns ? ["hash revision"] : [])
+            let rows = responses.map { Array([$0, "\($1.hash)", "\($1.hashRevision)"].prefix(header.count)) }
             try invocation.printer.print(
                 Printer.Renderers(
                     simple: { Lines(rows) },
                     fields: {
                         var lines = Lines()
                         for (endpoint, response) in responses {
-                            lines.add(Printer.fields(ofHeader: response.header))
+                            lines.add(invocation.printer.fields(ofHeader: response.header))
                             lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
                             lines.add("\"Hash\" : \(response.hash)")
+                            lines.add("\"HashRevision\" : \(response.hashRevision)")
                             lines.add("")
                         }
                         return lines
                     },
-                    json: { json(responses.map { ($0, $1.withoutNewerFields.goJSON) }, "HashKV") },
-                    table: { FramedTable.text(["endpoint", "hash"], rows) }))
+                    json: { json(responses.map { ($0, $1.goJSON) }, "HashKV") },
+                    table: { FramedTable.text(header, rows) }))
             if let failure { throw CommandError(v3: failure.description) }
         }
 
@@ -176,25 +207,5 @@ extension V3.Invocation {
             try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
         clusterGateway.token = gateway.token
         return clusterGateway
-    }
-}
-
-extension Etcdserverpb_StatusResponse {
-    /// The response without the fields that etcdctl 3.4 does not print.
-    fileprivate var withoutNewerFields: Self {
-        var status = self
-        status.storageVersion = ""
-        status.dbSizeQuota = 0
-        status.clearDowngradeInfo()
-        return status
-    }
-}
-
-extension Etcdserverpb_HashKVResponse {
-    /// The response without the field that etcdctl 3.4 does not print.
-    fileprivate var withoutNewerFields: Self {
-        var response = self
-        response.hashRevision = 0
-        return response
     }
 }

@@ -15,7 +15,7 @@ extension V3 {
             let (id, granted) = (response.id, response.ttl)
             try invocation.printer.print(
                 lease: response, simple: Lines("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s)"),
-                fields: Lines("\"ID\" : \(id)", "\"TTL\" : \(granted)"),
+                fields: Lines("\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(granted)"),
                 json: ["\"ID\":\(id)", "\"TTL\":\(granted)", "\"Error\":\(GoText.json(response.error))"])
         }
 
@@ -48,7 +48,9 @@ extension V3 {
                 }
                 simple.add(line)
             }
-            var fields = Lines("\"ID\" : \(response.id)", "\"TTL\" : \(remaining)", "\"GrantedTTL\" : \(granted)")
+            var fields = Lines(
+                "\"ID\" : \(invocation.printer.text(ofLease: response.id))", "\"TTL\" : \(remaining)",
+                "\"GrantedTTL\" : \(granted)")
             for key in keys { fields.add("\"Key\" : \(GoFormat.quoted(key))") }
             let list =
                 keys.isEmpty ? "null" : "[" + response.keys.map { "\"\($0.base64EncodedString())\"" }.joined(separator: ",") + "]"
@@ -63,7 +65,7 @@ extension V3 {
             var (simple, fields) = (Lines("found \(ids.count) leases"), Lines())
             for id in ids {
                 simple.add(GoFormat.lease(id))
-                fields.add("\"ID\" : \(id)")
+                fields.add("\"ID\" : \(invocation.printer.text(ofLease: id))")
             }
             try invocation.printer.print(
                 lease: response, simple: simple, fields: fields,
@@ -90,7 +92,8 @@ extension V3 {
                 }
                 try invocation.printer.print(
                     lease: response, simple: Lines("lease \(GoFormat.lease(id)) keepalived with TTL(\(seconds))"),
-                    fields: Lines("\"ID\" : \(id)", "\"TTL\" : \(seconds)"), json: ["\"ID\":\(id)", "\"TTL\":\(seconds)"])
+                    fields: Lines("\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(seconds)"),
+                    json: ["\"ID\":\(id)", "\"TTL\":\(seconds)"])
                 if invocation.flags.bool("once") { return }
                 try await Task.sleep(for: Session.renewalInterval(seconds: seconds))
             }
@@ -131,7 +134,7 @@ extension V3.Printer {
     {
         try print(
             Renderers(
-                simple: { simple }, fields: { Self.joined(Self.fields(ofHeader: response.header), fields) },
+                simple: { simple }, fields: { Self.joined(self.fields(ofHeader: response.header), fields) },
                 json: { "{" + ([response.header.goJSONMembers].compactMap { $0 } + json).joined(separator: ",") + "}" },
                 protobuf: { response.header.protobuf }))
     }

@@ -7,6 +7,10 @@ extension V3 {
     enum MaintenanceCommands {
         private static let alarmNames = ["NONE", "NOSPACE", "CORRUPT"]
 
+        static func name(of alarm: Etcdserverpb_AlarmType) -> String {
+            alarmNames.indices.contains(alarm.rawValue) ? alarmNames[alarm.rawValue] : "\(alarm.rawValue)"
+        }
+
         @Sendable static func alarms(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw usageError("alarm list command accepts no arguments") }
             try printAlarms(try await invocation.connect().call(.alarm), invocation)
@@ -30,10 +34,7 @@ extension V3 {
         }
 
         private static func printAlarms(_ response: Etcdserverpb_AlarmResponse, _ invocation: Invocation) throws {
-            let alarms = response.alarms.map { alarm in
-                let number = alarm.alarm.rawValue
-                return (alarm.memberID, alarmNames.indices.contains(number) ? alarmNames[number] : "\(number)")
-            }
+            let alarms = response.alarms.map { ($0.memberID, name(of: $0.alarm)) }
             try invocation.printer.print(
                 response,
                 simple: {
@@ -44,7 +45,7 @@ extension V3 {
                 fields: {
                     var lines = Lines()
                     for (member, name) in alarms {
-                        lines.add("\"MemberID\" : \(member)")
+                        lines.add("\"MemberID\" : \(invocation.printer.text(ofID: member))")
                         lines.add("\"AlarmType\" : \(name)")
                         lines.add("")
                     }
@@ -53,18 +54,16 @@ extension V3 {
         }
 
         @Sendable static func defragment(_ invocation: Invocation) async throws {
-            guard invocation.flags.string("data-dir").isEmpty else {
-                throw CommandError(
-                    v3:
-                        "--data-dir is not supported, because etclite reclaims free space automatically; to rewrite a data directory, run `etcliteutl compact`"
-                )
-            }
+            guard invocation.flags.string("data-dir").isEmpty else { return try await OfflineCommands.defragment(invocation) }
             let gateway = try await invocation.selectedEndpoints()
             var hasFailed = false
             for endpoint in gateway.endpoints {
                 do {
+                    let start = ContinuousClock.now
                     _ = try await gateway.at(endpoint).call(.defragment)
-                    invocation.console.line("Finished defragmenting etcd member[\(endpoint.text)]")
+                    let took =
+                        invocation.options.release.hasNewColumns ? ". took \(GoFormat.duration(start.duration(to: .now)))" : ""
+                    invocation.console.line("Finished defragmenting etcd member[\(endpoint.text)]\(took)")
                 } catch let failure as CallError {
                     hasFailed = true
                     invocation.console.errorLine("Failed to defragment etcd member[\(endpoint.text)] (\(failure))")

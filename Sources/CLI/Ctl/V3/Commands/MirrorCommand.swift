@@ -19,14 +19,17 @@ extension V3 {
             let (tls, scheme) = try Options.tlsConfiguration(
                 certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"),
                 requiresTLS: !flags.bool("dest-insecure-transport"))
-            let destination = invocation.gateway([try Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls)
+            let destination = try await invocation.authenticated(
+                invocation.gateway([try Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls),
+                as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
             let prefix = Array(flags.string("prefix").utf8)
             let mirror = MirrorSync(
                 source: try await invocation.connect(), destination: destination, prefix: prefix,
-                newPrefix: flags.bool("no-dest-prefix") ? [] : text("dest-prefix").map { Array($0.utf8) } ?? prefix)
+                newPrefix: flags.bool("no-dest-prefix") ? [] : text("dest-prefix").map { Array($0.utf8) } ?? prefix,
+                maxOperations: Int(clamping: max(flags.int("max-txn-ops"), 1)))
             let console = invocation.console
             try await V3.race(
-                { try await mirror.run() },
+                { try await mirror.run(from: flags.int("rev")) },
                 {
                     while true {
                         try await Task.sleep(for: reportInterval)
@@ -40,17 +43,20 @@ extension V3 {
             let destination: Gateway
             let prefix: [UInt8]
             let newPrefix: [UInt8]
+            let maxOperations: Int
             let count = Atomic<Int>(0)
 
-            init(source: Gateway, destination: Gateway, prefix: [UInt8], newPrefix: [UInt8]) {
+            init(source: Gateway, destination: Gateway, prefix: [UInt8], newPrefix: [UInt8], maxOperations: Int) {
                 self.source = source
                 self.destination = destination
                 self.prefix = prefix
                 self.newPrefix = newPrefix
+                self.maxOperations = maxOperations
             }
 
-            func run() async throws {
-                let revision = try await copy()
+            /// - Parameter start: The first revision to replicate; up to 1 copies the current keys instead.
+            func run(from start: Int64) async throws {
+                let revision = start > 1 ? start - 1 : try await copy()
                 var watch = Watch(gateway: source, range: .prefix(prefix), revision: Watch.revision(after: revision))
                 try await watch.run { message in
                     guard !message.canceled else { throw CommandError(v3: Watch.reason(ofCancellation: message)) }
@@ -77,11 +83,11 @@ extension V3 {
                 }
             }
 
-            /// Applies the events of each source revision as one transaction in the destination.
+            /// Applies the events of each source revision as one transaction in the destination, or several if it has too many.
             private func apply(_ events: [Mvccpb_Event]) async throws {
                 var rest = events[...]
                 while let revision = rest.first?.kv.modRevision {
-                    let batch = rest.prefix { $0.kv.modRevision == revision }
+                    let batch = rest.prefix { $0.kv.modRevision == revision }.prefix(maxOperations)
                     rest = rest[batch.endIndex...]
                     _ = try await destination.call(.transaction, .with { $0.success = batch.map(operation) })
                     count.add(batch.count, ordering: .relaxed)

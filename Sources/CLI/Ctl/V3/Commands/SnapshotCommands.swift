@@ -1,5 +1,4 @@
 import Discovery
-import EtcdFormats
 import EtcdProto
 import GoCompat
 import Recovery
@@ -132,9 +131,10 @@ extension V3 {
             guard invocation.arguments.count == 1 else {
                 throw AuthCommands.usageError("snapshot status requires exactly one argument")
             }
-            let (hash, revision, keys, bytes) = try withExtendedLifetime(invocation.console.progress("verifying the snapshot")) {
-                try summary(of: invocation.arguments[0])
+            let found = try withExtendedLifetime(invocation.console.progress("verifying the snapshot")) {
+                try SavedSnapshot(invocation.arguments[0]).status()
             }
+            let (hash, revision, keys, bytes) = (found.hash, found.revision, found.keys, Int64(found.bytes))
             let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
             try invocation.printer.print(
                 Printer.Renderers(
@@ -144,23 +144,6 @@ extension V3 {
                     },
                     json: { "{\"hash\":\(hash),\"revision\":\(revision),\"totalKey\":\(keys),\"totalSize\":\(bytes)}" },
                     table: { FramedTable.text(["hash", "revision", "total keys", "total size"], [row]) }))
-        }
-
-        private static func summary(of path: String) throws(CommandError) -> (
-            hash: UInt32, revision: Int64, keys: Int, bytes: Int64
-        ) {
-            guard SnapshotSummary.isEtcdSnapshot(path) else {
-                let (manifest, revision) = try mappingRecoveryErrors { () throws(RecoveryError) in try Backup.inspect(of: path) }
-                var status = stat()
-                let bytes = stat(path, &status) == 0 ? Int64(status.st_size) : 0
-                return (UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision, manifest.keys, bytes)
-            }
-            do throws(EtcdFormatError) {
-                let found = try SnapshotSummary(path)
-                return (found.hash, found.revision, found.pairs, Int64(found.bytes))
-            } catch {
-                throw CommandError(v3: error.description)
-            }
         }
 
         @Sendable static func restore(_ invocation: Invocation) async throws {
@@ -186,10 +169,18 @@ extension V3 {
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")
             let path = invocation.arguments[0]
-            let report = try withExtendedLifetime(invocation.console.progress("restoring the snapshot")) {
-                try mappingRecoveryErrors { () throws(RecoveryError) in try plan.run(path, into: directory) }
+            let builder = try DirectoryBuilder(directory)
+            let snapshot = try SavedSnapshot(path, scratchParent: builder.scratch)
+            guard plan.skipsDigest || !snapshot.lacksDigest else {
+                throw CommandError(
+                    v3:
+                        "snapshot missing hash but --skip-hash-check=false; if \(path) comes from a data directory, add --skip-hash-check"
+                )
             }
-            for notice in report.notices { invocation.console.errorLine("note: \(notice)") }
+            let report = try withExtendedLifetime((snapshot, invocation.console.progress("restoring the snapshot"))) {
+                try plan.run(snapshot.path, with: builder)
+            }
+            for notice in snapshot.notices + report.notices { invocation.console.errorLine("note: \(notice)") }
             invocation.console.errorLine(
                 "restored snapshot \(path), made at index \(report.backup.applied.index) of member \(report.backup.member), to \(directory)"
             )
@@ -211,15 +202,6 @@ extension V3 {
                 throw CommandError(v3: problem.text)
             } catch {
                 throw CommandError(v3: "--initial-advertise-peer-urls: \(error)")
-            }
-        }
-
-        private static func mappingRecoveryErrors<Value>(_ body: () throws(RecoveryError) -> Value) throws(CommandError) -> Value
-        {
-            do throws(RecoveryError) {
-                return try body()
-            } catch {
-                throw CommandError(v3: error.description)
             }
         }
     }

@@ -9,7 +9,20 @@ extension V3 {
         @Sendable static func get(_ invocation: Invocation) async throws {
             let flags = invocation.flags
             let request = try rangeRequest(flags, invocation.operands)
-            let response = try await invocation.connect().call(.range, request)
+            let fallback = V2Fallback(invocation)
+            // `set` also tries port 4001, which etcd used before version 2.
+            let gateway = try await invocation.unauthenticatedGateway(moreDefaults: fallback == nil ? [] : ["127.0.0.1:4001"])
+            let user = try invocation.credentials()
+            let response: Etcdserverpb_RangeResponse
+            do {
+                response = try await invocation.authenticated(gateway, as: user).call(.range, request)
+            } catch CallError.invalidResponse(let reason) {
+                // The server may have only the v2 API.
+                guard try await fallback?.printValue(from: gateway, as: user) != true else { return }
+                throw CallError.invalidResponse(reason)
+            }
+            // The v2 command ignores a second operand, which is the end of a range here.
+            if response.kvs.isEmpty, try await fallback?.printValue(from: gateway, as: user) == true { return }
             var printer = invocation.printer
             if flags.bool("print-value-only") {
                 guard printer.format == .simple else {
@@ -59,11 +72,7 @@ extension V3 {
             guard !flags.bool("keys-only") || !flags.bool("count-only") else {
                 throw usageError("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
             }
-            guard ["l", "s"].contains(flags.string("consistency")) else {
-                throw CommandError(
-                    v3: "unknown consistency flag \(GoFormat.quoted(flags.string("consistency")))",
-                    status: CommandError.badFeature)
-            }
+            let isSerializable = try isSerializable(flags)
             var request = try range(flags, operands).rangeRequest
             let order: Etcdserverpb_RangeRequest.SortOrder = try choice(
                 flags, "order", ["": .none, "ASCEND": .ascend, "DESCEND": .descend], "bad sort order")
@@ -77,10 +86,21 @@ extension V3 {
             request.sortTarget = target
             request.limit = flags.int("limit")
             request.revision = max(flags.int("rev"), 0)
-            request.serializable = flags.string("consistency") == "s"
+            request.serializable = isSerializable
+            (request.minCreateRevision, request.maxCreateRevision) = (flags.int("min-create-rev"), flags.int("max-create-rev"))
+            (request.minModRevision, request.maxModRevision) = (flags.int("min-mod-rev"), flags.int("max-mod-rev"))
             request.keysOnly = flags.bool("keys-only")
             request.countOnly = flags.bool("count-only")
             return request
+        }
+
+        /// The meaning of `--consistency`.
+        static func isSerializable(_ flags: ParsedFlags) throws(CommandError) -> Bool {
+            let text = flags.string("consistency")
+            guard ["l", "s"].contains(text) else {
+                throw CommandError(v3: "unknown consistency flag \(GoFormat.quoted(text))", status: CommandError.badFeature)
+            }
+            return text == "s"
         }
 
         /// - Parameter input: Supplies the value if it is not among the operands.

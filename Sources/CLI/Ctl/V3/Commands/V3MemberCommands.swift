@@ -7,7 +7,8 @@ import SwiftProtobuf
 extension V3 {
     enum MemberCommands {
         @Sendable static func list(_ invocation: Invocation) async throws {
-            let response = try await invocation.connect().call(.memberList, .with { $0.linearizable = true })
+            let isSerializable = try KeyCommands.isSerializable(invocation.flags)
+            let response = try await invocation.connect().call(.memberList, .with { $0.linearizable = !isSerializable })
             let members = response.members
             let rows = members.map { member in
                 [
@@ -21,9 +22,9 @@ extension V3 {
                 Printer.Renderers(
                     simple: { Lines(rows) },
                     fields: {
-                        var lines = Printer.fields(ofHeader: response.header)
+                        var lines = invocation.printer.fields(ofHeader: response.header)
                         for member in members {
-                            lines.add("\"ID\" : \(member.id)")
+                            lines.add("\"ID\" : \(invocation.printer.text(ofID: member.id))")
                             lines.add("\"Name\" : \(GoFormat.quoted(member.name))")
                             for url in member.peerUrls { lines.add("\"PeerURL\" : \(GoFormat.quoted(url))") }
                             for url in member.clientUrls { lines.add("\"ClientURL\" : \(GoFormat.quoted(url))") }
@@ -32,8 +33,26 @@ extension V3 {
                         }
                         return lines
                     },
-                    json: { response.goJSON }, protobuf: { response.protobuf },
+                    json: { invocation.printer.isHexadecimal ? hexJSON(response, invocation.options.release) : response.goJSON },
+                    protobuf: { response.protobuf },
                     table: { FramedTable.text(["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"], rows) }))
+        }
+
+        /// The output of `--hex -w json`, for programs such as jq that round 64-bit numbers.
+        private static func hexJSON(_ response: Etcdserverpb_MemberListResponse, _ release: EtcdRelease) -> String {
+            func list(_ urls: [String]) -> String {
+                urls.isEmpty ? "null" : "[" + urls.map { GoText.json($0) }.joined(separator: ",") + "]"
+            }
+            // etcdctl 3.5 misspells this name.
+            let clientKey = release == .v35 ? "clientURLS" : "clientURLs"
+            let members = response.members.map { member in
+                #"{"ID":"\#(GoFormat.hex(member.id))","name":\#(GoText.json(member.name)),"peerURLs":\#(list(member.peerUrls)),"#
+                    + #""\#(clientKey)":\#(list(member.clientUrls))\#(member.isLearner ? #","isLearner":true"# : "")}"#
+            }
+            let header = response.header
+            return
+                #"{"header":{"cluster_id":"\#(GoFormat.hex(header.clusterID))","member_id":"\#(GoFormat.hex(header.memberID))","#
+                + #""raft_term":\#(header.raftTerm)},"members":[\#(members.joined(separator: ","))]}"#
         }
 
         @Sendable static func add(_ invocation: Invocation) async throws {

@@ -113,6 +113,7 @@ extension V3 {
             return WatchJob(
                 watch: Watch(
                     gateway: gateway, range: range, includesPrevious: words.flags.bool("prev-kv"),
+                    reportsProgress: words.flags.bool("progress-notify"),
                     revision: max(words.flags.int("rev"), 0)),
                 program: program)
         }

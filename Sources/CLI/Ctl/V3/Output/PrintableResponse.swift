@@ -26,6 +26,7 @@ extension Etcdserverpb_MemberPromoteResponse: V3.PrintableResponse {}
 extension Etcdserverpb_AlarmResponse: V3.PrintableResponse {}
 extension Etcdserverpb_StatusResponse: V3.PrintableResponse {}
 extension Etcdserverpb_HashKVResponse: V3.PrintableResponse {}
+extension Etcdserverpb_DowngradeResponse: V3.PrintableResponse {}
 extension Etcdserverpb_MoveLeaderResponse: V3.PrintableResponse {}
 extension Etcdserverpb_AuthStatusResponse: V3.PrintableResponse {}
 extension Etcdserverpb_AuthUserAddResponse: V3.PrintableResponse {}

@@ -76,10 +76,10 @@ extension V3.Printer {
         var lines = V3.Lines("\"Succeeded\" : \(transaction.succeeded)")
         for response in transaction.responses {
             switch response.response {
-            case .responseRange(let range): lines.add(Self.joined(Self.fields(ofHeader: range.header), fields(range: range)))
-            case .responsePut(let put): lines.add(Self.joined(Self.fields(ofHeader: put.header), fields(put: put)))
+            case .responseRange(let range): lines.add(Self.joined(self.fields(ofHeader: range.header), fields(range: range)))
+            case .responsePut(let put): lines.add(Self.joined(self.fields(ofHeader: put.header), fields(put: put)))
             case .responseDeleteRange(let deletion):
-                lines.add(Self.joined(Self.fields(ofHeader: deletion.header), fields(deletion: deletion)))
+                lines.add(Self.joined(self.fields(ofHeader: deletion.header), fields(deletion: deletion)))
             case .responseTxn, nil: break
             }
         }
@@ -94,7 +94,7 @@ extension V3.Printer {
             lines.add("\"\(prefix)ModRevision\" : \(pair.modRevision)")
             lines.add("\"\(prefix)Version\" : \(pair.version)")
             lines.add("\"\(prefix)Value\" : \(GoFormat.quoted(Array(pair.value)))")
-            lines.add("\"\(prefix)Lease\" : \(pair.lease)")
+            lines.add("\"\(prefix)Lease\" : \(text(ofLease: pair.lease))")
         }
         return lines
     }
@@ -116,7 +116,7 @@ extension V3.Printer {
                     return lines
                 },
                 fields: {
-                    var lines = Self.fields(ofHeader: response.header)
+                    var lines = self.fields(ofHeader: response.header)
                     for event in events {
                         lines.add("\"Type\" : \(Self.name(ofEvent: event))")
                         lines.add(self.fields(event.hasPrevKv ? [event.prevKv] : [], prefix: "Prev"))

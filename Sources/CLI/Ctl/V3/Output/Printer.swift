@@ -1,4 +1,5 @@
 import EtcdProto
+import GoCompat
 
 extension V3 {
     /// Prints responses in the format that `--write-out` selects.
@@ -8,7 +9,7 @@ extension V3 {
         }
 
         let format: Format
-        /// Prints keys and values in hexadecimal in the simple format.
+        /// Prints keys and values in hexadecimal in the simple format, and IDs in the `fields` format.
         let isHexadecimal: Bool
         var printsValuesOnly = false
         let console: Console
@@ -40,7 +41,7 @@ extension V3 {
             try print(
                 Renderers(
                     simple: simple,
-                    fields: fields.map { extraFields in { Self.joined(Self.fields(ofHeader: message.header), extraFields()) } },
+                    fields: fields.map { extraFields in { Self.joined(self.fields(ofHeader: message.header), extraFields()) } },
                     json: { message.goJSON }, protobuf: { message.protobuf }))
         }
 
@@ -55,9 +56,15 @@ extension V3 {
             return lines
         }
 
-        static func fields(ofHeader header: Etcdserverpb_ResponseHeader) -> Lines {
+        /// The ID of a member or cluster in the `fields` format.
+        func text(ofID id: UInt64) -> String { isHexadecimal ? GoFormat.hex(id) : "\(id)" }
+
+        /// The ID of a lease in the `fields` format.
+        func text(ofLease id: Int64) -> String { isHexadecimal ? GoFormat.hex(UInt64(bitPattern: id), width: 16) : "\(id)" }
+
+        func fields(ofHeader header: Etcdserverpb_ResponseHeader) -> Lines {
             Lines(
-                "\"ClusterID\" : \(header.clusterID)", "\"MemberID\" : \(header.memberID)",
+                "\"ClusterID\" : \(text(ofID: header.clusterID))", "\"MemberID\" : \(text(ofID: header.memberID))",
                 "\"Revision\" : \(header.revision)", "\"RaftTerm\" : \(header.raftTerm)")
         }
     }

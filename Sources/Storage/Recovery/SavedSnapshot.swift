@@ -1,0 +1,111 @@
+import Codec
+import EtcdFormats
+import History
+import MVCC
+import Storage
+
+/// The file that one of etcdutl's commands names: an etclite backup, or a database in etcd's format.
+package struct SavedSnapshot {
+    /// What `snapshot status` prints.
+    package struct Status: Sendable {
+        package let hash: UInt32
+        package let revision: Int64
+        package let keys: Int
+        package let bytes: Int
+    }
+
+    /// What `hashkv` prints.
+    package struct Hash: Equatable, Sendable {
+        package let hash: UInt32
+        package let revision: Int64
+        /// -1 if the store was never compacted, as in etcd.
+        package let compacted: Int64
+    }
+
+    package let path: String
+    /// Keeps the backup that stands for a data directory.
+    private let scratch: ScratchDirectory?
+
+    /// Scripts name a member's own database as `DIR/member/snap/db`. For an etclite data directory, that means a backup of it.
+    ///
+    /// - Parameter scratchParent: Where to put that backup; nil uses `TMPDIR`.
+    package init(_ path: String, scratchParent: String? = nil) throws(RecoveryError) {
+        let suffix = "member/snap/db"
+        let directory = DataDirectory(path: path.dropLast(suffix.count) + ".")
+        guard path.hasSuffix(suffix), FileOperations.kind(path) == nil, directory.isInitialised else {
+            (self.path, scratch) = (path, nil)
+            return
+        }
+        let scratch = try mappingStorageErrors { () throws(StorageError) in
+            try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
+        }
+        (self.path, self.scratch) = (scratch.path + "/backup.db", scratch)
+        var omitted: UncommittedTail?
+        _ = try Backup.make(of: directory.path, to: self.path, onOmittedTail: { omitted = $0 })
+        notices = omitted.map { [$0.omissionNotice] } ?? []
+    }
+
+    /// Warnings for the operator.
+    package private(set) var notices: [String] = []
+
+    /// True for a file in etcd's format that was copied from a data directory, or cut short at a page boundary.
+    package var lacksDigest: Bool { SnapshotSummary.isEtcdSnapshot(path) && (FileOperations.size(path) ?? 0) % 512 == 0 }
+
+    package func status() throws(RecoveryError) -> Status {
+        defer { withExtendedLifetime(scratch) {} }
+        guard SnapshotSummary.isEtcdSnapshot(path) else {
+            let (manifest, revision) = try Backup.inspect(of: path)
+            return Status(
+                hash: UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision: revision, keys: manifest.keys,
+                bytes: FileOperations.size(path) ?? 0)
+        }
+        let found = try readingEtcdFile { () throws(EtcdFormatError) in try SnapshotSummary(path) }
+        return Status(hash: found.hash, revision: found.revision, keys: found.pairs, bytes: found.bytes)
+    }
+
+    /// Returns the hash that the HashKV call of the file's own kind of server would.
+    ///
+    /// - Parameter revision: 0 for the latest.
+    package func hash(revision: Int64) throws(RecoveryError) -> Hash {
+        defer { withExtendedLifetime(scratch) {} }
+        if SnapshotSummary.isEtcdSnapshot(path) {
+            let history = try readingEtcdFile { () throws(EtcdFormatError) in try HistoryHash(path) }
+            return try hash(revision, latest: history.latestRevision, compacted: history.compacted) {
+                revision throws(RecoveryError) in
+                try readingEtcdFile { () throws(EtcdFormatError) in try history.value(at: revision) }
+            }
+        }
+        let view = try StoreView(path)
+        guard view.kind == .backup else { throw .rejected("\(path) is a directory; name a snapshot, or \(path)/member/snap/db") }
+        let store = try mappingStorageErrors { () throws(StorageError) in try BackupRevisions(backup: path) }
+        return try hash(revision, latest: store.latestRevision, compacted: store.compacted) { revision throws(RecoveryError) in
+            var sum = KeyValueHash(revision: revision)
+            try mappingHistoryErrors { () throws(HistoryError) in
+                try view.scan(KeySelection(.v3, prefix: []), at: UInt64(revision)) { key, state in
+                    sum.add(
+                        KeyValue(
+                            key: key, value: state.value, created: state.created, modified: state.modified,
+                            version: state.version,
+                            lease: state.lease))
+                    return .next
+                }
+            }
+            return sum.value
+        }
+    }
+
+    private func hash(_ wanted: Int64, latest: Int64, compacted: Int64, _ value: (Int64) throws(RecoveryError) -> UInt32)
+        throws(RecoveryError) -> Hash
+    {
+        let revision = wanted > 0 ? wanted : latest
+        guard revision <= latest else { throw .rejected("mvcc: required revision is a future revision; the latest is \(latest)") }
+        guard revision >= compacted else {
+            throw .rejected("mvcc: required revision has been compacted; the earliest is \(compacted)")
+        }
+        return Hash(hash: try value(revision), revision: revision, compacted: compacted == 0 ? -1 : compacted)
+    }
+
+    private func readingEtcdFile<Value>(_ body: () throws(EtcdFormatError) -> Value) throws(RecoveryError) -> Value {
+        try mappingStorageErrors { () throws(StorageError) in try mappingFormatErrors(body) }
+    }
+}
