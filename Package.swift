@@ -120,7 +120,7 @@ let targets: [Target] = [
         [
             "GoCompat", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
             "HTTPTransport",
-            "TLS", "Storage", "Raft", "V2Store", "Codec", "Manual", logging,
+            "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", logging,
         ]
             + nio + ["CYAML", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.

@@ -26,7 +26,7 @@ final class APIServer: Sendable {
         let (state, ports) = try loop.flatSubmit { () -> EventLoopFuture<(State, [Int])> in
             let replica = FakeReplica()
             var configuration = configuration
-            if hasCheapHashes { configuration.passwordLogRounds = 1 }
+            if hasCheapHashes { configuration.bcryptCost = 4 }
             let router = ClientRouter(configuration: configuration, loop: loop)
             if isReady { router.startServing(replica) }
             let responders: [any HTTPResponder] = [

@@ -24,7 +24,7 @@ private struct Setting: Sendable {
     }
 
     /// Both APIs have a user named root, with different passwords. A failure to hash leaves a password that never matches.
-    private static let hashes = ["two", "three"].map { (try? PasswordHash.make(Array($0.utf8), logRounds: 1)) ?? [] }
+    private static let hashes = ["two", "three"].map { PasswordHash(cost: 4).make(Array($0.utf8)) ?? [] }
     static let secrets = ["root": "RRRRRRRRRRRRRRRR", "bob": "BBBBBBBBBBBBBBBB"]
 
     var policy: AccessPolicy {

@@ -236,7 +236,7 @@ struct V2AuthTests {
     func passwordsAreStoredAsSaltedHashes() throws {
         let stored = try server.onLoop { $0.authStore.users.map { String(decoding: $0.password, as: UTF8.self) } }
         #expect(stored.count == 4 && Set(stored).count == 4)
-        #expect(stored.allSatisfy { $0.hasPrefix("$scrypt$ln=1,r=8,p=1$") && !$0.contains("pw") })
+        #expect(stored.allSatisfy { $0.hasPrefix("$2a$04$") && $0.count == 60 })
     }
 
     @Test("By default a password is hashed at the full cost")
@@ -248,7 +248,7 @@ struct V2AuthTests {
         client.send("\(head)Content-Length: \(body.utf8.count)\r\n\r\n\(body)")
         #expect(try client.receiveResponse().status == 201)
         let stored = try server.onLoop { $0.authStore.users.map { String(decoding: $0.password, as: UTF8.self) } }
-        #expect(stored.map { $0.hasPrefix("$scrypt$ln=14,r=8,p=1$") } == [true])
+        #expect(stored.map { $0.hasPrefix("$2a$10$") } == [true])
     }
 
     @Test("Extra path segments after a name are rejected for any caller and method", arguments: ["GET", "POST", "PUT", "DELETE"])

@@ -11,8 +11,8 @@ package struct ClientAPIConfiguration: Sendable {
     /// If false, every path under `/v2` returns 404.
     package var isV2Enabled = true
     package var accessPolicy = AccessPolicy()
-    /// The base-2 logarithm of scrypt's cost for new password hashes. Only tests lower it.
-    package var passwordLogRounds = PasswordHash.defaultLogRounds
+    /// The cost of new password hashes (`--bcrypt-cost`).
+    package var bcryptCost = PasswordHash().cost
     /// If false, the v3 API is served over gRPC only, and every path under `/v3` returns 404.
     package var isJSONEnabled = true
     /// The etcd version that `/version` reports.

@@ -15,10 +15,12 @@ package final class BoltFile {
     /// The size up to the high-water mark, including freed pages.
     package let bytesInUse: Int
 
-    /// Returns true if the file starts with bbolt's magic number.
+    /// Returns true if one of the meta pages has bbolt's magic number.
     package static func isBoltFile(_ path: String) -> Bool {
         guard let file = try? InputFile(path), let bytes = try? file.read(at: 0, count: 24) else { return false }
-        return bytes[...].littleEndian(at: 16) == magic
+        if bytes[...].littleEndian(at: 16) == magic { return true }
+        guard !bytes.starts(with: "SQLite".utf8), let second = try? file.read(at: 4096, count: 24) else { return false }
+        return second[...].littleEndian(at: 16) == magic
     }
 
     /// Opens the file. Throws if a running etcd holds its lock.

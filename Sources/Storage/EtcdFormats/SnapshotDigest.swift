@@ -1,4 +1,5 @@
 import Crypto
+import GoCompat
 
 /// The SHA-256 trailer of an etcd snapshot. A downloaded snapshot has one; a database copied from a data directory does not.
 package enum SnapshotDigest {
@@ -12,8 +13,11 @@ package enum SnapshotDigest {
                 reason: "a size of \(file.bytes) bytes is not a whole number of pages plus a digest")
         }
         let end = file.bytes - SHA256.byteCount
-        guard try digest(of: file, upTo: end) == (try file.read(at: end, count: SHA256.byteCount)) else {
-            throw .corrupt(file: path, location: "the last 32 bytes", reason: "SHA-256 digest mismatch")
+        let (expected, actual) = (try file.read(at: end, count: SHA256.byteCount), try digest(of: file, upTo: end))
+        guard expected == actual else {
+            throw .corrupt(
+                file: path, location: "the last 32 bytes",
+                reason: "SHA-256 digest mismatch: expected sha256 \(Hex.encoded(expected)), got \(Hex.encoded(actual))")
         }
     }
 

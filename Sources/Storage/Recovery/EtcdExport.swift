@@ -64,7 +64,7 @@ package enum EtcdExport {
         var notices: [String] = []
         if revisions.hasV2Keys {
             notices.append(
-                "the v2 keys are not included, because etcd's snapshots cannot hold them; use `etclitectl backup` for those")
+                "the v2 keys are not included, because etcd's snapshots cannot hold them; use `etcliteutl backup` for those")
         }
         if revisions.access.isEnabled {
             notices.append(

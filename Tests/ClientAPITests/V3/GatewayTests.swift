@@ -54,6 +54,27 @@ struct GatewayTests {
         #expect(try server.send("GET", "/v3/kv/range").status == 405)
     }
 
+    @Test("Errors have the field order of etcd 3.4 if that version is reported")
+    func errorFieldsFollowReportedVersion() throws {
+        var configuration = ClientAPIConfiguration()
+        configuration.v3.serverVersion = "3.4.23"
+        #expect(try post(APIServer(configuration), "/v3/kv/range", "{}").body.hasSuffix(#"provided","code":3}"#))
+    }
+
+    @Test("Calls that end in any way make room for the next one under the limit")
+    func endedCallsReleaseTheirSlot() throws {
+        var configuration = ClientAPIConfiguration()
+        configuration.v3.maxJSONCalls = 1
+        let server = try APIServer(configuration)
+        for (path, body, status) in [
+            ("kv/range", "{}", 400), ("kv/range", "nonsense", 400), ("watch", "nonsense", 400),
+            ("kv/put", #"{"key":"YQ=="}"#, 200),
+            ("kv/range", #"{"key":"YQ=="}"#, 200),
+        ] {
+            #expect(try post(server, "/v3/" + path, body).status == status)
+        }
+    }
+
     @Test("A transaction may put a key into an open-ended deleted range, but not into a bounded one")
     func txnMayPutIntoOpenEndedDeleteOnly() throws {
         let server = try APIServer()

@@ -58,8 +58,8 @@ final class Child: Sendable {
         var variables = ProcessInfo.processInfo.environment.filter {
             !$0.key.hasPrefix("ETCD_") && !$0.key.hasPrefix("ETCLITE_") && $0.key != "NOTIFY_SOCKET"
         }
-        // No end-to-end test depends on the cost of a password hash, which is high in a debug build.
-        variables["ETCLITE_SCRYPT_LOG_ROUNDS"] = "4"
+        // Few end-to-end tests depend on the cost of a password hash.
+        variables["ETCLITE_BCRYPT_COST"] = "4"
         variables.merge(environment) { $1 }
         let argv = ([program] + arguments).map { strdup($0) } + [nil]
         let envp = variables.map { strdup("\($0.key)=\($0.value)") } + [nil]

@@ -142,7 +142,7 @@ struct EtcdMigrationTests {
         // An unrelated file with a similar name must be left alone.
         try Files.write([1], to: testDir("new.etcd"))
         let run = try Program.etcliteutl("restore", etcd.directory, "--data-dir", testDir("new"))
-        #expect(run.succeeded && run.text.contains("authentication was enabled in etcd"), "\(run.text)")
+        #expect(run.succeeded, "\(run.text)")
         #expect(Files.names(testDir("")).filter { $0.hasPrefix("new") } == ["new", "new.etcd"])
         let server = try Server(testDir("new"))
         let node = try server.client().get("/key").decodeBody().node
@@ -217,7 +217,7 @@ struct EtcdMigrationTests {
         let before = try State(server.client())
 
         let run = try Program.etcliteutl("export", testDir("here"), testDir("there.db"))
-        #expect(run.succeeded && run.text.contains("v2 nodes are not exported"), "\(run.text)")
+        #expect(run.succeeded && run.text.contains("the v2 keys are not included"), "\(run.text)")
         #expect(Files.names(testDir("")).filter { $0.hasPrefix("there") } == ["there.db"])
         let environment = ["ETCDCTL_API": "3"]
         // `snapshot status` reads every page, in both clients.

@@ -23,7 +23,7 @@ final class CredentialCache {
         let isValid: Bool
     }
 
-    private let hasher: PasswordHasher
+    let hasher: PasswordHasher
     private let hashOfUser: (AuthName) -> AuthName?
     /// A per-process HMAC key, so that the cache keys are useless outside this process.
     private let secret = SymmetricKey(size: .bits256)
@@ -41,7 +41,7 @@ final class CredentialCache {
     init(_ hasher: PasswordHasher, hashOfUser: @escaping (AuthName) -> AuthName?) {
         self.hasher = hasher
         self.hashOfUser = hashOfUser
-        dummyHash = PasswordHash.dummy(logRounds: hasher.logRounds)
+        dummyHash = hasher.format.dummy
     }
 
     /// Calls `then` once, before returning if the verdict is already known.
@@ -66,9 +66,9 @@ final class CredentialCache {
         let storedHash = hashOfUser(user)
         let hash = storedHash ?? dummyHash
         waiting[cacheKey] = [finish]
-        let isQueued = hasher.submit(from: address) {
+        let isQueued = hasher.submit(from: address) { [format = hasher.format] in
             // A password that happens to match the dummy hash is a failure too, and must be throttled like one.
-            PasswordHash.matches(password, hash) && storedHash != nil
+            format.matches(password, hash) && storedHash != nil
         } done: { [weak self] isValid in
             self?.storeResult(cacheKey, of: user, CachedResult(hash: hash, isValid: isValid))
         }
@@ -81,10 +81,10 @@ final class CredentialCache {
     /// Hashes a password for storage. Calls `then` with nil if the hasher's queue is full.
     func hash(_ password: [UInt8], from address: [UInt8], then: @escaping ([UInt8]?) -> Void) {
         let box = HashBox()
-        let logRounds = hasher.logRounds
+        let (format, allowsBcrypt) = (hasher.format, hasher.allowsBcrypt())
         let isQueued = hasher.submit(from: address) {
             // Fails only when out of memory; the client is then asked to retry.
-            let hash = try? PasswordHash.make(password, logRounds: logRounds)
+            let hash = format.make(password, allowsBcrypt: allowsBcrypt)
             box.hash.withLock { $0 = hash }
             return true
         } done: { _ in

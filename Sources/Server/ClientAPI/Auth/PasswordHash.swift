@@ -1,59 +1,36 @@
-import Crypto
-import CryptoExtras
-import GoCompat
+import Bcrypt
 
-/// The stored form of a password: `$scrypt$ln=14,r=8,p=1$SALT$KEY`, with salt and key in hexadecimal (RFC 7914). Computing one
-/// deliberately takes tens of milliseconds and 16 MiB, so it never runs on the event loop.
-enum PasswordHash {
-    static let defaultLogRounds = 14
-    private static let blockSize = 8
-    private static let parallelism = 1
-    private static let saltBytes = 16
-    private static let keyBytes = 32
-    /// The highest cost that a stored hash may specify, so that a corrupt row cannot exhaust memory.
-    private static let maxLogRounds = 18
+/// The choice between the two stored forms of a password. Hashing is slow on purpose, so it never runs on the event loop.
+///
+/// New hashes are bcrypt, which etcd can verify too. scrypt is for the passwords of earlier versions, and for those that bcrypt
+/// would truncate.
+struct PasswordHash: Sendable {
+    /// The cost of new hashes (`--bcrypt-cost`).
+    let cost: Int
 
-    /// Hashes with a new salt.
-    static func make(_ password: [UInt8], logRounds: Int) throws -> [UInt8] {
-        var generator = SystemRandomNumberGenerator()
-        let salt = (0..<saltBytes).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
-        let key = try derive(password, salt, logRounds: logRounds, blockSize, parallelism, keyBytes)
-        return Array("$scrypt$ln=\(logRounds),r=\(blockSize),p=\(parallelism)$\(Hex.encoded(salt))$\(Hex.encoded(key))".utf8)
+    /// As in etcd, an invalid cost selects the default.
+    init(cost: Int = BcryptHash.defaultCost) { self.cost = BcryptHash.costs.contains(cost) ? cost : BcryptHash.defaultCost }
+
+    /// Hashes with a new salt. Fails only when out of memory.
+    ///
+    /// - Parameter allowsBcrypt: False while a member that knows only scrypt may be in the cluster.
+    func make(_ password: [UInt8], allowsBcrypt: Bool = true) -> [UInt8]? {
+        if allowsBcrypt, BcryptHash.canRepresent(password) { return BcryptHash(of: password, cost: cost)?.text }
+        return try? ScryptHash.make(password)
     }
 
-    /// A hash of no known password that takes as long to check as one from `make`.
-    static func dummy(logRounds: Int) -> [UInt8] {
-        Array("$scrypt$ln=\(logRounds),r=\(blockSize),p=\(parallelism)$\(String(repeating: "00", count: saltBytes))$00".utf8)
-    }
+    /// A hash of no known password that takes as long to check as a new one.
+    var dummy: [UInt8] { Array("$2a$\(cost < 10 ? "0" : "")\(cost)$\(String(repeating: ".", count: 53))".utf8) }
 
-    /// Returns false for a wrong password or an unknown hash format.
-    static func matches(_ password: [UInt8], _ hash: [UInt8]) -> Bool {
-        let parts = String(decoding: hash, as: UTF8.self).split(separator: "$", omittingEmptySubsequences: true)
-        guard parts.count == 4, parts[0] == "scrypt", let salt = Hex.decoded(parts[2].utf8), let key = Hex.decoded(parts[3].utf8),
-            !key.isEmpty
-        else {
-            return false
-        }
-        var numbers: [Substring: Int] = [:]
-        for setting in parts[1].split(separator: ",") {
-            let pair = setting.split(separator: "=")
-            guard pair.count == 2, let number = Int(pair[1]) else { return false }
-            numbers[pair[0]] = number
-        }
-        guard let logRounds = numbers["ln"], let blockSize = numbers["r"], let parallelism = numbers["p"],
-            (1...maxLogRounds).contains(logRounds), (1...16).contains(blockSize), (1...4).contains(parallelism),
-            let derived = try? derive(password, salt, logRounds: logRounds, blockSize, parallelism, key.count)
-        else { return false }
-        // `SymmetricKey` compares in constant time.
-        return SymmetricKey(data: derived) == SymmetricKey(data: key)
-    }
+    /// Whether this member computes a hash of that cost.
+    func accepts(_ hash: BcryptHash) -> Bool { hash.cost <= max(cost, BcryptHash.maxForeignCost) }
 
-    private static func derive(
-        _ password: [UInt8], _ salt: [UInt8], logRounds: Int, _ blockSize: Int, _ parallelism: Int, _ count: Int
-    ) throws -> [UInt8] {
-        let key = try KDF.Scrypt.deriveKey(
-            from: password, salt: salt, outputByteCount: count, rounds: 1 << logRounds, blockSize: blockSize,
-            parallelism: parallelism)
-        return key.withUnsafeBytes { Array($0) }
+    /// An empty password matches nothing, although etcd stores a hash of it.
+    func matches(_ password: [UInt8], _ hash: [UInt8]) -> Bool {
+        if let hash = BcryptHash(hash), accepts(hash) { return hash.matches(password) && !password.isEmpty }
+        if ScryptHash.isScrypt(hash) { return ScryptHash.matches(password, hash) && !password.isEmpty }
+        // The time must not tell this user from an unknown one.
+        _ = BcryptHash(dummy)?.matches(password)
+        return false
     }
 }

@@ -13,8 +13,9 @@ final class PasswordHasher {
         let done: (Bool) -> Void
     }
 
-    /// The cost of new hashes; see `PasswordHash`.
-    let logRounds: Int
+    let format: PasswordHash
+    /// Whether every member can verify bcrypt hashes.
+    let allowsBcrypt: () -> Bool
     private let loop: any EventLoop
     private let thread = NIOThreadPool(numberOfThreads: 1)
     private var queues: [[UInt8]: Deque<Job>] = [:]
@@ -28,9 +29,10 @@ final class PasswordHasher {
     private static let maxJobsPerAddress = 16
     private static let backoffFactor = 3
 
-    init(loop: any EventLoop, logRounds: Int = PasswordHash.defaultLogRounds) {
+    init(loop: any EventLoop, format: PasswordHash = PasswordHash(), allowsBcrypt: @escaping () -> Bool = { true }) {
         self.loop = loop
-        self.logRounds = logRounds
+        self.format = format
+        self.allowsBcrypt = allowsBcrypt
     }
 
     deinit { thread.shutdownGracefully { _ in } }

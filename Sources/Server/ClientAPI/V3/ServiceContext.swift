@@ -105,6 +105,10 @@ package struct V3Limits: Sendable {
     package var serverVersion = "3.7.1"
     /// Signs tokens (`--auth-token`); nil for simple tokens, which are random and replicated through the log.
     package var jwtProvider: JWTProvider?
+    /// The format of the Snapshot call (`--snapshot-format`); nil for etclite's own.
+    package var snapshotFormat: (any SnapshotFormat)?
+    /// The maximum number of JSON calls in progress (`--max-concurrent-streams`); nil for no limit.
+    package var maxJSONCalls: Int?
 
     package init() {}
 

@@ -53,6 +53,9 @@ final class V3Caller {
         Requester(user: (identity ?? v2Identity)?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address).client
     }
 
+    /// Held by a JSON call until it ends, if their number is limited.
+    var slot: CallLimiter.Slot?
+
     /// The metrics that the call is counted in, until it ends.
     private var measurement: (metrics: CallMetrics, start: NIODeadline?)?
 
@@ -108,6 +111,7 @@ final class V3Caller {
     func clearCancelHandlers() { (cancelHandler, undoOnCancel) = (nil, nil) }
 
     func cancel() {
+        slot = nil
         if isCancelled { return }
         isCancelled = true
         recordEnd(.cancelled)

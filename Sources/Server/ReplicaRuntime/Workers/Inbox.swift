@@ -73,7 +73,7 @@ package final class WorkerThread: Sendable {
 
     /// Lowers the calling thread's priority (per thread on Linux) below that of the loop and the log thread, which clients wait
     /// for. The difference is small, so that the thread does not starve on a busy host; eventually a client waits for it too.
-    static func lowerPriority() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 4) }
+    package static func lowerPriority() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 4) }
 
     /// Sleeps between small steps of background work, for about as long as one step takes.
     static func yieldCPU() { usleep(400) }

@@ -65,6 +65,9 @@ enum OptionTable {
             "Raise the NOSPACE alarm when the v2 and v3 keys exceed this size in bytes; keys can then only be deleted. 0 disables the quota."
         ),
         Option(
+            "snapshot-format", .choice(["etclite", "etcd"]), "etclite", in: .member,
+            "Format that `etcdctl snapshot save` receives: etclite (both APIs) or etcd (v3 only, readable by etcd's tools)."),
+        Option(
             "strict-alarms", .boolean, "false", in: .member,
             "Keep the NOSPACE alarm until it is disarmed, as etcd does, instead of clearing it when space is freed."),
         Option("backend-batch-interval", .duration, "", .inert, in: .member, "Maximum delay before a backend commit."),
@@ -265,7 +268,9 @@ enum OptionTable {
         Option(
             "open-v3-keys", .boolean, "false", in: .security,
             "Allow unauthenticated access to the v3 keys while only v2 authentication is enabled."),
-        Option("bcrypt-cost", .unsigned(.uint), "10", .inert, in: .security, "bcrypt cost for hashing v3 passwords."),
+        Option(
+            "bcrypt-cost", .unsigned(.uint), "10", in: .security,
+            "bcrypt cost of new passwords, from 4 to 31; each step doubles the time of a login."),
     ]
 
     private static let logging: [Option] = [

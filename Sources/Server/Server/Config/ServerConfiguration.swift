@@ -53,6 +53,8 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// Concurrent gRPC calls on one connection; 0 leaves the server's own limit, as in gRPC.
     package var maxConcurrentStreams = Int(UInt32.max)
     package var strictAlarms = false
+    package var sendsEtcdSnapshots = false
+    package var bcryptCost = 10
     package var initialCorruptCheck = false
     /// The interval of progress notifications to idle watches that request them.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
@@ -203,6 +205,8 @@ extension ServerConfiguration {
         maxConcurrentStreams = Int(clamping: settings.unsigned("max-concurrent-streams"))
         // As in etcd, a negative quota disables it.
         quotaBytes = UInt64(clamping: settings.signed("quota-backend-bytes"))
+        sendsEtcdSnapshots = text("snapshot-format") == "etcd"
+        bcryptCost = count("bcrypt-cost")
         strictAlarms = settings.boolean("strict-alarms")
         initialCorruptCheck = settings.boolean("initial-corrupt-check")
         // As in etcd, 0 selects the default and the minimum is 100 ms.

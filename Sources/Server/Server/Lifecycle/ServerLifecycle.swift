@@ -406,7 +406,9 @@ final class ServerLifecycle: @unchecked Sendable {
         api.hasDamagedFiles = { [path = DamageMarker(in: directory).keptPath] in FileOperations.exists(path) }
         api.setLogLevel = { LogThreshold.set(named: $0) }
         api.requestTimeoutMilliseconds = configuration.requestTimeoutMilliseconds
-        api.passwordLogRounds = Failpoint.limit("ETCLITE_SCRYPT_LOG_ROUNDS", otherwise: api.passwordLogRounds)
+        api.bcryptCost = Failpoint.limit("ETCLITE_BCRYPT_COST", otherwise: configuration.bcryptCost)
+        if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat() }
+        if 1..<Int(UInt32.max) ~= configuration.maxConcurrentStreams { api.v3.maxJSONCalls = configuration.maxConcurrentStreams }
         return api
     }
 

@@ -8,10 +8,17 @@ import NIOCore
 /// newline-delimited. Over a WebSocket, the client can send further requests on an open stream.
 final class JSONGateway {
     private let services: V3Services
+    private let limiter: CallLimiter?
+    /// Whether errors have their fields in the order of etcd 3.4.
+    private let hasCodeLast: Bool
 
     private static let notFoundBody = ByteBuffer(string: "Not Found\n")
 
-    init(_ services: V3Services) { self.services = services }
+    init(_ services: V3Services) {
+        self.services = services
+        limiter = services.context.limits.maxJSONCalls.map { CallLimiter(limit: $0, loop: services.context.loop) }
+        hasCodeLast = !services.context.version.isAtLeast(.etcd35)
+    }
 
     /// - Parameter path: The rest of the path after `/v3/`.
     func respond(to request: HTTPRequest, path: ArraySlice<UInt8>, on exchange: HTTPExchange) {
@@ -20,7 +27,8 @@ final class JSONGateway {
         }
         guard request.verb == .post else {
             if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
-                return upgradeToWebSocket(method, open, socket, Self.caller(request, token: socket.token), on: exchange)
+                let caller = Self.caller(request, token: socket.token)
+                return admit(caller, on: exchange) { [self] in upgradeToWebSocket(method, open, socket, caller, on: exchange) }
             }
             return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
         }
@@ -28,16 +36,26 @@ final class JSONGateway {
         exchange.onClose { caller.cancel() }
         if case .tooLarge = request.bodyState {
             let maxBytes = services.context.limits.maxMessageBytes
-            return Self.reject(exchange, .messageTooLarge(HTTPServerLimits().maxBodyBytes, max: maxBytes))
+            return reject(exchange, .messageTooLarge(HTTPServerLimits().maxBodyBytes, max: maxBytes))
         }
-        switch method.handler {
-        case .unary(let serve): call(method, serve, request.body, caller, on: exchange)
-        case .stream(let open): stream(method, open, request.body, caller, on: exchange)
+        admit(caller, on: exchange) { [self, body = request.body] in
+            switch method.handler {
+            case .unary(let serve): call(method, serve, body, caller, on: exchange)
+            case .stream(let open): stream(method, open, body, caller, on: exchange)
+            }
         }
     }
 
-    private static func reject(_ exchange: HTTPExchange, _ error: V3Error) {
-        exchange.respond(error.code.status, .json, body: error.body)
+    private func admit(_ caller: V3Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {
+        guard let limiter else { return start() }
+        exchange.onClose { caller.cancel() }
+        let isStarted = limiter.admit(caller, start)
+        // The wait has no time limit, so a client that has half-closed counts as gone.
+        if !isStarted { exchange.onInputClosed { exchange.abort() } }
+    }
+
+    private func reject(_ exchange: HTTPExchange, _ error: V3Error) {
+        exchange.respond(error.code.status, .json, body: error.body(hasCodeLast: hasCodeLast))
     }
 
     /// Methods that wait for other clients without a time limit.
@@ -53,20 +71,23 @@ final class JSONGateway {
             let isWaiting = Self.waitingMethods.contains(method.name)
             guard exchange.isOpen, isWaiting || services.context.replica.status.leader == 0 else { return }
             caller.cancel()
-            Self.reject(exchange, isWaiting ? .cancelled : .noLeader)
+            self.reject(exchange, isWaiting ? .cancelled : .noLeader)
         }
         let decoder = JSONRequestDecoder(
             context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: false)
         decoder.decode(body) { decoded in
             switch decoded {
-            case .failure(let error): Self.reject(exchange, error)
+            case .failure(let error):
+                caller.slot = nil
+                self.reject(exchange, error)
             case .success(let messages):
                 // An empty body is a message without fields.
                 serve(messages.first ?? ByteBuffer(), caller) { result in
                     caller.clearCancelHandlers()
+                    caller.slot = nil
                     switch result {
-                    case .success(let response): Self.respond(response, method.json, on: exchange)
-                    case .failure(let error): Self.reject(exchange, error)
+                    case .success(let response): self.respond(response, method.json, on: exchange)
+                    case .failure(let error): self.reject(exchange, error)
                     }
                 }
             }
@@ -84,7 +105,9 @@ final class JSONGateway {
             context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: true)
         decoder.decode(body) { [self] decoded in
             switch decoded {
-            case .failure(let error): Self.reject(exchange, error)
+            case .failure(let error):
+                caller.slot = nil
+                self.reject(exchange, error)
             case .success(let messages): begin(JSONStream(exchange, caller, method.json), open, decoder).addAll(messages)
             }
         }
@@ -104,9 +127,9 @@ final class JSONGateway {
     }
 
     /// Converting a megabyte takes as long as many requests, so a large response is converted on another thread.
-    private static func respond(_ response: ByteBuffer, _ json: JSONTranscoder, on exchange: HTTPExchange) {
+    private func respond(_ response: ByteBuffer, _ json: JSONTranscoder, on exchange: HTTPExchange) {
         let count = response.readableBytes
-        if count <= maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
+        if count <= Self.maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
         // The request may have taken effect, which a timeout error allows for.
         guard exchange.account.maySend(count) else { return reject(exchange, .timedOut) }
         // The response exists now, so a half-close no longer needs to cancel the call.
@@ -118,7 +141,7 @@ final class JSONGateway {
             json.encodeResponse(response)
         } then: { text in
             exchange.chargeBuffered(-charge)
-            if let text { exchange.respond(.ok, .json, body: text) } else { reject(exchange, .timedOut) }
+            if let text { exchange.respond(.ok, .json, body: text) } else { self.reject(exchange, .timedOut) }
         }
     }
 
@@ -149,7 +172,7 @@ final class JSONGateway {
             exchange.onClose { caller.cancel() }
             return context.authorizer.verifyToken(of: caller) { [self] error in
                 guard exchange.isOpen else { return }
-                if let error { return Self.reject(exchange, error) }
+                if let error { return reject(exchange, error) }
                 upgradeToWebSocket(method, open, socket, caller, on: exchange)
             }
         }

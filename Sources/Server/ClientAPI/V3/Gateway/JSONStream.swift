@@ -107,6 +107,7 @@ final class JSONStream: ResponseStream {
         hasEnded = true
         (requestStream, input) = (nil, nil)
         caller.clearCancelHandlers()
+        caller.slot = nil
     }
 
     private func begin(_ status: HTTPStatus) {

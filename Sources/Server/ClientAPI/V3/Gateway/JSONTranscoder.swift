@@ -177,13 +177,16 @@ enum JSONObjects {
 
 extension V3Error {
     /// The error body of etcd 3.5's gateway, which contains the message twice.
-    var body: ByteBuffer {
+    ///
+    /// - Parameter hasCodeLast: Selects the order of etcd 3.4.
+    func body(hasCodeLast: Bool = false) -> ByteBuffer {
+        let codeField = ",\"code\":\(code.rawValue)"
         var body = ByteBuffer(string: "{\"error\":")
         body.writeJSONString(message)
-        body.writeStaticString(",\"code\":")
-        body.writeDecimal(UInt64(code.rawValue))
+        if !hasCodeLast { body.writeString(codeField) }
         body.writeStaticString(",\"message\":")
         body.writeJSONString(message)
+        if hasCodeLast { body.writeString(codeField) }
         body.writeStaticString("}")
         return body
     }

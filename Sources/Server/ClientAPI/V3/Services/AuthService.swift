@@ -1,4 +1,5 @@
 import Auth
+import Bcrypt
 import EtcdProto
 import FoundationEssentials
 import MVCC
@@ -103,7 +104,30 @@ final class AuthService {
     func changePassword(
         _ request: Etcdserverpb_AuthUserChangePasswordRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
     ) {
-        hash(request.password, caller, completion) { .changePassword($0, of: AuthName(request.name.utf8)) }
+        let name = AuthName(request.name.utf8)
+        guard request.password.isEmpty, !request.hashedPassword.isEmpty else {
+            return hash(request.password, caller, completion) { .changePassword($0, of: name) }
+        }
+        do throws(V3Error) {
+            change(.changePassword(try storedForm(ofHash: request.hashedPassword), of: name), caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    /// Decodes a hash that a client supplied. As in etcd, anything but bcrypt matches no password, and UserAdd ignores the field.
+    private func storedForm(ofHash base64: String) throws(V3Error) -> AuthName {
+        guard let bytes = Data(base64Encoded: base64) else {
+            throw V3Error(.unknown, "auth: authentication failed, password was given for no password user")
+        }
+        guard let hash = BcryptHash(Array(bytes)) else { return [] }
+        guard authorizer.passwords.hasher.format.accepts(hash) else {
+            throw V3Error(.invalidArgument, "etcdserver: bcrypt cost \(hash.cost) is too high; lower it, or raise --bcrypt-cost")
+        }
+        guard authorizer.passwords.hasher.allowsBcrypt() else {
+            throw V3Error(.failedPrecondition, "etcdserver: some members cannot verify bcrypt hashes; upgrade all members first")
+        }
+        return hash.text
     }
 
     /// Hashes a new password and proposes the change. Only callers that may change users get this far.

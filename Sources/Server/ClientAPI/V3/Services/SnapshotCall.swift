@@ -3,6 +3,7 @@ import NIOCore
 import NIOPosix
 import ReplicaCore
 import ReplicaRuntime
+import Synchronization
 
 #if canImport(Glibc)
     import Glibc
@@ -19,12 +20,20 @@ final class SnapshotCall: RequestStream {
     private var token: RequestToken?
     private var copy: BackupCopy?
     private var descriptor: Int32 = -1
+    /// The size of the file that is sent.
+    private var size: UInt64 = 0
     private var sentBytes: UInt64 = 0
     private var digest = SHA256()
     private var isStarted = false
+    /// Whether another thread uses the backup. Its completion then cleans up after a cancellation.
     private var isReading = false
+    private let cancellation = Cancellation()
     private var pace = TransferPace()
     private var task: RepeatedTask?
+
+    private final class Cancellation: Sendable {
+        let isCancelled = Atomic(false)
+    }
 
     static let accessRule = AccessRule.root(.local)
     private static let chunkBytes = 64 << 10
@@ -41,6 +50,7 @@ final class SnapshotCall: RequestStream {
         // Register first: the backup may complete immediately, and a handler set after the call has ended is never cleared.
         caller.onCancel { [self] in
             if let token { context.replica.withdraw(token) }
+            cancellation.isCancelled.store(true, ordering: .relaxed)
             if !isReading { end() }
         }
         if caller.isCancelled { return }
@@ -62,20 +72,46 @@ final class SnapshotCall: RequestStream {
             return responseStream.finish(V3Error.permissionDenied.untranslated)
         }
         self.copy = copy
+        if let format = context.limits.snapshotFormat { return convert(copy.path, to: format) }
         descriptor = open(copy.path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return fail("cannot open the snapshot: errno \(errno)") }
+        startSending(size: copy.size)
+    }
+
+    /// No other backup starts until this one is done, so there is at most one such thread.
+    private func convert(_ path: String, to format: any SnapshotFormat) {
+        isReading = true
+        let (call, loop, cancellation) = (NIOLoopBound(self, eventLoop: context.loop), context.loop, cancellation)
+        WorkerThread(name: "convert") {
+            let result = format.convert(path) { cancellation.isCancelled.load(ordering: .relaxed) }
+            loop.execute { call.value.handleConversion(result) }
+        }.detach()
+    }
+
+    private func handleConversion(_ result: Result<ConvertedSnapshot, SnapshotConversionError>) {
+        isReading = false
+        if case .success(let file) = result { descriptor = file.descriptor }
+        if caller.isCancelled { return end() }
+        switch result {
+        case .success(let file): startSending(size: file.size)
+        case .failure(let error): fail(error.message)
+        }
+    }
+
+    private func startSending(size: UInt64) {
+        self.size = size
         let call = NIOLoopBound(self, eventLoop: context.loop)
         task = context.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in call.value.evictIfSlow() }
         sendNext()
     }
 
     private func sendNext() {
-        guard let copy, !isReading, responseStream.isWritable else { return }
-        guard sentBytes < copy.size else { return sendDigest() }
+        guard copy != nil, !isReading, responseStream.isWritable else { return }
+        guard sentBytes < size else { return sendDigest() }
         isReading = true
         let call = NIOLoopBound(self, eventLoop: context.loop)
         let (descriptor, offset, digest) = (descriptor, sentBytes, digest)
-        let length = Int(min(UInt64(Self.chunkBytes), copy.size - sentBytes))
+        let length = Int(min(UInt64(Self.chunkBytes), size - sentBytes))
         NIOThreadPool.singleton.runIfActive(eventLoop: context.loop) {
             var chunk = ByteBufferAllocator().buffer(capacity: length)
             chunk.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { bytes in
@@ -102,10 +138,10 @@ final class SnapshotCall: RequestStream {
     private func handleChunk(_ read: (chunk: ByteBuffer, digest: SHA256)?) {
         isReading = false
         if caller.isCancelled { return end() }
-        guard let copy, let read, read.chunk.readableBytes > 0 else { return fail("cannot read the snapshot") }
+        guard copy != nil, let read, read.chunk.readableBytes > 0 else { return fail("cannot read the snapshot") }
         digest = read.digest
         sentBytes += UInt64(read.chunk.readableBytes)
-        send(read.chunk, remaining: copy.size - min(copy.size, sentBytes))
+        send(read.chunk, remaining: size - min(size, sentBytes))
         responseStream.flush()
         sendNext()
     }
