@@ -121,6 +121,20 @@ struct FlowTests {
         }
     }
 
+    @Test("With a minimum ping interval, the third early PING closes an idle connection", arguments: [true, false])
+    func earlyPingsCloseIdleConnection(isIdle: Bool) throws {
+        var limits = GRPCLimits()
+        limits.minPingNanoseconds = 3_600_000_000_000
+        let client = try TestClient(limits)
+        for stream: UInt32 in [1, 3, 5, 7] {
+            #expect(client.channel.isActive)
+            if !isIdle { try client.call("/t/Short", "a", stream: stream) }
+            client.channel.embeddedEventLoop.advanceTime(by: .seconds(1))
+            try client.send(6, 0, 0, [0, 0, 0, 0, 0, 0, 0, 0])
+        }
+        #expect(client.channel.isActive == !isIdle)
+    }
+
     @Test("An idle client is pinged, and closed unless it acknowledges", arguments: [true, false])
     func idleClientIsClosedUnlessItAcknowledgesPing(acknowledges: Bool) throws {
         var limits = GRPCLimits()

@@ -109,6 +109,18 @@ struct MessageTests {
         #expect(try one.onLoop { $0.record.logEvents.contains(.unsendable($0.links.statistics[0].member)) })
     }
 
+    @Test("A message larger than the whole queue arrives, and so does a heartbeat sent behind it")
+    func hugeMessageDoesNotDisplaceOthers() throws {
+        var limits = PeerLimits()
+        limits.maxQueueBytes = 8 << 20
+        let (one, two) = (try TestMember(1, limits: limits), try TestMember(2))
+        try one.setPeers(two)
+        try two.setPeers(one)
+        #expect(try one.isConnected(two))
+        try one.send(append(1, bytes: 33 << 20, from: one.id, to: two.id), heartbeat(1, from: one, to: two))
+        #expect(try two.eventually { $0.record.messages.count == 2 })
+    }
+
     @Test("The queue for a peer that reads nothing is bounded, and excess messages are dropped")
     func queueForNonReadingPeerIsBounded() throws {
         var limits = PeerLimits()

@@ -174,13 +174,36 @@ struct ConfigFileTests {
         }
     }
 
-    @Test("An alias repeats its anchor's value; a repeated key and a second document are rejected")
-    func aliasesAreResolvedAndAmbiguousFilesRejected() {
+    @Test("An alias repeats its anchor's value")
+    func aliasesAreResolved() {
         let configuration = outcome("name: &n one\ndata-dir: *n\n").configuration
         #expect(configuration.name == "one" && configuration.dataDirectory == "one")
         #expect(outcome("name: !!str 5").configuration.name == "5")
-        #expect(outcome("name: a\nname: b\n").lines.last?.contains("duplicate keys: name") == true)
-        #expect(outcome("name: a\n---\nname: b\n").lines.last?.contains("line 2: but found another document") == true)
+    }
+
+    @Test(arguments: [
+        "name: a\nname: b\n", "name: 5\nName: b\n", "name: b\n---\n", "---\nname: b\n...\n", "name: b\n---\nname: a\n",
+        "base: &base {name: b}\n<<: *base\n", "name: b\n<<: {name: a}\n", "<<: [{name: b}, {name: a}]\n",
+    ])
+    func repeatedKeysDocumentsAndMergesAreReadAsByEtcd(text: String) {
+        let result = outcome(text)
+        #expect(result.configuration.name == "b", "\(result.stderr)")
+    }
+
+    @Test func valueThatDoesNotCountCausesWarning() {
+        let expected = "W | etcdmain: a value of \"name\" in the config file is ignored, because the key is repeated"
+        #expect(outcome("name: a\nname: b\n").notices.contains(expected))
+    }
+
+    @Test(arguments: ["8589934592", "8.589934592e+09", "8589934592.0", "8_589_934_592", "0x200000000"])
+    func wholeNumberMayBeWrittenAsFloat(text: String) {
+        #expect(outcome("quota-backend-bytes: \(text)").configuration.quotaBytes == 8_589_934_592)
+    }
+
+    @Test func mergesThatMultiplyAreRejected() {
+        let keys = (1...1000).map { "k\($0): 1" }.joined(separator: ", ")
+        let text = "a: &a {\(keys)}\n<<: [" + String(repeating: "*a, ", count: 1000) + "]"
+        #expect(outcome(text).lines.last?.contains("too many merged keys") == true)
     }
 
     @Test("Invalid URLs and choices are rejected with etcd's messages")

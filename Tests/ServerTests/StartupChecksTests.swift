@@ -59,14 +59,22 @@ struct StartupChecksTests {
             (["--auto-compaction-mode=foo"], #"unknown auto-compaction-mode "foo""#),
             (["--max-connections=0"], "--max-connections must be between 1 and 1000000 (set to 0)"),
             (
-                ["--max-request-body-bytes=66056000"],
-                "--max-request-body-bytes (66056000) and --max-header-bytes (1048576) allow a write of 67104576 bytes, "
-                    + "but members can replicate at most 67104568"
+                ["--max-request-body-bytes=267382592"],
+                "--max-request-body-bytes (267382592) and --max-header-bytes (1048576) allow a write of 268431168 bytes, "
+                    + "but members can replicate at most 268431160"
             ),
             (
-                ["--max-request-body-bytes=1000", "--max-header-bytes=67108864"],
-                "--max-request-body-bytes (1000) and --max-header-bytes (67108864) allow a write of 67109864 bytes, "
-                    + "but members can replicate at most 67104568"
+                ["--max-request-body-bytes=201326592", "--max-header-bytes=67108864"],
+                "--max-request-body-bytes (201326592) and --max-header-bytes (67108864) allow a write of 268435456 bytes, "
+                    + "but members can replicate at most 268431160"
+            ),
+            (
+                ["--enable-v2", "--v2-deprecation=gone"],
+                "--enable-v2 and --v2-deprecation=gone are mutually exclusive. Remove one of them"
+            ),
+            (
+                ["--listen-client-http-urls=http://127.0.0.1:2379"],
+                "--listen-client-urls and --listen-client-http-urls both have http://127.0.0.1:2379. Give each its own port"
             ),
             (["--history-retention=-1h"], "--history-retention must be 0 or between 1s and 876000h (set to -1h)"),
             (["--archive-interval=0"], "--archive-interval must be between 1s and 876000h (set to 0)"),
@@ -266,7 +274,7 @@ struct LegacyAddressTests {
 
     @Test("The largest allowed write fits into a peer frame and into a database row")
     func largestWriteFitsFrameAndRow() throws {
-        #expect(LaunchResult(["--max-request-body-bytes=66055992"]).configuration.limits.maxRequestBodyBytes == 66_055_992)
+        #expect(LaunchResult(["--max-request-body-bytes=267382584"]).configuration.limits.maxRequestBodyBytes == 267_382_584)
         let limits = PeerLimits()
         let payload = EntryPayload(
             kind: .keys, value: [UInt8](repeating: 0, count: limits.maxEntryBytes - EntryPayload.empty.size))

@@ -32,7 +32,7 @@ package enum MVCCCodec {
     /// The maximum nesting depth of transactions. etcd rejects its clients' requests well below this depth.
     package static let maxDepth = 128
     /// The maximum number of operations and compares in one command, across all branches.
-    package static let maxParts = 1 << 16
+    package static let maxParts = 1 << 19
 
     /// A command that exceeds the limits above produces a payload that `decode` rejects.
     package static func encode(_ command: MVCCCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {

@@ -18,9 +18,6 @@ package enum MembershipError: Hashable, Sendable {
 /// Validation and application of membership changes, shared by the state machine and by the leader's check before it proposes
 /// one.
 package enum MembershipRules {
-    /// One learner is enough to replace a member, and each further one would cost the leader bandwidth. etcd has the same limit.
-    package static let maxLearners = 1
-
     /// Returns nil if the change is valid.
     package static func rejection(of change: MembershipChange, in members: [Member]) -> MembershipError? {
         switch change {
@@ -37,9 +34,18 @@ package enum MembershipRules {
             if existing.isRemoved { return .idWasRemoved(member.id) }
             return isPromotion(member, of: existing) ? nil : .idExists(member.id)
         }
-        if let rejection = checkURLsUnused(member.peerURLs, by: member.id, members) { return rejection }
-        let learners = members.count { $0.isLearner && !$0.isRemoved }
-        return member.isLearner && learners >= maxLearners ? .tooManyLearners : nil
+        return checkURLsUnused(member.peerURLs, by: member.id, members)
+    }
+
+    /// An additional check by the leader. It must not decide during apply, because `--max-learners` may differ between members.
+    package static func exceedsLearners(_ change: MembershipChange, in members: [Member], max: Int) -> Bool {
+        guard case .add(let member) = change, member.isLearner else { return false }
+        return members.count { $0.isLearner && !$0.isRemoved } >= max
+    }
+
+    /// The reason to report for a valid change that the leader has voided. The entry does not record it.
+    package static func reasonForVoiding(_ change: MembershipChange, in members: [Member]) -> MembershipError {
+        canonicalURLConflict(change, in: members) ?? (exceedsLearners(change, in: members, max: 0) ? .tooManyLearners : .notNow)
     }
 
     private static func rejection(ofRemoving id: MemberID, in members: [Member]) -> MembershipError? {

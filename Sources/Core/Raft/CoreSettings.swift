@@ -14,6 +14,8 @@ package struct CoreSettings: Hashable, Sendable {
     /// Enables CheckQuorum: a leader without a quorum steps down, and a member with an active leader ignores vote requests
     /// (thesis §6.2, §4.2.3).
     package var checkQuorum: Bool
+    /// Whether a new process campaigns after a heartbeat interval or two instead of an election timeout.
+    package var campaignsEarlyAtStart = true
 
     package init(
         heartbeatMilliseconds: UInt64 = 100, electionMilliseconds: UInt64 = 1000, maxEntriesPerMessage: Int = 512,

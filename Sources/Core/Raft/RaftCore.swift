@@ -128,7 +128,7 @@ package struct RaftCore: Sendable {
         commitSecondVoter()
         committed = commit
         // A new process has no leader to wait for. If a leader exists, the pre-vote is rejected and a heartbeat arrives soon.
-        fastRetryUntil = now + settings.electionMilliseconds
+        if settings.campaignsEarlyAtStart || isSingleVoter { fastRetryUntil = now + settings.electionMilliseconds }
         electionDeadline = now + randomizedElectionTimeout()
     }
 

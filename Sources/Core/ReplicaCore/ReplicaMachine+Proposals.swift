@@ -70,6 +70,7 @@ extension ReplicaMachine {
             let isRejected = change.map {
                 MembershipRules.rejection(of: $0, in: members) != nil
                     || MembershipRules.canonicalURLConflict($0, in: members) != nil
+                    || MembershipRules.exceedsLearners($0, in: members, max: maxLearners)
             }
             let payload = isRejected ?? true ? MembershipCodec.voided(next.payload) : next.payload
             // The core rejects a change until an entry of its term is committed, and during another change or a leadership

@@ -28,6 +28,8 @@ package struct ReplicaMachine: Sendable {
     package private(set) var wantsAppliedRequests = false
 
     let settings: ReplicaSettings
+    /// The number of learners that this member allows while it leads.
+    var maxLearners = 1
     var now: UInt64 = 0
     var cache: EntryCache
     var inflights: Inflights

@@ -110,7 +110,7 @@ extension GRPCConnection {
         guard header.stream == 0 else { return fail(.protocolError) }
         guard payload.readableBytes == 8 else { return fail(.frameSize) }
         if header.has(FrameFlag.endStream) { return }
-        guard countOverheadFrame() else { return }
+        guard countOverheadFrame(), countPing() else { return }
         write { out in
             out.writeFrameHeader(8, FrameType.ping, FrameFlag.endStream)
             out.writeImmutableBuffer(payload)

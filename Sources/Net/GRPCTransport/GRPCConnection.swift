@@ -79,6 +79,9 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Seconds since the last input from the client.
     private var silentSeconds = 0
     var sentFrames = 0
+    private var lastPing: NIODeadline?
+    /// Pings that came too early since the client was last sent a response.
+    private var earlyPings = 0
 
     /// Time allowed for sending the last bytes of a closing connection.
     private static let closeTimeoutSeconds = 5
@@ -319,8 +322,25 @@ final class GRPCConnection: ChannelDuplexHandler {
         return false
     }
 
+    /// Enforces `GRPCLimits.minPingNanoseconds`. As in gRPC's keepalive specification, two early pings are tolerated.
+    ///
+    /// - Returns: False if the connection is closing.
+    func countPing() -> Bool {
+        guard server.limits.minPingNanoseconds > 0 else { return true }
+        let now = NIODeadline.now()
+        defer { lastPing = now }
+        if sentFrames > 0 {
+            earlyPings = 0
+        } else if let lastPing, (now - lastPing).nanoseconds < server.limits.minPingNanoseconds {
+            earlyPings += 1
+        }
+        if earlyPings > 2 { fail(.enhanceYourCalm, "too_many_pings") }
+        return earlyPings <= 2
+    }
+
     /// Called once a second.
     func tick() {
+        if sentFrames > 0 { earlyPings = 0 }
         (overheadFrames, sentFrames) = (0, 0)
         if isClosing {
             secondsClosing += 1

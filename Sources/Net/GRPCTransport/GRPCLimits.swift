@@ -14,6 +14,8 @@ package struct GRPCLimits: Sendable {
     package var keepAliveSeconds = 7200
     /// Further idle time after which the client is closed (`--grpc-keepalive-timeout`); 0 also disables pings, as in etcd.
     package var keepAliveTimeoutSeconds = 20
+    /// The shortest interval at which a client may ping while it is sent nothing (`--grpc-keepalive-min-time`); 0 allows any.
+    package var minPingNanoseconds: Int64 = 0
 
     package init() {}
 

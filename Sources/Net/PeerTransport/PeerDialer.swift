@@ -42,7 +42,7 @@ enum PeerDialer {
         let bootstrap = ClientBootstrap(group: loop)
             .connectTimeout(.milliseconds(Int64(limits.connectTimeoutMilliseconds)))
             .channelOption(.writeBufferWaterMark, value: .init(low: highWatermark / 2, high: highWatermark))
-        guard url.isEncrypted else { return connect(bootstrap, to: url, for: purpose) }
+        guard url.isEncrypted else { return connect(bootstrap, to: url, for: purpose, limits) }
         let timeoutSeconds = Int64(limits.handshakeTimeoutSeconds)
         // A name may resolve to several addresses, and each attempt has its own channel.
         let encrypting = bootstrap.channelInitializer { channel in
@@ -53,7 +53,7 @@ enum PeerDialer {
                 try channel.pipeline.syncOperations.addHandler(gate)
             }
         }
-        return connect(encrypting, to: url, for: purpose).flatMap { channel in
+        return connect(encrypting, to: url, for: purpose, limits).flatMap { channel in
             do {
                 let pipeline = channel.pipeline.syncOperations
                 let gate = NIOLoopBound(try pipeline.handler(type: TLSHandshakeGate.self), eventLoop: channel.eventLoop)
@@ -68,17 +68,18 @@ enum PeerDialer {
     }
 
     private static func connect(
-        _ bootstrap: ClientBootstrap, to url: HTTPURL, for purpose: Handshake.Purpose
+        _ bootstrap: ClientBootstrap, to url: HTTPURL, for purpose: Handshake.Purpose, _ limits: PeerLimits
     ) -> EventLoopFuture<any Channel> {
         switch url.address {
         case .unixSocket(let path): return bootstrap.connect(unixDomainSocketPath: path)
         case .host(let host, let port):
             var bootstrap = bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .channelOption(.socketOption(.so_keepalive), value: 1)
+            if let address = limits.localAddress { bootstrap = bootstrap.bind(to: address) }
             // Bytes in the kernel's send buffer cannot be overtaken by a heartbeat, so keep the unsent part small.
             if purpose == .messages {
                 bootstrap = bootstrap.channelOption(.tcpOption(.notSentLowWater), value: PeerLimits.maxKernelUnsentBytes)
-                    .channelOption(.tcpOption(.init(rawValue: TCP_USER_TIMEOUT)), value: PeerLimits.tcpUserTimeoutMilliseconds)
+                    .channelOption(.tcpOption(.init(rawValue: TCP_USER_TIMEOUT)), value: limits.tcpUserTimeoutMilliseconds)
             }
             // A peer that listens on "localhost" uses its IPv4 address, as in etcd. This also keeps the resolver out of a
             // failover.

@@ -3,9 +3,11 @@ import NIOCore
 
 /// Limits on the memory and time that peers can make each other spend.
 package struct PeerLimits: Sendable {
-    /// Size limit of a frame; a larger one closes its connection. It is several times the largest client request (10 MiB).
-    package var maxFrameBytes = 64 << 20
-    /// Limit on the bytes queued for one peer, in the send queue and the channel. Further messages are dropped.
+    /// Size limit of a frame; a larger one closes its connection. It does not depend on `--max-request-bytes`, because a member
+    /// must accept what the others have admitted.
+    package var maxFrameBytes = 256 << 20
+    /// Limit on the bytes queued for one peer, in the send queue and the channel. Further messages are dropped. One
+    /// message above `hugeMessageBytes` does not count.
     package var maxQueueBytes = 64 << 20
     /// Timeout of the TCP connect, for a host that does not respond at all.
     package var connectTimeoutMilliseconds = 2000
@@ -13,6 +15,12 @@ package struct PeerLimits: Sendable {
     package var handshakeTimeoutSeconds = 5
     /// Time without progress, despite pings, after which a connection is closed.
     package var idleTimeoutSeconds = 15
+    /// `TCP_USER_TIMEOUT`: the network is considered down when data stays unacknowledged this long. The kernel would otherwise
+    /// retransmit at ever longer intervals and notice a recovery late. A slow or stopped member is not affected, because its
+    /// kernel still acknowledges.
+    package var tcpUserTimeoutMilliseconds = 3000
+    /// The IP address from which this member connects; nil leaves the choice to the system.
+    package var localAddress: SocketAddress?
     /// Reconnect backoff: the first retry is immediate, then the delay doubles from the minimum to the maximum, with 25 % jitter.
     package var minReconnectMilliseconds = 10
     package var maxReconnectMilliseconds = 500
@@ -33,6 +41,7 @@ package struct PeerLimits: Sendable {
         maxFrameBytes - Frame.headerBytes - PeerMessageCodec.maxMessageOverhead - PeerMessageCodec.maxEntryOverhead
     }
 
+    static let hugeMessageBytes = 32 << 20
     /// Size limit of a handshake or its reply.
     static let maxHandshakeBytes = 4 << 10
     /// Size limit of a string in a handshake, such as a version or a reason.
@@ -51,10 +60,6 @@ package struct PeerLimits: Sendable {
     static let partBytes = 32 << 10
     static let writeHighWatermark = 64 << 10
     static let maxKernelUnsentBytes = 32 << 10
-    /// `TCP_USER_TIMEOUT`: the network is considered down when data stays unacknowledged this long. The kernel would otherwise
-    /// retransmit at ever longer intervals and notice a recovery late. A slow or stopped member is not affected, because its
-    /// kernel still acknowledges.
-    static let tcpUserTimeoutMilliseconds = 3000
     /// Limit on the bytes sent to one peer per event-loop tick.
     static let maxBytesPerTick = 1 << 20
     /// A batch of small messages is sent once it reaches this size.

@@ -26,7 +26,12 @@ extension PeerLink {
     }
 
     private func hasCapacity(for size: Int, on connection: DialedConnection) -> Bool {
-        let available = links.limits.maxQueueBytes - size
+        if !sendQueue.hasBulk { hugeMessageBytes = 0 }
+        if size > PeerLimits.hugeMessageBytes, hugeMessageBytes == 0, hasCapacity(for: 0, on: connection) {
+            hugeMessageBytes = size
+            return true
+        }
+        let available = links.limits.maxQueueBytes + hugeMessageBytes - size
         if unsentBytes + sendQueue.bytes <= available { return true }
         unsentBytes = connection.unsentBytes
         return unsentBytes + sendQueue.bytes <= available

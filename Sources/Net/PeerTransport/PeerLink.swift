@@ -39,6 +39,8 @@ final class PeerLink: DialedConnectionOwner {
     var isPumping = false
     /// The channel's unsent bytes, as last queried plus later writes.
     var unsentBytes = 0
+    /// The size of the queued message that does not count toward `PeerLimits.maxQueueBytes`; 0 if there is none.
+    var hugeMessageBytes = 0
     var silentSeconds = 0
     /// As of the last check: the total bytes that the socket had accepted, and whether there was a backlog.
     var acceptedAtLastCheck = 0

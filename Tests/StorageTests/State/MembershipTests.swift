@@ -89,11 +89,14 @@ struct MembershipTests {
         #expect(try rejection(.remove(Self.one.id)) == .lastVoter)
     }
 
-    @Test("Only one learner is allowed; adding it as a voter promotes it and keeps its published attributes")
-    func singleLearnerIsPromotedWithPublishedAttributes() throws {
+    @Test("Only the leader limits the learners; adding one as a voter promotes it and keeps its published attributes")
+    func learnerIsPromotedWithPublishedAttributes() throws {
         let three = MemberID(3)
         #expect(try rejection(.add(Member(id: three, peerURLs: ["http://c:1"], isLearner: true))) == nil)
-        #expect(try rejection(.add(Member(id: MemberID(4), peerURLs: ["http://d:1"], isLearner: true))) == .tooManyLearners)
+        let another = MembershipChange.add(Member(id: MemberID(4), peerURLs: ["http://d:1"], isLearner: true))
+        let members = fixture.stateMachine.members
+        #expect(MembershipRules.rejection(of: another, in: members) == nil)
+        #expect([1, 2].map { MembershipRules.exceedsLearners(another, in: members, max: $0) } == [true, false])
         try fixture.flush()
         #expect(try fixture.reader.configuration() == Configuration(voters: [Self.one.id, Self.two.id], learners: [three]))
         #expect(try rejection(.publish(three, name: "three", clientURLs: ["http://c:2"])) == nil)

@@ -62,6 +62,14 @@ struct SpaceTests {
         #expect(try StateSummary(fixture.reader).hash == fixture.store.state.hash)
     }
 
+    @Test(arguments: [(1 << 20, true), (1 << 30, false)])
+    func startupVacuumRunsOnlyFromItsThreshold(threshold: Int, shrinks: Bool) throws {
+        let store = try makeMostlyFreeDatabase().store
+        #expect(try store.truncateWAL())
+        try store.vacuum(ifFreeBytesReach: threshold)
+        #expect(((FileOperations.size(path) ?? 0) < 2 << 20) == shrinks)
+    }
+
     @Test("Under load, free pages are kept for reuse")
     func freePagesAreKeptUnderLoad() throws {
         let store = try makeMostlyFreeDatabase().store

@@ -16,7 +16,11 @@ package struct PeerFeatures: OptionSet, Sendable {
     package static let stateReports = PeerFeatures(rawValue: 16)
     /// Entries with a lease checkpoint.
     package static let leaseCheckpoints = PeerFeatures(rawValue: 64)
-    package static let supported: PeerFeatures = [.parts, .auth, .outcomes, .mvcc, .stateReports, .leaseCheckpoints]
+    /// Entries that add a learner to a cluster that has one.
+    package static let severalLearners = PeerFeatures(rawValue: 128)
+    package static let supported: PeerFeatures = [
+        .parts, .auth, .outcomes, .mvcc, .stateReports, .leaseCheckpoints, .severalLearners,
+    ]
 }
 
 /// The reason one member rejects another's handshake.

@@ -23,6 +23,14 @@ package struct ReplicaConfiguration: Sendable {
     package var minimumClusterVersion = ClusterVersion.minimum.text
     /// `--strict-reconfig-check`.
     package var isStrict = true
+    /// `--max-learners`. The leader's value decides.
+    package var maxLearners = 1
+    /// Whether a member that has just started campaigns early (`--initial-election-tick-advance`).
+    package var campaignsEarlyAtStart = true
+    /// `--bootstrap-defrag-threshold-megabytes`; 0 leaves all vacuuming to the background.
+    package var startupVacuumBytes = 0
+    /// `--v2-deprecation`: a member with v2 keys must not start.
+    package var forbidsV2Keys = false
     /// Derives the ID of a new member from its peer URLs and the time in seconds since 1970 UTC.
     package var makeMemberID: @Sendable ([String], Int64) -> MemberID = { _, time in MemberID(UInt64(bitPattern: time)) }
     /// The number of entries between two log compactions.
@@ -52,7 +60,7 @@ package struct ReplicaConfiguration: Sendable {
     package var quotaBytes: UInt64 = 0
     /// Whether the NOSPACE alarm stays until an operator disarms it.
     package var hasStrictAlarms = false
-    /// `--experimental-initial-corrupt-check`: verify the state hash and compare it with the peers' before serving.
+    /// `--initial-corrupt-check`: verify the state hash and compare it with the peers' before serving.
     package var checksStateAtStart = false
     /// The idle time after which a simple token expires.
     package var tokenSeconds: UInt32 = 300

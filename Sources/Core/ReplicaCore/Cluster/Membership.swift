@@ -35,7 +35,15 @@ package final class Membership: ReplicaComponent {
         // Unknown peers must not exhaust memory.
         if features.count >= Self.maxTrackedPeers { features = features.filter { id, _ in state.isKnown(id) } }
         features[handshake.from] = handshake.features
+        updateLearnerLimit()
         return nil
+    }
+
+    /// Earlier versions reject a second learner during apply, and would diverge. A member that has never started is taken to be
+    /// of this version.
+    private func updateLearnerLimit() {
+        let isSupported = others.allSatisfy { features[$0.id]?.contains(.severalLearners) ?? $0.clientURLs.isEmpty }
+        raft.maxLearners = min(context.configuration.maxLearners, isSupported ? .max : 1)
     }
 
     func send(_ messages: [PeerMessage]) {
@@ -56,6 +64,7 @@ package final class Membership: ReplicaComponent {
 
     /// Connects to the current members. Needs no update.
     func connect() {
+        updateLearnerLimit()
         updatePeers()
         // Delay the exit, because other members may still need to learn what was just applied.
         if state.isLocalRemovalApplied { exitAfterRemoval(after: 200_000_000) }

@@ -48,16 +48,22 @@ package struct StoredReplica {
 
     /// - Parameter now: Monotonic milliseconds.
     func makeMachine(_ configuration: ReplicaConfiguration, now: UInt64, incarnation: UInt64, seed: UInt64) -> ReplicaMachine {
+        var coreSettings =
+            configuration.coreSettings
+            ?? CoreSettings(
+                heartbeatMilliseconds: configuration.heartbeatMilliseconds,
+                electionMilliseconds: configuration.electionMilliseconds)
+        coreSettings.campaignsEarlyAtStart = configuration.campaignsEarlyAtStart
         let core = RaftCore(
-            id: member,
-            settings: configuration.coreSettings
-                ?? CoreSettings(
-                    heartbeatMilliseconds: configuration.heartbeatMilliseconds,
-                    electionMilliseconds: configuration.electionMilliseconds),
+            id: member, settings: coreSettings,
             hardState: log.hardState, log: log.terms, configuration: MembershipRules.configuration(of: state.members),
             changes: log.changes, applied: state.position.index, now: now, seed: seed)
+        // More retained entries need more bytes too.
+        let scale = Int(min(max(1, configuration.retainedEntries / LogCompactionPolicy.defaultRetainedEntries), 1024))
         let policy = LogCompactionPolicy(
-            entriesPerCompaction: configuration.snapshotCount, retainedEntries: configuration.retainedEntries,
+            entriesPerCompaction: configuration.snapshotCount,
+            bytesPerCompaction: scale * LogCompactionPolicy.defaultBytesPerCompaction,
+            retainedEntries: configuration.retainedEntries, retainedBytes: scale * LogCompactionPolicy.defaultRetainedBytes,
             compactedIndex: log.terms.compacted.index, durable: durable,
             last: log.terms.last.index, bytes: log.bytes)
         var settings = configuration.machineSettings

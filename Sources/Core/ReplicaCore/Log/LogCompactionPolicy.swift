@@ -14,6 +14,8 @@ package struct LogCompactionPolicy: Sendable {
     private let retainedEntries: UInt64
     private let retainedBytes: Int
     package static let defaultRetainedEntries: UInt64 = 5000
+    package static let defaultRetainedBytes = 48 << 20
+    package static let defaultBytesPerCompaction = 64 << 20
     /// The log size that the free disk space allows. A compaction retains at most half of it, and a pinned log may reach twice
     /// this size.
     package var bytesAllowed = Int.max
@@ -34,13 +36,15 @@ package struct LogCompactionPolicy: Sendable {
     ///   - last: The last index of the log.
     ///   - bytes: The payload size of the log.
     package init(
-        entriesPerCompaction: UInt64, bytesPerCompaction: Int = 64 << 20, retainedEntries: UInt64 = defaultRetainedEntries,
-        retainedBytes: Int = 48 << 20,
+        entriesPerCompaction: UInt64, bytesPerCompaction: Int = defaultBytesPerCompaction,
+        retainedEntries: UInt64 = defaultRetainedEntries,
+        retainedBytes: Int = defaultRetainedBytes,
         compactedIndex: Index, durable: Index, last: Index = 0, bytes: Int = 0
     ) {
-        self.entriesPerCompaction = entriesPerCompaction
+        // Bounded, so that their sum cannot overflow.
+        self.entriesPerCompaction = min(entriesPerCompaction, .max / 2)
         self.bytesPerCompaction = bytesPerCompaction
-        self.retainedEntries = retainedEntries
+        self.retainedEntries = min(retainedEntries, .max / 2)
         self.retainedBytes = retainedBytes
         self.compactedIndex = compactedIndex
         self.durable = durable

@@ -7,17 +7,20 @@ import TLS
 package struct HTTPClient: Sendable {
     let eventLoop: any EventLoop
     let tls: TLSPolicy
+    private let localAddress: SocketAddress?
 
     /// - Parameters:
     ///   - eventLoop: Runs all connections. The caller remains responsible for shutting it down.
     ///   - tls: The trust roots and client certificate for `https` and `unixs`.
-    package init(eventLoop: any EventLoop, tls: TLSPolicy = .system) {
+    ///   - localAddress: The source address of TCP connections; nil leaves the choice to the system.
+    package init(eventLoop: any EventLoop, tls: TLSPolicy = .system, localAddress: SocketAddress? = nil) {
+        self.localAddress = localAddress
         self.eventLoop = eventLoop
         self.tls = tls
     }
 
     /// Returns a copy that uses another TLS policy.
-    package func with(_ tls: TLSPolicy) -> HTTPClient { HTTPClient(eventLoop: eventLoop, tls: tls) }
+    package func with(_ tls: TLSPolicy) -> HTTPClient { HTTPClient(eventLoop: eventLoop, tls: tls, localAddress: localAddress) }
 
     /// Sends a request and buffers the whole response.
     ///
@@ -74,8 +77,9 @@ package struct HTTPClient: Sendable {
             (deadlines.connect, .connect), deadlines.head.map { ($0, .head) }, deadlines.total.map { ($0, .total) },
         ].compactMap { $0 }
         let (timeout, phase) = limits.min { $0.0 < $1.0 } ?? (deadlines.connect, .connect)
-        let bootstrap = ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
+        var bootstrap = ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+        if let localAddress { bootstrap = bootstrap.bind(to: localAddress) }
         let (url, tls) = (request.url, tls)
         @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<AsyncChannel> {
             channel.eventLoop.makeCompletedFuture {

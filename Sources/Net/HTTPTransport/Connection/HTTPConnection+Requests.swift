@@ -81,7 +81,7 @@ extension HTTPConnection {
         switch head.body {
         case .none:
             dispatch(head.request)
-        case .bytes(let length) where length > listener.limits.maxBodyBytes:
+        case .bytes(let length) where length > listener.limits.maxBodyBytes(of: head.request):
             dispatchTooLarge(head)
         case .bytes(let length):
             // A small body arrives with its head and is passed on as a slice, without copying.
@@ -136,12 +136,13 @@ extension HTTPConnection {
             dispatchWithBody(head)
             return true
         case .chunked(var chunks):
-            switch withInput({ chunks.read(from: &$0, into: &body, maxBytes: listener.limits.maxBodyBytes) }) {
+            let maxBytes = listener.limits.maxBodyBytes(of: head.request)
+            switch withInput({ chunks.read(from: &$0, into: &body, maxBytes: maxBytes) }) {
             case .incomplete:
                 phase = .body(head, .chunked(chunks))
                 // The length of a chunked body is unknown, so assume an ordinary size.
                 if bodyReservation == nil, body.readableBytes > HTTPServerLimits.maxSmallMessageBytes {
-                    reserveBodyMemory(bytes: min(listener.limits.maxBodyBytes, MemoryReservation.Purpose.maxOrdinaryBodyBytes))
+                    reserveBodyMemory(bytes: min(maxBytes, MemoryReservation.Purpose.maxOrdinaryBodyBytes))
                 }
                 return false
             case .complete: dispatchWithBody(head)

@@ -7,6 +7,10 @@ package struct HTTPServerLimits: Sendable {
     package var maxHeadFields = 256
     /// Size limit of a request body. Above it the responder sees `tooLarge`, and the connection closes after the response.
     package var maxBodyBytes = 10 << 20
+    /// A higher limit for the bodies of requests whose target starts with `prefix`.
+    package var largerBodies: (prefix: [UInt8], maxBytes: Int)?
+    /// Sets `SO_REUSEPORT`, so that several processes can listen on one port.
+    package var reusesPort = false
     /// Limit on TLS handshakes in progress. Above it the oldest is closed.
     package var maxHandshakes = 1024
     /// Time from accepting a connection to the end of its TLS handshake.
@@ -33,6 +37,14 @@ package struct HTTPServerLimits: Sendable {
     package var largeBodyTimeoutSeconds = 10
 
     package init() {}
+
+    func maxBodyBytes(of request: HTTPRequest) -> Int {
+        guard let (prefix, maxBytes) = largerBodies, maxBytes > maxBodyBytes else { return maxBodyBytes }
+        let hasPrefix = request.withTarget { target in
+            target.count >= prefix.count && prefix.indices.allSatisfy { target[$0] == prefix[$0] }
+        }
+        return hasPrefix ? maxBytes : maxBodyBytes
+    }
 
     /// Limit on pipelined input buffered during an earlier request; above it reading stops. The last read may add 128 KiB.
     static let maxPipelinedBytes = 64 << 10

@@ -12,14 +12,20 @@ extension Listener {
         switch address {
         case .unix(let path): bootstrap(security).bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
         case .tcp(let host, let port) where Self.isWildcardAddress(host): bindToAllInterfaces(port, security)
-        case .tcp(let host, let port): bootstrap(security).withTCPOptions.bind(toHost: host, port: port)
+        case .tcp(let host, let port): tcpBootstrap(security).bind(toHost: host, port: port)
         }
     }
 
     /// Binds to all IPv4 and IPv6 addresses, or to IPv4 only if the host has no IPv6.
     private func bindToAllInterfaces(_ port: Int, _ security: PortSecurity) -> EventLoopFuture<any Channel> {
         let listener = NIOLoopBound(self, eventLoop: loop)
-        return ServerBootstrap.bindDualStack(port: port, on: loop) { listener.value.bootstrap(security).withTCPOptions }
+        return ServerBootstrap.bindDualStack(port: port, on: loop) { listener.value.tcpBootstrap(security) }
+    }
+
+    private func tcpBootstrap(_ security: PortSecurity) -> ServerBootstrap {
+        let bootstrap = bootstrap(security).withTCPOptions
+        return limits.reusesPort
+            ? bootstrap.serverChannelOption(.socketOption(.init(rawValue: SO_REUSEPORT)), value: 1) : bootstrap
     }
 
     /// Go, and therefore etcd, treats `0.0.0.0`, any form of `::` and an empty host alike.

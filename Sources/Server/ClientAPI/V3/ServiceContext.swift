@@ -114,4 +114,19 @@ package struct V3Limits: Sendable {
 
     /// The maximum size of any received message.
     package var maxMessageBytes: Int { maxRequestBytes + 512 << 10 }
+
+    /// The limit on all lists of a transaction together, including nested ones. etcd limits only each of the three lists.
+    var maxTotalTxnOps: Int { min(max(Self.defaultTotalTxnOps, 3 * min(maxTxnOps, Self.highestTxnOps)), Self.highestTxnOps) }
+
+    /// The maximum size of a request in JSON. Base64 makes a message longer by a third, and field names and escapes add to that,
+    /// most of all for many small operations.
+    package var maxJSONBytes: Int { 2 * maxMessageBytes + 128 * (maxTotalTxnOps - Self.defaultTotalTxnOps) }
+
+    /// The maximum number of brackets and commas of a request in JSON. The largest transaction fits.
+    var maxJSONTokens: Int { 200_000 * maxTotalTxnOps / Self.defaultTotalTxnOps }
+
+    private static let defaultTotalTxnOps = 16_384
+    /// The highest effective values of the two limits. Such a request still fits into a log entry that members can replicate.
+    package static let highestTxnOps = 500_000
+    package static let highestRequestBytes = 200 << 20
 }

@@ -16,7 +16,8 @@ final class PeerConnections: PeerNetwork {
     init(of member: MemberID, addresses: PeerAddressRecorder) { (self.member, self.addresses) = (member, addresses) }
 
     func start(
-        _ replica: Replica, _ identity: PeerIdentity, transferDirectory: String, tls: TLSPolicy, loop: any EventLoop,
+        _ replica: Replica, _ identity: PeerIdentity, transferDirectory: String, limits: PeerLimits, tls: TLSPolicy,
+        loop: any EventLoop,
         logEvent: @escaping (PeerLogEvent) -> Void
     ) {
         self.replica = replica
@@ -44,7 +45,8 @@ final class PeerConnections: PeerNetwork {
                     path: path, position: header.position, configuration: header.configuration, stateHash: header.stateHash)
                 replica.snapshots.receive(announced, from: member, term: header.term, reply: reply)
             })
-        links = PeerLinks(loop: loop, identity: identity, transferDirectory: transferDirectory, tls: tls, handlers: handlers)
+        links = PeerLinks(
+            loop: loop, identity: identity, transferDirectory: transferDirectory, limits: limits, tls: tls, handlers: handlers)
     }
 
     var connections: [MemberID: Int64] {

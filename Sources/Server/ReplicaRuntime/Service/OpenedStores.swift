@@ -76,7 +76,9 @@ struct OpenedStores: @unchecked Sendable {
         let stateWriter = try StateWriter(directory.stateDatabase, historyEvents: configuration.historyEvents, wal: wal)
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         if !hadStateDatabase, !isNew, log.tail.position.index > 0 { logEvent(.treeRebuilt(from: 1)) }
+        if configuration.startupVacuumBytes > 0 { try stateWriter.vacuum(ifFreeBytesReach: configuration.startupVacuumBytes) }
         let stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
+        if configuration.forbidsV2Keys { try requireNoV2Keys(in: stateReader) }
         let stateMachine = try StateMachine(
             reader: stateReader, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
@@ -131,6 +133,15 @@ struct OpenedStores: @unchecked Sendable {
         return OpenedStores(
             log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, stored: stored,
             archiveWorker: archiveWorker)
+    }
+
+    private static func requireNoV2Keys(in reader: StateReader) throws(StorageError) {
+        try reader.visitAllNodes { path, _ throws(StorageError) in
+            if path.isRoot { return true }
+            throw .rejected(
+                "detected disallowed custom content in v2store for this stage of --v2-deprecation; "
+                    + "start without that flag and delete the v2 keys, or use --v2-deprecation=write-only-drop-data")
+        }
     }
 
     /// Applies the committed log first if it contains a removal.

@@ -32,7 +32,7 @@ package final class ReplicaService: @unchecked Sendable {
     ///     clients.
     package static func open(
         _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings = .off,
-        on loop: any EventLoop, peerTLS: TLSPolicy = .system, scrubber: Scrubber? = nil,
+        on loop: any EventLoop, peerTLS: TLSPolicy = .system, peerLimits: PeerLimits = PeerLimits(), scrubber: Scrubber? = nil,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         logPeerEvent: @escaping @Sendable (PeerLogEvent) -> Void = { _ in }, fail: @escaping @Sendable (StorageError) -> Never,
         onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in }, onRemoved: @escaping @Sendable () -> Void = {},
@@ -66,7 +66,8 @@ package final class ReplicaService: @unchecked Sendable {
                 mailbox: mailbox, logEvent: logEvent, fail: fail)
             (service.queues.threads, service.files.applyWorker) = (threads, threads.applyWorker)
             service.network.start(
-                service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, tls: peerTLS, loop: loop,
+                service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, limits: peerLimits,
+                tls: peerTLS, loop: loop,
                 logEvent: logPeerEvent)
             service.replica.start(onPublished: onPublished)
         }

@@ -40,6 +40,8 @@ struct PeerClient: Sendable {
     let loop: any EventLoop
     /// Used for `https` peer URLs.
     var tls = TLSPolicy.system
+    /// See `PeerLimits.localAddress`.
+    var localAddress: SocketAddress?
     /// Whether the process is shutting down. Polled before and during each request.
     var isCancelled: @Sendable () -> Bool = { false }
 
@@ -80,8 +82,10 @@ struct PeerClient: Sendable {
             HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url).with(target: target), deadlines: Self.deadlines(seconds)))
     }
 
+    var http: HTTPClient { HTTPClient(eventLoop: loop, tls: tls, localAddress: localAddress) }
+
     func send(_ request: HTTPClientRequest) async throws -> HTTPClientResponse {
-        try await HTTPClient(eventLoop: loop, tls: tls).response(to: request, maxBodyBytes: 1 << 20)
+        try await http.response(to: request, maxBodyBytes: 1 << 20)
     }
 
     /// - Throws: `CancellationError`.

@@ -1,16 +1,17 @@
 import GoCompat
 
-/// The YAML config file: a mapping from flag names to values, plus etcd's two nested security blocks.
+/// The YAML config file: a mapping from flag names to values, plus etcd's nested blocks.
 enum ConfigFile {
     /// The maximum file size in bytes. Real files have a few kilobytes.
     static let maxBytes = 1 << 20
 
-    /// The keys of each security block, with the option that each one sets.
+    /// The keys of each block, with the option that each one sets.
     private static let blocks: [String: [String: String]] = [
         "client-transport-security": securityKeys(prefix: "", allowed: "client-cert-allowed-"),
         "peer-transport-security": securityKeys(prefix: "peer-", allowed: "peer-cert-allowed-").merging(
             ["skip-client-san-verification": "peer-skip-client-san-verification"],
             uniquingKeysWith: { first, _ in first }),
+        "socket-options": ["reuse-port": "socket-reuse-port", "reuse-address": "socket-reuse-address"],
     ]
 
     private static func securityKeys(prefix: String, allowed: String) -> [String: String] {
@@ -31,14 +32,57 @@ enum ConfigFile {
     static func merge(
         _ text: String, into settings: inout Settings, notices: inout [StartupLogEvent]
     ) throws(StartupError) {
-        guard let root = try parse(text) else { return }
-        if root.isNull { return }
-        guard let mapping = root.mapping else {
+        let documents = try parse(text)
+        guard let root = documents.first else { return }
+        guard let mapping = root.isNull ? [] : root.mapping else {
             throw wrongType(root, "Go value of type embed.configYAML")
         }
-        for pair in mapping {
-            // Go matches keys case-insensitively.
-            let (key, node) = (pair.key.scalar?.string.lowercased() ?? "", pair.value)
+        // As in etcd, only the first document counts, and only the last value of a repeated key.
+        var (used, ignored) = splitRepeated(mapping)
+        for (index, pair) in used.enumerated() {
+            guard blocks[pair.name] != nil, let inner = pair.value.mapping.map(splitRepeated) else { continue }
+            used[index] = YAMLNode.Pair(key: pair.key, value: YAMLNode(mapping: inner.used))
+            ignored += inner.ignored.map { YAMLNode.Pair(key: pair.key, value: YAMLNode(mapping: [$0])) }
+        }
+        try merge(used, into: &settings, notices: &notices)
+        for pair in ignored { notices.append(try skip(pair, because: "the key is repeated", settings)) }
+        for pair in documents.dropFirst().flatMap({ $0.mapping ?? [] }) {
+            notices.append(try skip(pair, because: "it is not in the first document", settings))
+        }
+    }
+
+    private static func splitRepeated(_ pairs: [YAMLNode.Pair]) -> (used: [YAMLNode.Pair], ignored: [YAMLNode.Pair]) {
+        let last = Dictionary(zip(pairs.map(\.name), 0...), uniquingKeysWith: { _, later in later })
+        let numbered = pairs.enumerated()
+        return (
+            numbered.filter { last[$1.name] == $0 }.map(\.element), numbered.filter { last[$1.name] != $0 }.map(\.element)
+        )
+    }
+
+    /// Returns the warning about a value that does not count.
+    ///
+    /// - Throws: If it requests a security setting that is then missing from `settings`.
+    private static func skip(_ pair: YAMLNode.Pair, because reason: String, _ settings: Settings) throws(StartupError)
+        -> StartupLogEvent
+    {
+        var (requested, notices) = (Settings(), [StartupLogEvent]())
+        do { try merge([pair], into: &requested, notices: &notices) } catch {
+            if looksLikeSecuritySetting(pair.name) { throw error }
+        }
+        for option in requested.nonDefaultOptions
+        where TLSOptions.securityOptions.contains(option.name) && !option.differsFromDefault(value: settings.text(option.name)) {
+            throw .verification(
+                "\(option.name) in the config file would be ignored, because \(reason). Set it once, or remove it")
+        }
+        return StartupLogEvent(
+            .warning, "etcdmain", "a value of \(GoFormat.quoted(pair.name)) in the config file is ignored, because \(reason)")
+    }
+
+    private static func merge(
+        _ pairs: [YAMLNode.Pair], into settings: inout Settings, notices: inout [StartupLogEvent]
+    ) throws(StartupError) {
+        for pair in pairs {
+            let (key, node) = (pair.name, pair.value)
             if let keys = blocks[key] {
                 try mergeBlock(node, named: key, keys: keys, into: &settings, notices: &notices)
             } else {
@@ -47,7 +91,7 @@ enum ConfigFile {
         }
     }
 
-    private static func parse(_ text: String) throws(StartupError) -> YAMLNode? {
+    private static func parse(_ text: String) throws(StartupError) -> [YAMLNode] {
         do {
             return try YAMLNode.parse(text)
         } catch {
@@ -64,7 +108,7 @@ enum ConfigFile {
             throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
         }
         for pair in mapping {
-            let (key, value) = (pair.key.scalar?.string.lowercased() ?? "", pair.value)
+            let (key, value) = (pair.name, pair.value)
             guard let name = keys[key] else {
                 // etcd has this key in both blocks, but checks only the addresses of peers.
                 if key == "skip-client-san-verification" { continue }
@@ -102,10 +146,9 @@ enum ConfigFile {
     }
 
     /// Whether an unknown top-level key looks like a misspelt or misplaced security setting, which must not be skipped with a warning.
-    /// A YAML merge key (`<<`) can bring in any setting.
     private static func looksLikeSecuritySetting(_ key: String) -> Bool {
         let name = key.replacing("_", with: "-")
-        return name == "<<" || TLSOptions.securityOptions.contains(name)
+        return TLSOptions.securityOptions.contains(name)
             || ["transport-sec", "security", "cert-auth", "allowed-", "crl"].contains { name.contains($0) }
     }
 
@@ -129,10 +172,12 @@ enum ConfigFile {
             return items.joined(separator: ",")
         }
         guard let scalar = node.scalar else { throw wrongType(node, target) }
-        let text = scalar.string
+        let text = node.wholeFloat ?? scalar.string
         switch option.kind {
         case .boolean:
-            guard let value = node.bool else { throw wrongType(node, target) }
+            guard let value = node.bool ?? (scalar.isPlain ? ["y": true, "n": false][text.lowercased()] : nil) else {
+                throw wrongType(node, target)
+            }
             return value ? "true" : "false"
         case .unsigned, .signed:
             guard jsonType(node) == "number" else { throw wrongType(node, target) }
@@ -199,4 +244,9 @@ enum ConfigFile {
         return .verification(
             "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal \(shown) into \(target)")
     }
+}
+
+extension YAMLNode.Pair {
+    /// Go matches keys case-insensitively.
+    fileprivate var name: String { key.scalar?.string.lowercased() ?? "" }
 }

@@ -36,7 +36,7 @@ enum OptionTable {
             "election-timeout", .unsigned(.uint), "1000", in: .member,
             "Time without a leader before an election starts, in milliseconds; at least five times --heartbeat-interval."),
         Option(
-            "initial-election-tick-advance", .boolean, "true", .inert, in: .member,
+            "initial-election-tick-advance", .boolean, "true", in: .member,
             "Shorten the first election timeout after startup."),
         Option(
             "listen-peer-urls", .urls, "http://localhost:2380", in: .member,
@@ -45,7 +45,7 @@ enum OptionTable {
             "listen-client-urls", .urls, "http://localhost:2379", in: .member, "Comma-separated URLs to listen on for clients."),
         Option(
             "listen-client-http-urls", .urls, "", in: .member,
-            "Additional URLs to listen on for clients; like --listen-client-urls, they serve both HTTP and gRPC."),
+            "URLs to listen on for HTTP only; --listen-client-urls then serves only gRPC and what etclitectl needs."),
         Option(
             "listen-metrics-urls", .urls, "", in: .member,
             "Additional URLs to listen on that serve only /metrics, /health, /livez and /readyz."),
@@ -77,22 +77,22 @@ enum OptionTable {
             "max-concurrent-streams", .unsigned(.uint32), "4294967295", in: .member,
             "Maximum number of concurrent gRPC calls on one connection; capped at 16384."),
         Option(
-            "grpc-keepalive-min-time", .duration, "5s", .inert, in: .member,
-            "Minimum interval between keepalive pings from a gRPC client."),
+            "grpc-keepalive-min-time", .duration, "0s", in: .member,
+            "Minimum interval between keepalive pings from an idle gRPC client; one that pings faster is disconnected."),
         Option(
             "grpc-keepalive-interval", .duration, "2h", in: .member,
             "Idle time after which the server sends a gRPC client a keepalive ping; 0 disables pings."),
         Option(
             "grpc-keepalive-timeout", .duration, "20s", in: .member,
             "Time to wait for the response to a gRPC keepalive ping before closing the connection."),
-        Option("socket-reuse-port", .boolean, "false", .inert, in: .member, "Set SO_REUSEPORT on listeners."),
-        Option("socket-reuse-address", .boolean, "false", .inert, in: .member, "Set SO_REUSEADDR on listeners."),
+        Option("socket-reuse-port", .boolean, "false", in: .member, "Set SO_REUSEPORT on listeners."),
+        Option("socket-reuse-address", .boolean, "false", in: .member, "Set SO_REUSEADDR on listeners; etclite always does."),
         Option(
-            "raft-read-timeout", .duration, "5s", in: .member,
-            "Time without data from a peer after which the connection is closed; at least 5s."),
+            "raft-read-timeout", .duration, "15s", in: .member,
+            "Time without data from a peer after which the connection is closed; at least 15s."),
         Option(
-            "raft-write-timeout", .duration, "5s", in: .member,
-            "Time for which a peer may accept no data before the connection is closed; at least 5s."),
+            "raft-write-timeout", .duration, "3s", in: .member,
+            "Time for which a peer may acknowledge no data before the connection is closed; at least 3s."),
         Option(
             "etcd-version", .text, BuildVersion.etcdCompatibility, in: .member,
             "etcd version to report to clients; some clients select features by it."),
@@ -145,8 +145,9 @@ enum OptionTable {
             "Unit of --auto-compaction-retention: periodic (hours, or a duration such as 30m) or revision (a number of revisions)."
         ),
         Option(
-            "v2-deprecation", .choice(["not-yet", "write-only", "write-only-drop-data", "gone"]), "not-yet", .inert,
-            in: .clustering, "Stage of the v2 deprecation in etcd 3.5."),
+            "v2-deprecation", .choice(["not-yet", "write-only", "write-only-drop-data", "gone"]), "not-yet",
+            in: .clustering,
+            "Any stage after not-yet turns the v2 API off. With write-only and gone, a member that has v2 keys does not start."),
     ]
 
     // etclite's own flags.

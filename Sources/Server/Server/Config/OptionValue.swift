@@ -21,9 +21,9 @@ enum OptionValue {
             do { _ = try FeatureGates.parse(text) } catch { return error.text }
             return nil
         case .urls:
-            return urlsError(text)
+            return text.isEmpty ? nil : urlsError(text)
         case .origins:
-            return text == "*" ? nil : urlsError(text, needsPort: false)
+            return ["*", ""].contains(text) ? nil : urlsError(text, needsPort: false)
         case .choice(let choices):
             // An empty TLS version is etcd's way to select the default.
             return choices.contains(text) || text.isEmpty && choices.contains("TLS1.3") ? nil : "invalid value"

@@ -28,6 +28,8 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// The directory of the Raft log; nil if that is in the data directory.
     package var walDirectory: String?
     package var listenClientURLs: [EndpointURL] = []
+    /// Those of `listenClientURLs` that serve only HTTP. If there are any, the others serve little besides gRPC.
+    package var httpOnlyURLs: [EndpointURL] = []
     package var listenPeerURLs: [EndpointURL] = []
     package var listenMetricsURLs: [EndpointURL] = []
     package var isMetricsPageExtensive = false
@@ -45,6 +47,16 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var proxy = ProxySettings()
     /// Applied entries between two log compactions; never 0.
     package var snapshotCount: UInt64 = 100_000
+    /// The entries that a log compaction retains; never 0.
+    package var retainedEntries = LogCompactionPolicy.defaultRetainedEntries
+    package var maxLearners = 1
+    package var campaignsEarlyAtStart = true
+    /// The free space in the state database from which it is vacuumed at startup; 0 if it never is.
+    package var startupVacuumBytes = 0
+    package var locksMemory = false
+    package var forbidsV2Keys = false
+    package var peerConnections = PeerConnectionSettings()
+    package var minPingNanoseconds: Int64 = 0
     package var heartbeatMilliseconds = 100
     package var electionMilliseconds = 1000
     package var strictReconfigCheck = true
@@ -143,6 +155,7 @@ package struct ConnectionLimits: Equatable, Sendable {
     package var bodyTimeoutMilliseconds = 60_000
     package var idleTimeoutMilliseconds = 300_000
     package var maxPendingProposals = 16384
+    package var reusesPort = false
 
     package init() {}
 }
@@ -170,7 +183,8 @@ extension ServerConfiguration {
         name = text("name")
         dataDirectory = settings.isGiven("data-dir") ? text("data-dir") : name + ".etcd"
         walDirectory = settings.isGiven("wal-dir") ? text("wal-dir") : nil
-        listenClientURLs = urls("listen-client-urls") + urls("listen-client-http-urls")
+        httpOnlyURLs = urls("listen-client-http-urls")
+        listenClientURLs = urls("listen-client-urls") + httpOnlyURLs
         listenPeerURLs = urls("listen-peer-urls")
         listenMetricsURLs = urls("listen-metrics-urls")
         isMetricsPageExtensive = text("metrics") == "extensive"
@@ -199,6 +213,14 @@ extension ServerConfiguration {
         proxy.readTimeoutMilliseconds = count("proxy-read-timeout")
         // In etcd, 0 selects the default.
         snapshotCount = settings.unsigned("snapshot-count") == 0 ? 100_000 : settings.unsigned("snapshot-count")
+        if settings.unsigned("snapshot-catchup-entries") > 0 { retainedEntries = settings.unsigned("snapshot-catchup-entries") }
+        maxLearners = Int(clamping: settings.signed("max-learners"))
+        campaignsEarlyAtStart = settings.boolean("initial-election-tick-advance")
+        startupVacuumBytes = min(count("bootstrap-defrag-threshold-megabytes"), .max >> 20) << 20
+        locksMemory = settings.boolean("memory-mlock")
+        peerConnections = PeerConnectionSettings(settings, advertising: initialAdvertisePeerURLs)
+        minPingNanoseconds = settings.duration("grpc-keepalive-min-time")
+        limits.reusesPort = settings.boolean("socket-reuse-port")
         heartbeatMilliseconds = count("heartbeat-interval")
         electionMilliseconds = count("election-timeout")
         strictReconfigCheck = settings.boolean("strict-reconfig-check")
@@ -218,13 +240,14 @@ extension ServerConfiguration {
         forceNewCluster = settings.boolean("force-new-cluster")
         healsAutomatically = settings.boolean("auto-heal")
         scrubIntervalNanoseconds = GoLiteral.duration(text("scrub-interval")) ?? 0
-        enableV2 = settings.boolean("enable-v2")
+        enableV2 = settings.boolean("enable-v2") && text("v2-deprecation") == "not-yet"
+        forbidsV2Keys = ["write-only", "gone"].contains(text("v2-deprecation"))
         if settings.boolean("open-v2-keys") { accessPolicy.openKeys.insert(.v2) }
         if settings.boolean("open-v3-keys") { accessPolicy.openKeys.insert(.v3) }
         enableJSON = settings.boolean("enable-grpc-gateway")
         corsOrigins = text("cors") == "*" ? ["*"] : ((try? EndpointURL.list(text("cors"), needsPort: false)) ?? []).map(\.text)
         hostWhitelist = Blanks.items(text("host-whitelist"))
-        maxRequestBytes = settings.unsigned("max-request-bytes")
+        maxRequestBytes = min(settings.unsigned("max-request-bytes"), UInt64(V3Limits.highestRequestBytes))
         maxTxnOperations = settings.unsigned("max-txn-ops")
         etcdVersion = text("etcd-version")
         compactionRetention = Self.compactionRetention(

@@ -1,3 +1,4 @@
+import ClientAPI
 import GoCompat
 import PeerTransport
 import Storage
@@ -37,9 +38,21 @@ enum StartupChecks {
             throw .verification("unknown auto-compaction-mode \(GoFormat.quoted(mode))")
         }
         let version = settings.text("etcd-version")
-        let parts = version.split(separator: ".", omittingEmptySubsequences: false)
-        guard parts.count == 3, parts.allSatisfy({ $0.allSatisfy(\.isNumber) && UInt16($0) != nil }) else {
+        // A pre-release or a build may follow, as in 3.6.0-rc.1.
+        let parts = version.prefix { $0 != "-" && $0 != "+" }.split(separator: ".", omittingEmptySubsequences: false)
+        guard parts.count == 3, parts.allSatisfy({ $0.allSatisfy(\.isNumber) && UInt16($0) != nil }),
+            version.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-+.".contains($0)) })
+        else {
             throw .verification("--etcd-version must be like 3.7.1 (set to \(GoFormat.quoted(version)))")
+        }
+        let stage = settings.text("v2-deprecation")
+        if !["not-yet", ""].contains(stage), settings.isGiven("enable-v2"), settings.boolean("enable-v2") {
+            throw .verification("--enable-v2 and --v2-deprecation=\(stage) are mutually exclusive. Remove one of them")
+        }
+        let grpcAddresses = settings.urls("listen-client-urls").map(\.address)
+        for url in settings.urls("listen-client-http-urls") where grpcAddresses.contains(url.address) && url.port != 0 {
+            throw .verification(
+                "--listen-client-urls and --listen-client-http-urls both have \(url.text). Give each its own port")
         }
         try verifyLimits(settings)
         try verifyHistory(settings)
@@ -112,7 +125,6 @@ enum StartupChecks {
     private static func verifyLimits(_ settings: Settings) throws(StartupError) {
         let bounds: [(name: String, values: ClosedRange<UInt64>)] = [
             ("history-events", 1...100_000_000),
-            ("max-txn-ops", 1...16_384),
             ("max-connections", 1...1_000_000),
             ("max-request-body-bytes", 1...(1 << 30)),
             ("max-header-bytes", 1024...(1 << 26)),
@@ -144,11 +156,6 @@ enum StartupChecks {
         let body = settings.unsigned("max-request-body-bytes")
         let head = settings.unsigned("max-header-bytes")
         let maxEntryBytes = UInt64(PeerLimits().maxEntryBytes - maxEntryOverhead)
-        let request = settings.unsigned("max-request-bytes")
-        if request > maxEntryBytes {
-            throw .verification(
-                "--max-request-bytes (\(request)) exceeds the maximum size that members can replicate (\(maxEntryBytes))")
-        }
         guard body + head > maxEntryBytes else { return }
         throw .verification(
             "--max-request-body-bytes (\(body)) and --max-header-bytes (\(head)) allow a write of \(body + head) bytes, "
@@ -182,6 +189,11 @@ enum StartupChecks {
             for other in ["initial-cluster", "discovery", "discovery-srv"] where settings.isGiven(other) {
                 throw .verification("Set only one of flags -\(name) and -\(other)")
             }
+        }
+        for (name, highest) in [("max-request-bytes", V3Limits.highestRequestBytes), ("max-txn-ops", V3Limits.highestTxnOps)]
+        where settings.unsigned(name) > highest {
+            notices.append(
+                StartupLogEvent(.warning, "etcdmain", "--\(name) is lowered to \(highest), the most that members can replicate"))
         }
         try verifyCompaction(settings)
         _ = try TokenOptions(settings.text("auth-token"))

@@ -19,12 +19,14 @@ struct YAMLNode {
         let description: String
     }
 
-    /// Exactly one of these three is set.
+    /// Exactly one of these three is set. A mapping has its merge keys (`<<`) resolved, and may repeat a key.
     private(set) var scalar: Scalar?
     private(set) var sequence: [YAMLNode]?
     private(set) var mapping: [Pair]?
     /// The number of levels, including those that aliases add.
     private var height = 1
+
+    init(mapping: [Pair]? = nil) { self.mapping = mapping }
 
     /// Bounds the recursion of parsing and of deallocation.
     private static let maxHeight = 32
@@ -47,20 +49,26 @@ struct YAMLNode {
         return text.filter { $0 != "_" }.wholeMatch(of: number) != nil
     }
 
+    /// The decimal form of a float that is a whole number, such as `8.589934592e+09`, which Helm writes for large integers.
+    var wholeFloat: String? {
+        guard isNumber, let text = plainText?.filter({ $0 != "_" }), !text.lowercased().contains("x"),
+            text.contains(where: ".eE".contains), let number = Double(text)
+        else { return nil }
+        return Int64(exactly: number).map { String($0) }
+    }
+
     private var plainText: String? { scalar.flatMap { $0.isPlain ? $0.string : nil } }
 
-    /// Parses a stream of at most one document.
-    ///
-    /// - Returns: Nil if there is no document.
-    static func parse(_ text: String) throws(ParseError) -> YAMLNode? {
+    /// Parses a stream into its documents.
+    static func parse(_ text: String) throws(ParseError) -> [YAMLNode] {
         let reader = try Reader(text)
         _ = try reader.next()
-        guard try reader.next().type == YAML_DOCUMENT_START_EVENT else { return nil }
-        let root = try reader.node(depth: 1)
-        _ = try reader.next()
-        let following = try reader.next()
-        guard following.type == YAML_STREAM_END_EVENT else { throw following.error("but found another document") }
-        return root
+        var documents: [YAMLNode] = []
+        while try reader.next().type == YAML_DOCUMENT_START_EVENT, let root = try reader.node(depth: 1) {
+            documents.append(root)
+            _ = try reader.next()
+        }
+        return documents
     }
 
     /// The parts of a libyaml event that outlive it.
@@ -97,6 +105,8 @@ struct YAMLNode {
         private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
         private let input: UnsafeMutableBufferPointer<UInt8>
         private var anchors: [String: YAMLNode] = [:]
+        /// Bounds the work of merge keys, which aliases can multiply.
+        private var mergeBudget = 100_000
 
         init(_ text: String) throws(ParseError) {
             // One more byte, so that empty input has an address too.
@@ -141,7 +151,7 @@ struct YAMLNode {
                 if event.type == YAML_SEQUENCE_START_EVENT {
                     node.sequence = children
                 } else {
-                    node.mapping = try pairs(children)
+                    node.mapping = try pairs(children, at: event)
                 }
             default: return nil
             }
@@ -149,11 +159,20 @@ struct YAMLNode {
             return node
         }
 
-        private func pairs(_ nodes: [YAMLNode]) throws(ParseError) -> [Pair] {
-            let pairs = stride(from: 1, to: nodes.count, by: 2).map { Pair(key: nodes[$0 - 1], value: nodes[$0]) }
-            var keys: Set<String> = []
-            for key in pairs.compactMap(\.key.scalar?.string) where !keys.insert(key).inserted {
-                throw ParseError(description: "duplicate keys: \(key)")
+        /// A mapping's own keys take precedence over merged ones, and earlier merged mappings over later ones.
+        private func pairs(_ nodes: [YAMLNode], at event: Event) throws(ParseError) -> [Pair] {
+            let all = stride(from: 1, to: nodes.count, by: 2).map { Pair(key: nodes[$0 - 1], value: nodes[$0]) }
+            var pairs = all.filter { $0.key.plainText != "<<" }
+            for merge in all where merge.key.plainText == "<<" {
+                for source in merge.value.sequence ?? [merge.value] {
+                    guard let merged = source.mapping else {
+                        throw event.error("map merge requires map or sequence of maps as the value")
+                    }
+                    mergeBudget -= 1 + merged.count + pairs.count
+                    guard mergeBudget >= 0 else { throw event.error("too many merged keys") }
+                    let taken = Set(pairs.map(\.key.scalar?.string))
+                    pairs += merged.filter { !taken.contains($0.key.scalar?.string) }
+                }
             }
             return pairs
         }

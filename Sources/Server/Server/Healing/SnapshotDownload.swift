@@ -47,7 +47,7 @@ final class SnapshotDownload: Sendable {
         request.headers.append(
             HealingSnapshotEndpoint.callerField, HealingSnapshotEndpoint.caller(identity.cluster.value, identity.member.value))
         if isLeaderOnly { request.headers.append(HealingSnapshotEndpoint.leaderField, "true") }
-        try await HTTPClient(eventLoop: client.loop, tls: client.tls).withResponse(to: request) { head, body in
+        try await client.http.withResponse(to: request) { head, body in
             guard head.status == 200, let size = head.headers["Content-Length"].flatMap({ Int($0) }) else {
                 var chunks = body.makeAsyncIterator()
                 let reason = (try? await chunks.next()) ?? []

@@ -66,6 +66,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Returns once the ports are bound and the data directory is open. Clients are served only after the member is published.
     func start() {
+        if configuration.locksMemory { MemoryLock.lock() }
         do {
             jwtProvider = try configuration.tokens.makeProvider()
             let certificates = try Certificates(configuration)
@@ -113,7 +114,11 @@ final class ServerLifecycle: @unchecked Sendable {
         discovered = try configuration.discoverCluster(using: peerClient)
     }
 
-    var peerClient: PeerClient { PeerClient(loop: loop, tls: certificates?.peers ?? .system) { Signals.isShutdownPending } }
+    var peerClient: PeerClient {
+        PeerClient(loop: loop, tls: certificates?.peers ?? .system, localAddress: configuration.peerConnections.localAddress) {
+            Signals.isShutdownPending
+        }
+    }
 
     // MARK: Ports
 
@@ -145,6 +150,7 @@ final class ServerLifecycle: @unchecked Sendable {
         var calls = GRPCLimits()
         if configuration.maxConcurrentStreams > 0 { calls.maxCalls = min(calls.maxCalls, configuration.maxConcurrentStreams) }
         calls.maxMessageBytes = api.v3.maxMessageBytes
+        calls.minPingNanoseconds = configuration.minPingNanoseconds
         (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (
             configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds
         )
@@ -155,7 +161,13 @@ final class ServerLifecycle: @unchecked Sendable {
                 "client connections are limited to \(maxClientConnections) by the file descriptor limit; the rest is reserved for peers and files"
             )
         }
-        try bind(configuration.listenClientURLs, certificates.clients, maxConnections: maxClientConnections) {
+        // A proxy serves only HTTP anyway.
+        let httpURLs = configuration.isProxy ? [] : configuration.httpOnlyURLs
+        let httpConnections = httpURLs.isEmpty ? 0 : max(1, maxClientConnections / 2)
+        try bind(
+            configuration.listenClientURLs.dropLast(httpURLs.count), certificates.clients,
+            maxConnections: max(1, maxClientConnections - httpConnections), servesV3: true
+        ) {
             [calls, loop] listener in
             handlers.value.clients.listener = listener
             let server = GRPCServer(
@@ -172,6 +184,10 @@ final class ServerLifecycle: @unchecked Sendable {
                     """)
             }
         } responder: {
+            httpURLs.isEmpty ? handlers.value.clients as any HTTPResponder : GRPCPortHandler(handlers.value.clients)
+        }
+        try bind(httpURLs, certificates.clients, maxConnections: httpConnections, servesV3: true) { _ in
+        } responder: {
             handlers.value.clients
         }
         try bind(configuration.listenMetricsURLs, certificates.clients, maxConnections: descriptors.metrics) { _ in
@@ -184,13 +200,17 @@ final class ServerLifecycle: @unchecked Sendable {
     /// - Parameters:
     ///   - configure: Called before the listener accepts connections. Runs on the event loop, as does `responder`.
     private func bind(
-        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, _ logPrefix: String? = nil,
+        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, _ logPrefix: String? = nil, servesV3: Bool = false,
         configure: @escaping @Sendable (Listener) -> Void,
         responder: @escaping @Sendable () -> any HTTPResponder
     ) throws {
         guard !urls.isEmpty else { return }
         var limits = configuration.limits.transport
         limits.maxConnections = maxConnections
+        let v3 = api.v3
+        if servesV3 { limits.largerBodies = (Array("/v3".utf8), v3.maxJSONBytes) }
+        // The largest request must fit: its buffer, which grows by doubling, and its reservation.
+        limits.maxBufferedBytes = max(limits.maxBufferedBytes, 3 * v3.maxJSONBytes)
         let listener = try loop.submit { [loop, limits] in
             // All listeners share the memory budget of the first one.
             let listener = Listener(responder: responder(), limits: limits, loop: loop, budget: self.listeners.first?.budget)
@@ -267,13 +287,18 @@ final class ServerLifecycle: @unchecked Sendable {
         settings.watchProgressNanoseconds = configuration.watchProgressNanoseconds
         settings.checkpointsLeases = configuration.checkpointsLeases
         settings.forcesNewCluster = configuration.forceNewCluster
+        settings.maxLearners = configuration.maxLearners
+        settings.campaignsEarlyAtStart = configuration.campaignsEarlyAtStart
+        settings.startupVacuumBytes = configuration.startupVacuumBytes
+        settings.forbidsV2Keys = configuration.forbidsV2Keys
         settings.retainedEntries = UInt64(
-            clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(settings.retainedEntries)))
+            clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(clamping: configuration.retainedEntries)))
         let log = ReplicaLog()
         func open() throws(StorageError) -> ReplicaService {
             try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
                 try ReplicaService.open(
                     directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
+                    peerLimits: configuration.peerConnections.limits,
                     scrubber: scrubber, logEvent: { log.write($0) },
                     logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
                     onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
@@ -467,27 +492,5 @@ final class ServerLifecycle: @unchecked Sendable {
         }
         ProcessLog.flush()
         _exit(1)
-    }
-}
-
-extension EndpointURL {
-    var address: Listener.Address {
-        if let path = socketPath { return .unix(path: path) }
-        // As in etcd, `localhost` means the IPv4 loopback address.
-        return .tcp(host: host == "localhost" ? "127.0.0.1" : host, port: Int(port))
-    }
-}
-
-extension ConnectionLimits {
-    var transport: HTTPServerLimits {
-        var limits = HTTPServerLimits()
-        limits.maxConnections = maxConnections
-        limits.maxBodyBytes = maxRequestBodyBytes
-        limits.maxHeadBytes = maxHeaderBytes
-        limits.maxHeadFields = maxHeaders
-        limits.headTimeoutSeconds = max(1, headerTimeoutMilliseconds / 1000)
-        limits.bodyTimeoutSeconds = max(1, bodyTimeoutMilliseconds / 1000)
-        limits.idleTimeoutSeconds = max(1, idleTimeoutMilliseconds / 1000)
-        return limits
     }
 }

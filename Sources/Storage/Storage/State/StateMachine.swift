@@ -171,7 +171,7 @@ package final class StateMachine {
         // The leader voided the entry, for a reason of its own or, by mistake, based on a different membership. Either way Raft
         // has not counted the change on any member, so it must not take effect.
         guard !MembershipCodec.isVoid(entry.payload) else {
-            return .membershipRejected(change, MembershipRules.canonicalURLConflict(change, in: members) ?? .notNow)
+            return .membershipRejected(change, MembershipRules.reasonForVoiding(change, in: members))
         }
         members = MembershipRules.applying(change, to: members)
         if case .clusterVersion(let version) = change { clusterVersion = version }

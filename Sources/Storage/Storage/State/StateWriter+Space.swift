@@ -50,6 +50,23 @@ extension StateWriter {
         }
     }
 
+    /// Runs all vacuum steps now, if at least this much space is free in the file. A full disk only ends it early.
+    package func vacuum(ifFreeBytesReach threshold: Int) throws(StorageError) {
+        let freePages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") }
+        guard Int(freePages ?? 0) * 4096 >= threshold else { return }
+        do throws(StorageError) {
+            var steps = 0
+            while try vacuumStep(isIdle: true) {
+                steps += 1
+                // The WAL holds eight steps.
+                if steps.isMultiple(of: 8), try !reclaimSpace() { return }
+            }
+            _ = try reclaimSpace()
+        } catch {
+            guard error.writeStall != nil else { throw error }
+        }
+    }
+
     /// Tells the history what the file now holds. An error is left for the next write to find.
     func updateHistory() {
         guard let history, let timeline = try? stored.timeline(), let bytes = try? StateCopy.bytesInUse(connection) else {

@@ -104,15 +104,12 @@ struct TxnRequest {
     /// Whether it contains a put, which is rejected when the store is out of space.
     private(set) var puts: Bool
 
-    /// The limit on all lists together, including nested ones. etcd limits only each list; no real client comes close.
-    private static let maxTotalOps = 16_384
     /// The nesting limit for transactions.
     private static let maxDepth = 32
 
-    /// - Parameter maxTxnOps: The limit for each list (`--max-txn-ops`).
-    init(_ message: ByteBuffer, maxTxnOps: Int) throws(V3Error) {
-        var summary = Summary()
-        txn = try Self.read(message, maxTxnOps: maxTxnOps, depth: 0, &summary)
+    init(_ message: ByteBuffer, limits: V3Limits) throws(V3Error) {
+        var summary = Summary(operationsLeft: limits.maxTotalTxnOps)
+        txn = try Self.read(message, maxTxnOps: limits.maxTxnOps, depth: 0, &summary)
         _ = try TouchedKeys(txn.success)
         _ = try TouchedKeys(txn.failure)
         (writes, puts) = (summary.writes, summary.puts)
@@ -120,7 +117,7 @@ struct TxnRequest {
     }
 
     private struct Summary {
-        var operations = 0
+        var operationsLeft: Int
         var ranges = 0
         var serializable = 0
         var writes = false
@@ -137,11 +134,11 @@ struct TxnRequest {
             case 3: failure.append(value.message)
             default: break
             }
-            if compares.count + success.count + failure.count > Self.maxTotalOps { throw .tooManyOperations }
+            if compares.count + success.count + failure.count > summary.operationsLeft { throw .tooManyOperations }
         }
         let longest = max(compares.count, success.count, failure.count)
-        summary.operations += compares.count + success.count + failure.count
-        guard longest <= maxTxnOps, depth < maxDepth, summary.operations <= Self.maxTotalOps else { throw .tooManyOperations }
+        summary.operationsLeft -= compares.count + success.count + failure.count
+        guard longest <= maxTxnOps, depth < maxDepth else { throw .tooManyOperations }
         var txn = Txn()
         for compare in compares { txn.compares.append(try Self.compare(compare)) }
         // As in etcd, nested transactions get what remains of the limit.

@@ -35,8 +35,9 @@ final class JSONGateway {
         let caller = Self.caller(request)
         exchange.onClose { caller.cancel() }
         if case .tooLarge = request.bodyState {
-            let maxBytes = services.context.limits.maxMessageBytes
-            return reject(exchange, .messageTooLarge(HTTPServerLimits().maxBodyBytes, max: maxBytes))
+            let limits = services.context.limits
+            let leastBytes = max(HTTPServerLimits().maxBodyBytes, limits.maxJSONBytes)
+            return reject(exchange, .messageTooLarge(leastBytes, max: limits.maxMessageBytes))
         }
         admit(caller, on: exchange) { [self, body = request.body] in
             switch method.handler {
@@ -179,7 +180,7 @@ final class JSONGateway {
         let decoder = JSONRequestDecoder(context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
         // The large messages of an anonymous client would not be parsed, so they are not buffered either.
         let isAnonymous = decoder.authenticate() != nil && !context.authorizer.needsCatchUp(for: caller)
-        let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : JSONRequestDecoder.maxBytes(context.limits)
+        let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : context.limits.maxJSONBytes
         let session = WebSocketSession(exchange, maxMessageBytes: maxBytes)
         let stream = JSONStream(exchange, caller, method.json, socket: session)
         let input = begin(stream, open, decoder)

@@ -19,18 +19,13 @@ struct JSONRequestDecoder {
     /// The limits for parsing on the event loop, and so for anonymous clients while authentication is on.
     static let maxInlineBytes = 16 << 10
     private static let maxInlineTokens = 1024
-    /// The cost of parsing depends on the number of tokens, not bytes. The largest transaction, 16,384 operations, fits.
-    private static let maxTokens = 200_000
-
-    /// Base64 makes a message longer by a third, and field names and escapes add to that.
-    static func maxBytes(_ limits: V3Limits) -> Int { limits.maxMessageBytes * 2 }
 
     /// Calls `then` once, possibly before returning, unless the exchange has ended by then.
     func decode(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
         let (count, maxMessageBytes) = (text.readableBytes, context.limits.maxMessageBytes)
-        guard count <= Self.maxBytes(context.limits) else { return then(.failure(.messageTooLarge(count, max: maxMessageBytes))) }
+        guard count <= context.limits.maxJSONBytes else { return then(.failure(.messageTooLarge(count, max: maxMessageBytes))) }
         if count <= Self.maxInlineBytes, !JSONObjects.hasMoreTokens(text, than: Self.maxInlineTokens) {
-            return then(Self.parse(text, json, isStream: isStream, maxMessageBytes: maxMessageBytes))
+            return then(Self.parse(text, json, isStream: isStream, context.limits))
         }
         if context.authorizer.needsVerification(caller) {
             return context.authorizer.verifyToken(of: caller) { error in
@@ -60,18 +55,20 @@ struct JSONRequestDecoder {
     }
 
     private func parseOffLoop(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
-        let (json, isStream, maxMessageBytes) = (json, isStream, context.limits.maxMessageBytes)
+        let (json, isStream, limits) = (json, isStream, context.limits)
         // Copies of the text, and the objects of its tokens.
-        let bytes = 4 * text.readableBytes + min(64 * text.readableBytes, 16 << 20)
+        let bytes = 4 * text.readableBytes + min(64 * text.readableBytes, 80 * limits.maxJSONTokens)
         exchange.runOffLoop(reserving: bytes, for: .requestDecoding) {
-            Self.parse(text, json, isStream: isStream, maxMessageBytes: maxMessageBytes)
+            Self.parse(text, json, isStream: isStream, limits)
         } then: { decoded in
             then(decoded ?? .failure(.tooManyRequests))
         }
     }
 
-    private static func parse(_ text: ByteBuffer, _ json: JSONTranscoder, isStream: Bool, maxMessageBytes: Int) -> Decoded {
-        if JSONObjects.hasMoreTokens(text, than: maxTokens) { return .failure(.requestTooLarge) }
+    private static func parse(_ text: ByteBuffer, _ json: JSONTranscoder, isStream: Bool, _ limits: V3Limits) -> Decoded {
+        // The cost of parsing depends on the number of tokens, not bytes.
+        if JSONObjects.hasMoreTokens(text, than: limits.maxJSONTokens) { return .failure(.requestTooLarge) }
+        let maxMessageBytes = limits.maxMessageBytes
         var messages: [ByteBuffer] = []
         for object in JSONObjects.split(text).prefix(isStream ? .max : 1) {
             do throws(V3Error) {

@@ -47,7 +47,7 @@ final class KVService {
 
     func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         do throws(V3Error) {
-            let request = try TxnRequest(message, maxTxnOps: context.limits.maxTxnOps)
+            let request = try TxnRequest(message, limits: context.limits)
             try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
             guard request.writes else {
                 context.traffic.count(.txn(request.txn), by: caller)
