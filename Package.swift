@@ -101,7 +101,7 @@ let targets: [Target] = [
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", ["CZlib", "HTTPTransport", deque] + nio),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
-    module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "Codec"]),
+    module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec", protobuf]),
     module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module("Net/PeerTransport", ["HTTPTransport", "TLS", "Raft", "Codec", logging, deque] + nio + nioTLS),
     module(

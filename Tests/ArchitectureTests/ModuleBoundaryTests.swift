@@ -21,7 +21,8 @@ private enum Boundaries {
             ],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec"], "TLS": [],
             "HTTPTransport": ["TLS"],
-            "CZlib": [], "GRPCTransport": ["CZlib", "HTTPTransport"], "Discovery": ["CResolver", "HTTPTransport", "Codec"],
+            "CZlib": [], "GRPCTransport": ["CZlib", "HTTPTransport"],
+            "Discovery": ["CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": [
@@ -67,7 +68,8 @@ private enum Boundaries {
         "TLS": network.union(system).union([
             "NIOSSL", "NIOTLS", "Dispatch", "X509", "SwiftASN1", "Crypto", "FoundationEssentials",
         ]),
-        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "Discovery": system.union(["FoundationEssentials"]),
+        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]),
+        "Discovery": system.union(["FoundationEssentials", "SwiftProtobuf"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
         "ClientAPI": network.union(system).union([

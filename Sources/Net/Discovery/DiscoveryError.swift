@@ -1,4 +1,4 @@
-/// An error of discovery through a discovery URL. The messages are etcd's.
+/// An error of discovery through a discovery service. The messages are etcd's.
 package enum DiscoveryError: Error, Equatable, Sendable, CustomStringConvertible {
     /// All slots are taken by other members. Carries their registrations, in order.
     case clusterIsFull([String])

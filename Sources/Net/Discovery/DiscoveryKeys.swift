@@ -3,39 +3,16 @@ import GoCompat
 import HTTPTransport
 
 /// A v2 API client for the keys under a discovery URL.
-struct DiscoveryKeys: Sendable {
+struct DiscoveryKeys: DiscoveryRegistry {
     /// The scheme, server and path of the discovery URL.
     let directory: HTTPURL
     let http: HTTPClient
-
-    /// The service did not respond, or responded with a 5xx status.
-    struct Unreachable: Error {
-        let reason: String
-    }
-
-    struct Registration: Equatable, Sendable {
-        /// The member ID, which is the name of the key.
-        let id: String
-        /// One or more `name=url`, comma separated.
-        let value: String
-        let createdIndex: UInt64
-    }
-
-    struct State: Equatable, Sendable {
-        let size: Int
-        /// In order of registration.
-        let registered: [Registration]
-        /// The service's store index when the directory was read.
-        let index: UInt64
-    }
 
     /// The timeout of all requests except watches.
     private static let requestTimeoutSeconds = 5
     /// Watches are reissued after this time, to detect a service that disappeared without closing the connection.
     private static let watchTimeoutSeconds = 300
     private static let maxBodyBytes = 4 << 20
-    /// The maximum cluster size; far above any real cluster.
-    private static let maxClusterSize = 10_000
 
     private struct Node: Decodable {
         let key: String?
@@ -59,12 +36,12 @@ struct DiscoveryKeys: Sendable {
         }
     }
 
-    func state() async throws -> State {
+    func state() async throws -> DiscoveryState {
         let (size, _) = try await fetch("GET", "/_config/size?quorum=false&recursive=false&sorted=false")
         if size.errorCode == 100 { throw DiscoveryError.sizeKeyNotFound }
         guard let text = size.node?.value else { throw size.errorCode == nil ? DiscoveryError.badEndpoint : size.rejection }
         guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let count = Int(text),
-            (1...Self.maxClusterSize).contains(count)
+            (1...DiscoveryState.maxSize).contains(count)
         else {
             throw DiscoveryError.sizeKeyIsBad
         }
@@ -72,9 +49,9 @@ struct DiscoveryKeys: Sendable {
         guard let node = listing.node else { throw listing.rejection }
         guard node.dir == true else { throw DiscoveryError.badEndpoint }
         let registered = (node.nodes ?? []).filter { $0.name != "_config" }.map {
-            Registration(id: $0.name, value: $0.value ?? "", createdIndex: $0.createdIndex ?? 0)
+            DiscoveryState.Registration(id: $0.name, value: $0.value ?? "", createdIndex: $0.createdIndex ?? 0)
         }
-        return State(size: count, registered: registered.sorted { $0.createdIndex < $1.createdIndex }, index: index)
+        return DiscoveryState(size: count, registered: registered.sorted { $0.createdIndex < $1.createdIndex }, index: index)
     }
 
     /// - Returns: False if the key already existed.
@@ -93,7 +70,7 @@ struct DiscoveryKeys: Sendable {
         } catch {
             // The watch timed out. The caller rereads the state and watches again.
             if case .timedOut(.total, _) = error { return }
-            throw Unreachable(reason: error.description)
+            throw DiscoveryOutage(reason: error.description)
         }
     }
 
@@ -102,9 +79,9 @@ struct DiscoveryKeys: Sendable {
         do throws(HTTPClientError) {
             response = try await send(method, target, form: form, seconds: Self.requestTimeoutSeconds)
         } catch {
-            throw Unreachable(reason: error.description)
+            throw DiscoveryOutage(reason: error.description)
         }
-        guard response.status < 500 else { throw Unreachable(reason: "status \(response.status)") }
+        guard response.status < 500 else { throw DiscoveryOutage(reason: "status \(response.status)") }
         guard let decoded = try? JSONDecoder().decode(KeysResponse.self, from: Data(response.body)) else {
             throw DiscoveryError.badEndpoint
         }

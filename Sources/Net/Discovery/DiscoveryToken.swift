@@ -1,19 +1,19 @@
 import GoCompat
 import HTTPTransport
 
-/// A discovery URL: a directory in another cluster's v2 store where the initial members of a new cluster register and find each
-/// other.
+/// A directory in another cluster where the initial members of a new cluster register and find each other: a discovery URL in the
+/// v2 store, or a token in the v3 store.
 ///
 /// The directory is reread after each change instead of counting events. So a registration that an operator deletes is forgotten,
 /// and one made before a crash is found again.
 package struct DiscoveryToken: Sendable {
-    /// The URL as given; an input of all member IDs.
+    /// The URL or the endpoints, as given.
     package let text: String
-    private let keys: DiscoveryKeys
+    private let keys: any DiscoveryRegistry
     private let log: @Sendable (String) -> Void
 
-    /// The retry delay doubles up to 2^8 seconds.
-    private static let maxBackoffExponent = 8
+    /// The retry delay doubles up to this power of two, in seconds.
+    private let maxBackoffExponent: Int
 
     /// - Parameters:
     ///   - proxy: The HTTP proxy for requests to the URL, with or without a scheme; empty for none.
@@ -23,6 +23,7 @@ package struct DiscoveryToken: Sendable {
     ) throws(DiscoveryError) {
         self.text = text
         self.log = log
+        maxBackoffExponent = 8
         do throws(HTTPClientError) {
             var url = try HTTPURL(parsing: text)
             url = url.with(target: String(url.target.prefix { $0 != "?" }.trimmingSlashes))
@@ -31,6 +32,16 @@ package struct DiscoveryToken: Sendable {
         } catch {
             throw .rejected(error.description)
         }
+    }
+
+    /// - Parameter http: Has the TLS policy of `settings`.
+    package init(_ settings: V3DiscoverySettings, http: HTTPClient, log: @escaping @Sendable (String) -> Void)
+        throws(DiscoveryError)
+    {
+        text = settings.endpoints.joined(separator: ",")
+        self.log = log
+        maxBackoffExponent = 3
+        do { keys = try V3DiscoveryKeys(settings, http: http) } catch { throw .rejected(error.description) }
     }
 
     /// The registrations of a complete cluster, in order of registration.
@@ -92,9 +103,9 @@ package struct DiscoveryToken: Sendable {
                 try await keys.waitForChange(after: state.index)
                 // Avoid a busy loop if the service answers watches immediately.
                 try await Task.sleep(for: .milliseconds(50))
-            } catch let error as DiscoveryKeys.Unreachable {
+            } catch let error as DiscoveryOutage {
                 failures += 1
-                let seconds = 1 << min(failures, Self.maxBackoffExponent)
+                let seconds = 1 << min(failures, maxBackoffExponent)
                 let step = progress.isRegistered ? "waiting for other nodes" : "cluster status check"
                 log("\(step): error connecting to \(text), retrying in \(GoFormat.duration(.seconds(seconds))) (\(error.reason))")
                 try await Task.sleep(for: .seconds(seconds))

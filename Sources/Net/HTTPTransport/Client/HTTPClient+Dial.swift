@@ -9,11 +9,14 @@ extension HTTPClient {
     ///
     /// - Parameters:
     ///   - timeout: Limits the time until requests can be sent, including the TLS handshake.
+    ///   - serverName: The name that the server's certificate must have; nil for the host of the URL.
+    ///   - speaksHTTP1: False omits the request encoder and response decoder.
     ///   - options: Adds the caller's channel options.
     ///   - initialize: Adds the caller's handlers after the HTTP request encoder and response decoder.
     /// - Returns: The channel, or an error that `HTTPClientError(dialling:to:)` can convert.
     package func dial(
-        _ url: HTTPURL, timeout: TimeAmount, options: (ClientBootstrap) -> ClientBootstrap,
+        _ url: HTTPURL, timeout: TimeAmount, serverName: String? = nil, speaksHTTP1: Bool = true,
+        options: (ClientBootstrap) -> ClientBootstrap,
         initialize: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
         let (tls, deadline) = (tls, NIODeadline.now() + timeout)
@@ -22,10 +25,10 @@ extension HTTPClient {
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 if let handshakeDone {
-                    try tls.addClientHandlers(to: pipeline, host: url.serverName)
+                    try tls.addClientHandlers(to: pipeline, host: serverName ?? url.serverName)
                     try pipeline.addHandler(TLSHandshakeWaiter(handshakeDone, until: deadline))
                 }
-                try pipeline.addHTTPClientHandlers()
+                if speaksHTTP1 { try pipeline.addHTTPClientHandlers() }
                 try initialize(channel)
             }
         }

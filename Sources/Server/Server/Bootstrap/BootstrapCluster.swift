@@ -46,6 +46,9 @@ extension ServerConfiguration {
         guard discovery.url.isEmpty || initialClusterState == .new else {
             throw .fatal("discovery URL should not be set when joining existing initial cluster")
         }
+        guard discovery.v3 == nil || initialClusterState == .new else {
+            throw .fatal("--discovery-token only bootstraps a new cluster; to join an existing one, use --initial-cluster")
+        }
         // With DNS discovery, the members are not known until the SRV lookup.
         guard discovery.domain.isEmpty else { return }
         _ = try bootstrapCluster(hostEnvironment: hostEnvironment)

@@ -2,8 +2,9 @@ import Discovery
 import GoCompat
 import HTTPTransport
 import Logging
+import TLS
 
-/// The initial members, as found through a discovery URL or DNS.
+/// The initial members, as found through a discovery service or DNS.
 struct DiscoveredCluster: Sendable {
     let cluster: InitialCluster
     /// Whether this member was already registered before this process started.
@@ -18,7 +19,7 @@ extension ServerConfiguration {
     /// - Throws: `DiscoveryError`, `StartupError`, `CancellationError`.
     func discoverCluster(using client: PeerClient) throws -> DiscoveredCluster? {
         guard discovery.domain.isEmpty else { return DiscoveredCluster(cluster: try clusterFromSRV(using: client)) }
-        guard !discovery.url.isEmpty else { return nil }
+        guard discovery.token != nil else { return nil }
         let own = try bootstrapCluster()
         let value = try parseInitialCluster().text
         let token = try discoveryToken(using: client)
@@ -31,8 +32,12 @@ extension ServerConfiguration {
         return DiscoveredCluster(cluster: cluster, wasRegistered: registered.wasRegistered)
     }
 
-    func discoveryToken(using client: PeerClient) throws(DiscoveryError) -> DiscoveryToken {
+    func discoveryToken(using client: PeerClient) throws -> DiscoveryToken {
         let log = Logger(label: "discovery")
+        if let v3 = discovery.v3 {
+            let http = HTTPClient(eventLoop: client.loop, tls: try TLSPolicy(v3.tls))
+            return try DiscoveryToken(v3, http: http) { log.notice("\($0)") }
+        }
         return try DiscoveryToken(
             parsing: discovery.url, proxy: discovery.httpProxy, http: HTTPClient(eventLoop: client.loop)
         ) { log.notice("\($0)") }
@@ -45,21 +50,33 @@ extension ServerConfiguration {
         return cluster
     }
 
+    private var token: String { discovery.token ?? "" }
+
     /// etcd's log lines for a failed discovery.
     func logEvents(of failure: DiscoveryError) -> [StartupLogEvent] {
         func line(_ level: Logger.Level, _ text: String) -> StartupLogEvent { StartupLogEvent(level, "etcdmain", text) }
         return switch failure {
+        case .rejected(let reason) where discovery.v3 != nil: [line(.error, "failed to join discovery cluster: \(reason)")]
+        case .sizeKeyNotFound where discovery.v3 != nil, .sizeKeyIsBad where discovery.v3 != nil:
+            [
+                line(
+                    .error,
+                    NextStep(
+                        "To set the number of members in the discovery service",
+                        run: "etcdctl put \(NextStep.quoted("/_etcd/registry/\(token)/_config/size")) 3"
+                    ).appended(to: "failed to join discovery cluster (\(failure))"))
+            ]
         case .duplicateID: alreadyRegisteredEvents
         case .duplicateName:
             [
-                line(.error, "member with duplicated name has registered with discovery service token(\(discovery.url))."),
-                line(.error, "please check (cURL) the discovery token for more information."),
+                line(.error, "member with duplicated name has registered with discovery service token(\(token))."),
+                line(.error, "please check\(discovery.v3 == nil ? " (cURL)" : "") the discovery token for more information."),
                 line(.error, "please do not reuse the discovery token and generate a new one to bootstrap the cluster."),
             ]
         case .clusterIsFull, .sizeKeyNotFound, .sizeKeyIsBad, .badEndpoint, .invalidURL, .rejected:
             [
                 line(.error, "failed to join discovery cluster (\(failure))"),
-                line(.info, "discovery token \(discovery.url) was used, but failed to bootstrap the cluster."),
+                line(.info, "discovery token \(token) was used, but failed to bootstrap the cluster."),
                 line(.info, "please generate a new discovery token and try to bootstrap again."),
             ]
         }
@@ -69,7 +86,7 @@ extension ServerConfiguration {
         [
             StartupLogEvent(
                 .error, "etcdmain",
-                "member \(GoFormat.quoted(name)) has previously registered with discovery service token (\(discovery.url))."),
+                "member \(GoFormat.quoted(name)) has previously registered with discovery service token (\(token))."),
             StartupLogEvent(
                 .error, "etcdmain",
                 "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),

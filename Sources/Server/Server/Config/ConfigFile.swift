@@ -85,6 +85,10 @@ enum ConfigFile {
             let (key, node) = (pair.name, pair.value)
             if let keys = blocks[key] {
                 try mergeBlock(node, named: key, keys: keys, into: &settings, notices: &notices)
+            } else if key == "discovery-config" {
+                for value in try V3DiscoveryOptions.values(in: node, at: key) {
+                    try mergeValue(value.node, key: value.key, optionName: value.option, into: &settings, notices: &notices)
+                }
             } else {
                 try mergeValue(node, key: key, optionName: key, into: &settings, notices: &notices)
             }

@@ -57,11 +57,12 @@ struct EnvironmentVariables {
         }
         // etcd reads these two as well, but they have no effect once the command line is parsed.
         guard option.name != "version", option.name != "help" else { return }
+        let shown = V3DiscoveryOptions.isSecret(variable) ? "***" : value
         if settings.source(of: option.name) == .flag {
             notices.append(
                 StartupLogEvent(
                     .warning, "pkg/flags",
-                    "environment variable \(variable)=\(value) is shadowed by the command-line flag --\(option.name)"
+                    "environment variable \(variable)=\(shown) is shadowed by the command-line flag --\(option.name)"
                 ))
             return
         }
@@ -73,6 +74,6 @@ struct EnvironmentVariables {
         }
         settings.set(option.name, to: value, from: .environment)
         notices.append(
-            StartupLogEvent(.info, "pkg/flags", "recognized and used environment variable \(variable)=\(value)"))
+            StartupLogEvent(.info, "pkg/flags", "recognized and used environment variable \(variable)=\(shown)"))
     }
 }

@@ -2,7 +2,8 @@ import Manual
 
 /// All server flags, one row each: those of every etcd release, and etclite's own.
 enum OptionTable {
-    static let all: [Option] = member + clustering + history + limits + security + logging + proxy + experimental + legacy
+    static let all: [Option] =
+        member + clustering + V3DiscoveryOptions.options + history + limits + security + logging + proxy + experimental + legacy
 
     private static let byName: [String: Option] = Dictionary(
         all.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })

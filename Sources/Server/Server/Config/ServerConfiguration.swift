@@ -126,6 +126,11 @@ package struct DiscoverySettings: Equatable, Sendable {
     package var domain = ""
     /// The suffix of the SRV service name.
     package var serviceName = ""
+    /// Nil unless v3 discovery is used.
+    package var v3: V3DiscoverySettings?
+
+    /// The v3 token or the discovery URL; nil if no discovery service is used.
+    var token: String? { v3?.token ?? (url.isEmpty ? nil : url) }
 }
 
 /// Whether and how this process acts as a proxy to a cluster instead of as a member.
@@ -171,7 +176,7 @@ extension ServerConfiguration {
     package var isProxy: Bool { proxy.mode != .off || proxy.isStored }
 
     /// Distinguishes clusters with the same URLs; an input of all member and cluster IDs.
-    var clusterName: String { discovery.url.isEmpty ? initialClusterToken : discovery.url }
+    var clusterName: String { discovery.token ?? initialClusterToken }
 
     /// - Precondition: `settings` passed `StartupChecks.verify`, so that every value parses and is in bounds.
     init(_ settings: Settings, hostEnvironment: HostEnvironment) {
@@ -202,7 +207,9 @@ extension ServerConfiguration {
         initialClusterToken = settings.text("initial-cluster-token")
         discovery.url = text("discovery")
         discovery.httpProxy = text("discovery-proxy")
-        discovery.fallsBackToProxy = text("discovery-fallback") == "proxy"
+        discovery.v3 = V3DiscoveryOptions.settings(settings)
+        // The releases of etcd that have v3 discovery have no proxy.
+        discovery.fallsBackToProxy = text("discovery-fallback") == "proxy" && discovery.v3 == nil
         discovery.domain = text("discovery-srv")
         discovery.serviceName = text("discovery-srv-name")
         proxy.mode = ProxySettings.Mode(rawValue: text("proxy")) ?? .off

@@ -31,6 +31,7 @@ enum StartupChecks {
                 "multiple discovery or bootstrap flags are set. "
                     + "Choose one of \"initial-cluster\", \"discovery\" or \"discovery-srv\"")
         }
+        try V3DiscoveryOptions.verify(settings)
         try verifyTiming(settings)
         try verifyAdvertising(settings)
         let mode = settings.text("auto-compaction-mode")
@@ -186,7 +187,7 @@ enum StartupChecks {
             }
         }
         for name in ["peers", "peers-file"] where isBootstrapping && settings.isGiven(name) {
-            for other in ["initial-cluster", "discovery", "discovery-srv"] where settings.isGiven(other) {
+            for other in ["initial-cluster", "discovery", "discovery-srv", "discovery-endpoints"] where settings.isGiven(other) {
                 throw .verification("Set only one of flags -\(name) and -\(other)")
             }
         }

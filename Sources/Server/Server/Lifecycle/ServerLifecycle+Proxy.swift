@@ -17,7 +17,7 @@ extension ServerLifecycle {
         let file = ProxyClusterFile(configuration.dataDirectory)
         if let peers = try file.read() {
             for (flag, source) in [
-                (configuration.discovery.url, "discovery token"), (configuration.discovery.domain, "DNS SRV discovery"),
+                (configuration.discovery.token ?? "", "discovery token"), (configuration.discovery.domain, "DNS SRV discovery"),
             ]
             where !flag.isEmpty {
                 log.warning(
@@ -28,7 +28,7 @@ extension ServerLifecycle {
             return peers
         }
         let peers: [String]
-        if !configuration.discovery.url.isEmpty {
+        if configuration.discovery.token != nil {
             let token = try configuration.discoveryToken(using: peerClient)
             peers = try ServerConfiguration.cluster(of: peerClient.wait { try await token.members() }).peerURLs
         } else if !configuration.discovery.domain.isEmpty {

@@ -417,7 +417,7 @@ final class ServerLifecycle: @unchecked Sendable {
         api.v3.jwtProvider = jwtProvider
         api.v3.recordsLatency = configuration.isMetricsPageExtensive
         api.productVersion = BuildVersion.etclite
-        api.commandLine = ["etclite"] + arguments
+        api.commandLine = ["etclite"] + V3DiscoveryOptions.redacted(arguments)
         if let certificates {
             api.certificates = {
                 certificates.metrics().map {
