@@ -20,20 +20,26 @@ struct V3DiscoveryOptionsTests {
                 auth: {username: u, password: p}
             """
         let flags = [
-            "--discovery-dial-timeout=3s", "--discovery-cacert=ca.pem", "--discovery-insecure-transport=false", "--discovery-user=u:p",
+            "--discovery-dial-timeout=3s", "--discovery-cacert=ca.pem", "--discovery-insecure-transport=false",
+            "--discovery-user=u:p",
         ]
         let expected = try #require(LaunchResult(Self.required + flags).configuration.discovery.v3)
         #expect(expected.dialTimeout == .seconds(3) && expected.user == "u" && expected.password == "p")
-        #expect(LaunchResult(["--config-file=f"], hostEnvironment: .memory(files: ["f": file])).configuration.discovery.v3 == expected)
-        let misspelt = LaunchResult(["--config-file=f"], hostEnvironment: .memory(files: ["f": file.replacing("cacert", with: "ca")]))
+        #expect(
+            LaunchResult(["--config-file=f"], hostEnvironment: .memory(files: ["f": file])).configuration.discovery.v3 == expected
+        )
+        let misspelt = LaunchResult(
+            ["--config-file=f"], hostEnvironment: .memory(files: ["f": file.replacing("cacert", with: "ca")]))
         #expect(misspelt.code == 1 && misspelt.stderr.contains("discovery-config.client.secure.ca"))
     }
 
     @Test(
         "Incomplete or conflicting flags fail the start",
         arguments: [
-            ["--discovery-token=t"], ["--discovery-endpoints=h:1"], required + ["--initial-cluster=default=http://localhost:2380"],
-            required + ["--discovery=http://h/t"], required + ["--initial-cluster-state=existing"], required + ["--discovery-cert=c"],
+            ["--discovery-token=t"], ["--discovery-endpoints=h:1"],
+            required + ["--initial-cluster=default=http://localhost:2380"],
+            required + ["--discovery=http://h/t"], required + ["--initial-cluster-state=existing"],
+            required + ["--discovery-cert=c"],
             ["--discovery-token=t", "--discovery-endpoints=ftp://h"],
         ])
     func badFlagsFail(arguments: [String]) {
@@ -52,7 +58,8 @@ struct V3DiscoveryOptionsTests {
 
     @Test("The password is not logged")
     func passwordIsRedacted() {
-        let result = LaunchResult(Self.required, environment: ["ETCD_DISCOVERY_USER": "u:s3cret", "ETCD_DISCOVERY_PASSWORD": "s3cret"])
+        let result = LaunchResult(
+            Self.required, environment: ["ETCD_DISCOVERY_USER": "u:s3cret", "ETCD_DISCOVERY_PASSWORD": "s3cret"])
         #expect(result.code == nil && !result.notices.joined().contains("s3cret"))
         #expect(
             V3DiscoveryOptions.redacted(["--discovery-password", "s", "-discovery-user=u:s", "--name", "n"])

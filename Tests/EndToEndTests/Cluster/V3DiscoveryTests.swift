@@ -42,9 +42,13 @@ struct V3DiscoveryTests {
         #expect(!Files.exists(members[0].directory))
         try members[1].spawn(bootstrapFlags: flags)
         for member in members[..<2] { try member.awaitReady() }
-        let registered = try V3JSONClient(port: service.port).range(Self.prefix + "/members/").states.map { "\($0.key) \($0.value)" }
+        let registered = try V3JSONClient(port: service.port).range(Self.prefix + "/members/").states.map {
+            "\($0.key) \($0.value)"
+        }
         for member in members[..<2] {
-            #expect(registered.contains("\(Self.prefix)/members/\(try member.id(listedBy: members[0])) \(member.name)=\(member.peerURL)"))
+            #expect(
+                registered.contains(
+                    "\(Self.prefix)/members/\(try member.id(listedBy: members[0])) \(member.name)=\(member.peerURL)"))
         }
         try members[2].spawn(bootstrapFlags: flags)
         #expect(try members[2].awaitTermination() == .exit(1) && members[2].log.contains("discovery: cluster is full"))

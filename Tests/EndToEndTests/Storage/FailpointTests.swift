@@ -56,7 +56,7 @@ struct FailpointTests {
         let others =
             PointInTimeRestoreTests.failpoints + Self.clusterFailpoints + ForceNewClusterTests.failpoints
             + SpaceReclamationTests.failpoints
-            + V3CompactionTests.failpoints + HealingTests.failpoints + ArchiverTests.failpoints
+            + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints + ArchiverTests.failpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
 

@@ -17,7 +17,8 @@ struct WALDirectoryTests {
     private func flags(_ walDirectory: String?) -> [String] { walDirectory.map { ["--wal-dir", $0] } ?? [] }
 
     /// Starts a member, requires the keys of `expected`, writes `key`, and kills the member.
-    private func run(_ directory: String, _ walDirectory: String?, expecting expected: [String] = [], writing key: String) throws {
+    private func run(_ directory: String, _ walDirectory: String?, expecting expected: [String] = [], writing key: String) throws
+    {
         let server = try Server(directory, flags: flags(walDirectory))
         #expect(try server.files().files.keys.sorted() == expected.sorted())
         try #require(try server.client().put(key, "v").isSuccess)
@@ -144,7 +145,8 @@ struct WALDirectoryTests {
         try #require(try Program.etcliteutl("backup", data, testDir("backup.db")).succeeded)
         func restore(_ walDirectory: String) throws -> Run {
             try Run(
-                Program.client, ["snapshot", "restore", testDir("backup.db"), "--data-dir", testDir("new"), "--wal-dir", walDirectory],
+                Program.client,
+                ["snapshot", "restore", testDir("backup.db"), "--data-dir", testDir("new"), "--wal-dir", walDirectory],
                 environment: ["ETCDCTL_API": "3"])
         }
         #expect(try !restore(wal).succeeded && !Files.exists(testDir("new")))
@@ -191,7 +193,7 @@ struct WALDirectoryTests {
         let lagging = try cluster["c"]
         lagging.kill()
         var count = 0
-        let isCompacted = try eventually(within: 120) {
+        let isCompacted = eventually(within: 120) {
             count += 1
             _ = try? cluster.leader().client().put("/k", "\(count)")
             return cluster.running.allSatisfy { $0.compactedIndex > 40 }
