@@ -99,7 +99,7 @@ let targets: [Target] = [
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
     module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
-    module("Net/GRPCTransport", ["CZlib", "HTTPTransport", deque] + nio),
+    module("Net/GRPCTransport", [nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec", protobuf]),
     module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
@@ -136,7 +136,8 @@ let targets: [Target] = [
     module(
         "CLI/Ctl",
         [
-            "GoCompat", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store", "Manual",
+            "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
+            "Manual",
             "MVCC", "History", "InspectProto", "Presentation", protobuf, subprocess,
         ]
             + nio),

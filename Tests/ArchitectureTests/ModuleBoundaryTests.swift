@@ -43,7 +43,7 @@ private enum Boundaries {
             ],
             "Ctl": [
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
-                "V2Store", "Manual", "InspectProto",
+                "V2Store", "Manual", "InspectProto", "GRPCTransport",
             ],
             "Manual": [], "Presentation": ["History", "MVCC"],
             "ProcessStart": [], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],

@@ -12,7 +12,7 @@ struct Outcome: Equatable {
     var status: Int32 = 0
 }
 
-/// Runs one command line and collects its output. The default timeouts are too long to expire on a busy machine. `words` can
+/// Runs one command line, by default with API 2, and collects its output. The default timeouts are too long to expire on a busy machine. `words` can
 /// override them, because the last occurrence of a flag wins.
 func etcdctl(
     _ words: [String], flags: [String] = ["--timeout", "60s", "--total-timeout", "60s"], input: String = "",
@@ -34,7 +34,7 @@ func etcdctl(
             }
         })
     let context = ControlContext(
-        environment: environment, console: console,
+        environment: environment.merging(["ETCDCTL_API": "2"]) { one, _ in one }, console: console,
         http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()), exitOnInterrupt: {},
         findTargets: { domain, _ in try findTargets(domain) })
     let status = await CommandLineRunner(context: context).run(["/usr/bin/etcdctl"] + flags + words)

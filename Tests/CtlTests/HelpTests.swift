@@ -69,7 +69,7 @@ struct HelpTests {
 
     @Test("The version output has the lines that scripts expect")
     func versionOutputMatchesEtcdctl() async {
-        #expect(await etcdctl(["--version"]) == Outcome(out: "etcdctl version: 3.4.23\nAPI version: 2\n"))
+        #expect(await etcdctl(["--version"]) == Outcome(out: "etcdctl version: 3.5.30\nAPI version: 2\n"))
     }
 
     @Test("Unsupported flags and API versions print a one-line error")

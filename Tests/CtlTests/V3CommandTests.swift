@@ -10,16 +10,18 @@ struct V3CommandTests {
     private static let header = #""header":{"cluster_id":"9223372036854775809","member_id":"2","revision":"7","raft_term":"2"}"#
     private static let pair = #"{"key":"Zm9v","create_revision":"3","mod_revision":"4","version":"2","value":"YmFy"}"#
 
-    @Test("A command of only one API version selects that version; a shared command follows ETCDCTL_API, which defaults to 2")
+    @Test("A command of only one API version selects that version; a shared command follows ETCDCTL_API, which defaults to 3")
     func apiVersionFollowsCommandAndEnvironment() async throws {
         try await StubServer.run { request, _ in
             request.line.contains("/v3/")
                 ? .json(200, "{\(Self.header),\"kvs\":[\(Self.pair)]}") : nodeResponse("get", value: "two")
         } _: { server in
             let flags = ["--endpoints", server.url]
-            #expect(await etcdctl(["put", "foo", "bar"], flags: flags) == Outcome(out: "OK\n"))
-            #expect(await etcdctl(["get", "foo"], flags: flags + ["--no-sync"]) == Outcome(out: "two\n"))
-            #expect(await etcdctl(["set", "foo", "x"], flags: flags + ["--no-sync"]).out == "two\n")
+            let unset = ["ETCDCTL_API": ""]
+            #expect(await etcdctl(["put", "foo", "bar"], flags: flags, environment: unset) == Outcome(out: "OK\n"))
+            #expect(
+                await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: unset) == Outcome(out: "foo\nbar\n"))
+            #expect(await etcdctl(["set", "foo", "x"], flags: flags + ["--no-sync"], environment: unset).out == "two\n")
             #expect(await etcdctl(["get", "foo"], flags: flags, environment: ["ETCDCTL_API": "3"]) == Outcome(out: "foo\nbar\n"))
             #expect(
                 await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: ["ETCDCTL_API": "2"])
@@ -30,20 +32,6 @@ struct V3CommandTests {
         #expect(
             await etcdctl(["put", "a", "b"], environment: ["ETCDCTL_API": "2"])
                 == Outcome(err: "No help topic for 'put'\n", status: 3))
-    }
-
-    @Test("A v3 flag without ETCDCTL_API=3 prints a hint")
-    func v3FlagWithoutAPIVersionPrintsHint() async {
-        for words in [["get", "--prefix", "/a"], ["-w", "json", "member", "list"], ["watch", "--rev=1", "/a"]] {
-            let outcome = await etcdctl(words)
-            #expect(
-                outcome.status == 1 && outcome.err.hasSuffix("\nThis flag requires API 3: set ETCDCTL_API=3\n"),
-                "\(words): \(outcome.err)")
-        }
-        #expect(
-            await etcdctl(["get", "--prefix", "/a"], environment: ["ETCDCTL_API": "2"]).err
-                == "flag provided but not defined: -prefix\n")
-        #expect(await etcdctl(["get", "--nosuch", "/a"]).err == "flag provided but not defined: -nosuch\n")
     }
 
     @Test("Keys and values are sent unchanged, and flags may appear anywhere")

@@ -115,7 +115,7 @@ struct CompletionTests {
             ], output: testDir("log"))
         #expect(eventually(within: Server.startSeconds) { server.text.contains("ready to serve") })
         #expect(try Run(testDir("etcdctl"), ["--endpoints", url, "set", "/k", "v"]).text == "v\n")
-        #expect(try Run(testDir("etcdctl"), ["--endpoints", url, "get", "/k"]).text == "v\n")
+        #expect(try Run(testDir("etcdctl"), ["--endpoints", url, "get", "/k"]).text.hasSuffix("\nv\n"))
         server.kill()
     }
 }

@@ -23,6 +23,11 @@ struct EtcdctlV3Tests {
 
         """
 
+    /// Marks the lines of help and of the `fields` format that etcdctl 3.4 lacks.
+    private static let additions = [
+        "--auth-jwt-token=", "--etcd-version=", "--max-recv-bytes=", "--max-request-bytes=", "--range[", "\"StorageVersion\"",
+    ]
+
     private static func lines() throws -> [String] {
         let path = Repository.endToEndTests + "/Clients/etcdctl-v3.txt"
         return String(decoding: try Files.read(path), as: UTF8.self).split(separator: "\n").map(String.init).filter {
@@ -60,10 +65,13 @@ struct EtcdctlV3Tests {
             let run = try Run(
                 "bash", ["-c", EtcdctlV3Tests.prelude + line],
                 environment: ["CLIENT": client, "URL": "http://127.0.0.1:\(port)", "ETCDCTL_API": "3"])
-            let text = run.text.split(separator: "\n", omittingEmptySubsequences: false).filter { !$0.hasPrefix("{\"level\"") }
-                .joined(separator: "\n")
+            let text = run.text.split(separator: "\n", omittingEmptySubsequences: false).filter { line in
+                !line.hasPrefix("{\"level\"") && !EtcdctlV3Tests.additions.contains { line.contains($0) }
+            }
+            .joined(separator: "\n")
             // Mask versions: etclite reports the etcd version that it emulates.
-            return text.replacing("127.0.0.1:\(port)", with: "SERVER").replacing(/3\.\d\.\d+/, with: "VERSION")
+            return text.replacing("127.0.0.1:\(port)", with: "SERVER").replacing(
+                /3\.\d\.\d+|(?:version: |\t)3\.\d\n/, with: "VERSION")
                 + "\(run.termination)"
         }
     }

@@ -21,12 +21,12 @@ struct PackageTests {
         #expect(try Self.install(["--prefix", plain]).succeeded)
         for _ in 1...2 {
             let run = try Self.install(["--prefix", named, "--etcd-names"])
-            #expect(run.succeeded && run.text.contains("etcd and etcdctl"), "\(run.text)")
+            #expect(run.succeeded && run.text.contains("etcd, etcdctl and etcdutl"), "\(run.text)")
         }
         #expect(Files.names(plain + "/bin") == ["etclite", "etclitectl", "etcliteutl"])
         #expect(try FileManager.default.destinationOfSymbolicLink(atPath: plain + "/bin/etcliteutl") == "etclite")
-        #expect(Files.names(named + "/bin") == ["etcd", "etcdctl", "etclite", "etclitectl", "etcliteutl"])
-        #expect(Files.names(named + "/share/man/man1") == ["etcdctl.1.gz", "etclitectl.1.gz", "etcliteutl.1.gz"])
+        #expect(Files.names(named + "/bin") == ["etcd", "etcdctl", "etcdutl", "etclite", "etclitectl", "etcliteutl"])
+        #expect(Files.names(named + "/share/man/man1") == ["etcdctl.1.gz", "etcdutl.1.gz", "etclitectl.1.gz", "etcliteutl.1.gz"])
         #expect(Files.names(named + "/share/man/man8") == ["etcd.8.gz", "etclite.8.gz"])
         #expect(Files.names(plain + "/share/bash-completion/completions") == ["etclite", "etclitectl", "etcliteutl"])
         let version = try Run(named + "/bin/etcd", ["--version"])
@@ -59,7 +59,7 @@ struct PackageTests {
         let image = testDir("image")
         #expect(try Run("dpkg-deb", ["--raw-extract", testDir(file), image]).succeeded)
         for path in [
-            "usr/bin/etclite", "usr/bin/etcd", "usr/bin/etcdctl", "usr/share/man/man8/etclite.8.gz",
+            "usr/bin/etclite", "usr/bin/etcd", "usr/bin/etcdctl", "usr/bin/etcdutl", "usr/share/man/man8/etclite.8.gz",
             "usr/lib/sysusers.d/etclite.conf",
             "etc/etclite/etclite.yml", "usr/share/doc/etclite/copyright", "DEBIAN/postinst", "DEBIAN/md5sums",
         ] { #expect(Files.exists(image + "/" + path), "\(path)") }

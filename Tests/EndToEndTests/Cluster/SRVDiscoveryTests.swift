@@ -7,6 +7,7 @@ import Testing
     "Discovery by DNS", .blocking,
     .enabled(if: NetworkNamespace.unavailableReason == nil, "\(NetworkNamespace.unavailableReason ?? "")"))
 struct SRVDiscoveryTests {
+    private static let v2 = ["ETCDCTL_API": "2"]
     private static let domain = "example.test"
 
     private func address(_ number: Int) -> String { "10.77.0.\(number + 1)" }
@@ -64,14 +65,15 @@ struct SRVDiscoveryTests {
         let network = try network(in: testDir)
         var members = try startThreeMembers(network, in: testDir)
         #expect(members[0].text.contains("got bootstrap from DNS for etcd-server at infra0=http://infra0.example.test:2380"))
-        let list = try network.run(Program.client, ["--discovery-srv", Self.domain, "--insecure-discovery", "member", "list"])
+        let list = try network.run(
+            Program.client, ["--discovery-srv", Self.domain, "--insecure-discovery", "member", "list"], environment: Self.v2)
         for number in 0..<3 {
             #expect(
                 list.text.contains("name=infra\(number) peerURLs=http://infra\(number).example.test:2380 clientURLs="),
                 "\(list.text)")
         }
         // Without `--insecure-discovery` the HTTP endpoints are ignored, and nothing listens on the default endpoints.
-        let rejected = try network.run(Program.client, ["--discovery-srv", Self.domain, "member", "list"])
+        let rejected = try network.run(Program.client, ["--discovery-srv", Self.domain, "member", "list"], environment: Self.v2)
         #expect(
             rejected.text.contains(#"ignoring discovered insecure endpoint "http://infra1.example.test.:2379""#)
                 && !rejected.succeeded)
@@ -89,7 +91,8 @@ struct SRVDiscoveryTests {
             Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--insecure-discovery"],
             output: testDir("gateway.log"))
         try awaitLog("ready to proxy client requests", from: gateway)
-        let value = try network.run(Program.client, ["--no-sync", "--endpoints", "http://127.0.0.1:23790", "get", "/by"])
+        let value = try network.run(
+            Program.client, ["--no-sync", "--endpoints", "http://127.0.0.1:23790", "get", "/by"], environment: Self.v2)
         #expect(value.text == "proxy\n", "\(value.text)")
 
         // A member with existing data does not query DNS.
@@ -118,7 +121,7 @@ struct SRVDiscoveryTests {
         let client = ["--discovery-srv", Self.domain, "--ca-file", ca]
         #expect(try network.run(Program.client, client + ["set", "/by", "name"]).text == "name\n")
         #expect(try network.run(Program.client, client + ["cluster-health"]).text.contains("cluster is healthy"))
-        let untrusting = try network.run(Program.client, ["--discovery-srv", Self.domain, "get", "/by"])
+        let untrusting = try network.run(Program.client, ["--discovery-srv", Self.domain, "get", "/by"], environment: Self.v2)
         #expect(
             !untrusting.succeeded && untrusting.text.contains("x509: certificate signed by unknown authority"),
             "\(untrusting.text)")
@@ -131,7 +134,7 @@ struct SRVDiscoveryTests {
             ] + forPeers,
             output: testDir("proxy.log"))
         try awaitLog("endpoints found", from: proxy)
-        #expect(try network.run(Program.client, ["--no-sync", "get", "/by"]).text == "name\n")
+        #expect(try network.run(Program.client, ["--no-sync", "get", "/by"], environment: Self.v2).text == "name\n")
 
         let gateway = try network.spawn(
             Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--trusted-ca-file", ca],
@@ -140,7 +143,8 @@ struct SRVDiscoveryTests {
             "ready to proxy client requests to [infra0.example.test:2379 infra1.example.test:2379 infra2.example.test:2379]",
             from: gateway)
         let value = try network.run(
-            Program.client, ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "/by"])
+            Program.client, ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "/by"],
+            environment: Self.v2)
         #expect(value.text == "name\n", "\(value.text)")
         let distrustingGateway = try network.run(
             Program.server,
@@ -162,7 +166,8 @@ struct SRVDiscoveryTests {
         let members = try startThreeMembers(network, in: testDir, flags: ["--discovery-srv-name", "prod"])
         #expect(members[0].text.contains("skipping http://gone59.example.test:2380 from DNS for etcd-server-prod"))
         #expect(members[2].text.contains("got bootstrap from DNS for etcd-server-prod at infra2=http://infra2.example.test:2380"))
-        let list = try network.run(Program.client, ["--no-sync", "--endpoints", "http://\(address(1)):2379", "member", "list"])
+        let list = try network.run(
+            Program.client, ["--no-sync", "--endpoints", "http://\(address(1)):2379", "member", "list"], environment: Self.v2)
         #expect(list.text.split(separator: "\n").count == 3, "\(list.text)")
     }
 

@@ -22,7 +22,9 @@ struct TutorialTests {
         for other in cluster.followers(of: next) { try other.awaitLog("elected leader \(new) at term ") }
 
         let client = ["--no-sync", "--endpoint", "http://127.0.0.1:\(next.port)"]
-        let list = try Run(Program.client, client + ["member", "list"]).text.split(separator: "\n")
+        let list = try Run(Program.client, client + ["member", "list"], environment: ["ETCDCTL_API": "2"]).text.split(
+            separator: "\n")
+        #expect(try Run(Program.client, client + ["member", "list"]).text.contains("\(new), started, \(next.name), "))
         #expect(
             list.first { $0.hasPrefix(new) }?.hasSuffix("isLeader=true") == true
                 && list.count { $0.hasSuffix("isLeader=true") } == 1, "\(list)")
@@ -40,7 +42,7 @@ struct TutorialTests {
         let server = try Server(testDir("data"))
         let endpoint = ["--endpoint", "http://127.0.0.1:\(server.port)"]
         #expect(try Run(Program.client, endpoint + ["set", "/message", "Hello"]).text == "Hello\n")
-        #expect(try Run(Program.client, endpoint + ["get", "/message", "Hello"]).text == "Hello\n")
+        #expect(try Run(Program.client, endpoint + ["get", "/message", "Hello"]).text.hasSuffix("\nHello\n"))
     }
 
     @Test(
@@ -68,6 +70,7 @@ struct TutorialTests {
             "old")
         #expect(eventually(within: 20) { old.text.contains("ready to serve client requests") }, "\(old.text)")
         #expect(try set("hoge") == "hoge\n")
+        #expect(try network.run(Program.client, ["get", "test"]).text.hasSuffix("\nhoge\n"))
         #expect(try network.run("curl", ["-sS", "http://127.0.0.1:4001/v2/machines"]).text == "http://127.0.0.1:4001")
     }
 }

@@ -190,7 +190,7 @@ struct BackupTests {
         let server = try Server(testDir("data"))
         let url = "http://127.0.0.1:\(server.port)"
         func ctl(_ words: [String], _ environment: [String: String] = [:]) throws -> Run {
-            try Run(Program.client, ["--endpoints", url] + words, environment: environment)
+            try Run(Program.client, ["--endpoints", url] + words, environment: environment.merging(["ETCDCTL_API": "2"]) { $1 })
         }
         for words in [["user", "add", "root:secret"], ["user", "add", "alice:pw"], ["auth", "enable"]] {
             #expect(try ctl(words).succeeded)
@@ -208,8 +208,11 @@ struct BackupTests {
         // The backup includes users and roles.
         let restored = try Server(testDir("two"))
         #expect(
-            try Run(Program.client, ["--endpoints", "http://127.0.0.1:\(restored.port)", "-u", "root:secret", "user", "list"])
-                .text == "alice\nroot\n")
+            try Run(
+                Program.client, ["--endpoints", "http://127.0.0.1:\(restored.port)", "-u", "root:secret", "user", "list"],
+                environment: ["ETCDCTL_API": "2"]
+            )
+            .text == "alice\nroot\n")
     }
 
     @Test("Each concurrent backup request gets a complete backup or a 503, and only one copy is on disk at a time")

@@ -101,11 +101,13 @@ final class ManualMember {
         return found.id
     }
 
-    /// Runs `etclitectl`, retrying while the cluster rejects a membership change that follows another too closely.
+    /// Runs `etclitectl` with API 2, retrying while the cluster rejects a membership change that follows another too closely.
     func ctl(_ words: String...) throws -> Run {
         var run: Run?
         _ = try eventually(within: 20) {
-            let one = try Run(Program.client, ["--endpoints", clientURL, "--total-timeout", "15s", "--timeout", "10s"] + words)
+            let one = try Run(
+                Program.client, ["--endpoints", clientURL, "--total-timeout", "15s", "--timeout", "10s"] + words,
+                environment: ["ETCDCTL_API": "2"])
             run = one
             return !one.text.contains("must be connected for 5 s")
         }

@@ -61,7 +61,7 @@ final class NetworkNamespace {
     }
 
     /// Runs a program to completion inside the namespace.
-    func run(_ program: String, _ arguments: [String]) throws -> Run {
-        try Run("ip", ["netns", "exec", name, program] + arguments)
+    func run(_ program: String, _ arguments: [String], environment: [String: String] = [:]) throws -> Run {
+        try Run("ip", ["netns", "exec", name, program] + arguments, environment: environment)
     }
 }

@@ -7,6 +7,7 @@ import TLS
 package struct HTTPClient: Sendable {
     let eventLoop: any EventLoop
     let tls: TLSPolicy
+    private var makeCodec: (@Sendable () -> any ChannelHandler)?
     private let localAddress: SocketAddress?
 
     /// - Parameters:
@@ -21,6 +22,13 @@ package struct HTTPClient: Sendable {
 
     /// Returns a copy that uses another TLS policy.
     package func with(_ tls: TLSPolicy) -> HTTPClient { HTTPClient(eventLoop: eventLoop, tls: tls, localAddress: localAddress) }
+
+    /// Returns a copy that puts its requests on the wire with this handler instead of as HTTP/1.1.
+    package func with(codec: @escaping @Sendable () -> any ChannelHandler) -> HTTPClient {
+        var client = self
+        client.makeCodec = codec
+        return client
+    }
 
     /// Sends a request and buffers the whole response.
     ///
@@ -80,7 +88,7 @@ package struct HTTPClient: Sendable {
         var bootstrap = ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
         if let localAddress { bootstrap = bootstrap.bind(to: localAddress) }
-        let (url, tls) = (request.url, tls)
+        let (url, tls, makeCodec) = (request.url, tls, makeCodec)
         @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<AsyncChannel> {
             channel.eventLoop.makeCompletedFuture {
                 if let target = url.tunnelTarget {
@@ -88,7 +96,11 @@ package struct HTTPClient: Sendable {
                         ProxyTunnel(to: target, via: url.address, until: start + TimeAmount(deadlines.connect)))
                 }
                 if url.isEncrypted { try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: url.serverName) }
-                try channel.pipeline.syncOperations.addHTTPClientHandlers()
+                if let makeCodec {
+                    try channel.pipeline.syncOperations.addHandler(makeCodec())
+                } else {
+                    try channel.pipeline.syncOperations.addHTTPClientHandlers()
+                }
                 try channel.pipeline.syncOperations.addHandler(ResponseDeadlines(responseDeadlines))
                 return try AsyncChannel(wrappingChannelSynchronously: channel)
             }

@@ -9,10 +9,11 @@ extension V3 {
         let url: HTTPURL
     }
 
-    /// The v3 API client. Each call is JSON over its own HTTP/1.1 connection, to the first endpoint that responds.
+    /// The v3 API client. Each call is JSON over its own HTTP/1.1 connection, to the first endpoint that responds. A server
+    /// without the JSON gateway gets the call again as a `GRPCExchange`.
     struct Gateway: Sendable {
         /// Large, because a range response can contain every key.
-        private static let maxBodyBytes = 1 << 30
+        static let maxBodyBytes = 1 << 30
         private static let retryDelay = Duration.milliseconds(100)
 
         private(set) var endpoints: [Endpoint]
@@ -47,6 +48,17 @@ extension V3 {
                 deadlines.total = ContinuousClock.now.duration(to: deadline)
                 let response = try await http.response(
                     to: httpRequest(method, [request], endpoint, deadlines), maxBodyBytes: Self.maxBodyBytes)
+                if Self.lacksGateway(status: response.status, response.body) {
+                    var message: Response?
+                    deadlines.total = ContinuousClock.now.duration(to: deadline)
+                    let isCalled = try await GRPCExchange(gateway: self, method: method, endpoint: endpoint).run(
+                        [request], deadlines
+                    ) {
+                        message = $0
+                        return !method.isStreamed
+                    }
+                    if isCalled, let message { return message }
+                }
                 guard response.status == 200 else { throw Self.failure(status: response.status, response.body, endpoint) }
                 let message: Response? =
                     try method.isStreamed ? GatewayJSON.message(inFrame: response.body) : GatewayJSON.message(in: response.body)
@@ -78,6 +90,12 @@ extension V3 {
                             }
                             guard try await consume(message) else { return }
                         }
+                    }
+                    if Self.lacksGateway(status: head.status, lines.rest),
+                        try await GRPCExchange(gateway: self, method: method, endpoint: endpoint).run(
+                            requests, deadlines, consume)
+                    {
+                        return
                     }
                     guard head.status == 200 else { throw Self.failure(status: head.status, lines.rest, endpoint) }
                 }
@@ -116,12 +134,16 @@ extension V3 {
         ) -> HTTPClientRequest {
             var headers: HTTPClientHeaders = ["User-Agent": "etclitectl", "Content-Type": "application/json"]
             if let token { headers.append("Authorization", token) }
-            // Require a leader, so that a watch on a member without one fails instead of staying silent.
-            if Request.self == Etcdserverpb_WatchRequest.self { headers.append("Grpc-Metadata-hasleader", "true") }
+            if method.requiresLeader { headers.append("Grpc-Metadata-hasleader", "true") }
             let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
             return HTTPClientRequest(
                 method: "POST", url: endpoint.url.with(target: "\(base)/v3/\(method.path)"), headers: headers,
                 body: Array(requests.map(\.numericJSON).joined(separator: "\n".utf8)), deadlines: deadlines)
+        }
+
+        /// True for a 404 that is no error of the API. The server has then not processed the request.
+        private static func lacksGateway(status: Int, _ body: [UInt8]) -> Bool {
+            status == 404 && GatewayJSON.rejection(in: body) == nil
         }
 
         private static func invalidResponse(_ endpoint: Endpoint) -> CallError {
