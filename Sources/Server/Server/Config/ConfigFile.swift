@@ -6,7 +6,7 @@ enum ConfigFile {
     static let maxBytes = 1 << 20
 
     /// The keys of each block, with the option that each one sets.
-    private static let blocks: [String: [String: String]] = [
+    static let blocks: [String: [String: String]] = [
         "client-transport-security": securityKeys(prefix: "", allowed: "client-cert-allowed-"),
         "peer-transport-security": securityKeys(prefix: "peer-", allowed: "peer-cert-allowed-").merging(
             ["skip-client-san-verification": "peer-skip-client-san-verification"],

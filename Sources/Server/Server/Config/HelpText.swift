@@ -43,7 +43,6 @@ enum HelpText {
         case .supported, .bootstrapOnly, .retired: ""
         case .inert: option.help == "No effect." ? "" : " No effect."
         case .ignored(let reason): " No effect: \(reason)."
-        case .unsupported: " Not supported by this version."
         }
     }
 }

@@ -36,9 +36,6 @@ struct Option: Sendable {
         case inert
         /// Asks for something that etclite does not do. A non-default value causes a warning with this reason.
         case ignored(String)
-        /// Not implemented. A non-default value aborts startup, because running without the requested behaviour would be worse
-        /// than not running.
-        case unsupported
         /// Used only to bootstrap or join a cluster; ignored when the data directory already holds a member.
         case bootstrapOnly
         /// A flag of etcd 0.4.6 that later releases ignore with a warning.

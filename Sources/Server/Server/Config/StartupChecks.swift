@@ -163,7 +163,7 @@ enum StartupChecks {
                 + "but members can replicate at most \(maxEntryBytes)")
     }
 
-    /// The checks that follow `verify`: unsupported features, TLS options and process limits.
+    /// The checks that follow `verify`: options without effect, TLS options and process limits.
     ///
     /// - Parameter isBootstrapping: False when the data directory already holds a member.
     /// - Returns: Warnings about options that have no effect.
@@ -180,8 +180,6 @@ enum StartupChecks {
                     StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect in this version of etclite"))
             case .ignored(let reason):
                 notices.append(StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect: \(reason)"))
-            case .unsupported:
-                throw .unsupported("--\(option.name)")
             case .bootstrapOnly:
                 if !isBootstrapping { notices.append(ignoredOptionWarning(option, memberDirectory)) }
             }
