@@ -154,18 +154,18 @@ struct CallTests {
         #expect(responses.first?.cancelReason == "etcdserver: mvcc: required revision has been compacted")
     }
 
-    @Test("With 10,000 keep-alives in flight, a stream pauses its requests until half of them are answered")
+    @Test("With 256 keep-alives in flight, a stream pauses its requests until half of them are answered")
     func manyKeepAlivesPauseStream() throws {
         let responseStream = CollectingResponseStream()
         let call = try open("/etcdserverpb.Lease/LeaseKeepAlive", responseStream)
         replica.store.heldKeepAlives = []
-        for _ in 0..<10_000 { call.receive(ByteBuffer(bytes: [8, 7])) }
+        for _ in 0..<256 { call.receive(ByteBuffer(bytes: [8, 7])) }
         #expect(responseStream.pauses == 1 && responseStream.end == nil)
         let held = try #require(replica.store.heldKeepAlives)
-        for answer in held.prefix(4_999) { answer(.success(nil)) }
+        for answer in held.prefix(127) { answer(.success(nil)) }
         #expect(responseStream.pauses == 1)
-        for answer in held.dropFirst(4_999) { answer(.success(nil)) }
-        #expect(responseStream.pauses == 0 && responseStream.messages.count == 10_000)
+        for answer in held.dropFirst(127) { answer(.success(nil)) }
+        #expect(responseStream.pauses == 0 && responseStream.messages.count == 256)
         withExtendedLifetime(call) {}
     }
 

@@ -31,7 +31,8 @@ struct JSONLimitTests {
     @Test func oversizedBodyIsRejectedUnparsed() throws {
         let server = try APIServer()
         #expect(try post(server, "kv/range", String(filledWith: "x", count: 5_000_000)).contains("larger than max"))
-        #expect(try post(server, "watch", String(repeating: "{}", count: 100_001)).contains("request is too large"))
+        let manyTokens = #"{"a":["# + String(repeating: "{},", count: 100_001) + "{}]}"
+        #expect(try post(server, "watch", manyTokens).contains("request is too large"))
     }
 
     @Test func tokensInStringsAreNotCounted() {
@@ -42,7 +43,9 @@ struct JSONLimitTests {
     @Test func manyRequestsInOneBodyAllGetResponses() throws {
         let server = try APIServer()
         let client = try RawClient(port: server.port, seconds: 60)
-        client.send(APIServer.request("POST", "/v3/lease/keepalive", form: String(repeating: #"{"ID":7}"#, count: 1000)))
+        // Several batches, which together have more tokens than one request may have.
+        let request = #"{"ID":7,"a":["# + String(repeating: "0,", count: 250) + "0]}\n"
+        client.send(APIServer.request("POST", "/v3/lease/keepalive", form: String(repeating: request, count: 1000)))
         #expect(try client.receive(through: "\r\n0\r\n\r\n").split(separator: #""ID":"7""#).count == 1001)
         #expect(try server.eventuallyAtListener { $0.budget.usedBytes == 0 })
     }

@@ -104,12 +104,15 @@ final class JSONGateway {
         exchange.onInputClosed { exchange.abort() }
         let decoder = JSONRequestDecoder(
             context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: true)
-        decoder.decode(body) { [self] decoded in
+        var rest = body
+        let batch = JSONObjects.takeBatch(from: &rest)
+        decoder.decode(batch) { [self, rest] decoded in
             switch decoded {
             case .failure(let error):
                 caller.slot = nil
                 self.reject(exchange, error)
-            case .success(let messages): begin(JSONStream(exchange, caller, method.json), open, decoder).addAll(messages)
+            case .success(let messages):
+                begin(JSONStream(exchange, caller, method.json), open, decoder).addAll(messages, followedBy: rest)
             }
         }
     }

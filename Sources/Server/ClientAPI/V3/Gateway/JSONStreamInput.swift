@@ -6,7 +6,7 @@ import NIOCore
 final class JSONStreamInput {
     private let decoder: JSONRequestDecoder
     private let stream: JSONStream
-    /// WebSocket messages that are not decoded yet.
+    /// WebSocket messages, or the rest of a POST body, that are not decoded yet.
     private var texts = CircularBuffer<ByteBuffer>()
     private var messages: ArraySlice<ByteBuffer> = []
     /// The charge for `messages`, whose storage is freed only as a whole.
@@ -34,8 +34,11 @@ final class JSONStreamInput {
     }
 
     /// Adds all requests of a POST body, and ends the input after them.
-    func addAll(_ requests: [ByteBuffer]) {
+    ///
+    /// - Parameter rest: The part of the body that is not decoded yet.
+    func addAll(_ requests: [ByteBuffer], followedBy rest: ByteBuffer) {
         isInputEnded = true
+        putBack(rest)
         enqueue(requests)
     }
 
@@ -59,7 +62,7 @@ final class JSONStreamInput {
         }
         if messages.isEmpty { releaseMessages() }
         exchange.setInputPaused(hasWork || isDecoding)
-        guard isInputEnded, !hasWork else { return }
+        guard isInputEnded, !hasWork, !isDecoding else { return }
         isInputEnded = false
         stream.requestStream?.inputEnded()
     }
@@ -80,9 +83,18 @@ final class JSONStreamInput {
         (messages, messageBytes) = ([], 0)
     }
 
+    private func putBack(_ text: ByteBuffer) {
+        if text.readableBytes == 0 { return }
+        exchange.chargeBuffered(text.allocatedBytes)
+        texts.prepend(text)
+    }
+
     private func decode(_ text: ByteBuffer) {
         isDecoding = true
-        decoder.decode(text) { [self] decoded in
+        var rest = text
+        let batch = JSONObjects.takeBatch(from: &rest)
+        putBack(rest)
+        decoder.decode(batch) { [self] decoded in
             isDecoding = false
             exchange.chargeBuffered(-text.allocatedBytes)
             switch decoded {

@@ -76,9 +76,26 @@ struct JSONTranscoder: Sendable {
 
 /// Splits and scans a request body, which contains consecutive JSON objects for a streaming method.
 enum JSONObjects {
+    private static let maxBatchBytes = 64 << 10
+
+    /// Removes and returns the first objects of a stream's body, so that a long one is decoded only as fast as it is served. If
+    /// the first object alone is larger than a batch, that is the whole body.
+    static func takeBatch(from body: inout ByteBuffer) -> ByteBuffer {
+        var length = body.readableBytes
+        if let window = body.getSlice(at: body.readerIndex, length: maxBatchBytes) {
+            // The last one may be incomplete.
+            length = ranges(in: window).dropLast().last?.upperBound ?? length
+        }
+        return body.readSlice(length: length) ?? ByteBuffer()
+    }
+
     /// Anything after the last complete object is returned as one more, unparsable object. Whitespace is ignored.
     static func split(_ body: ByteBuffer) -> [ByteBuffer] {
-        var objects: [ByteBuffer] = []
+        ranges(in: body).compactMap { body.getSlice(at: body.readerIndex + $0.lowerBound, length: $0.count) }
+    }
+
+    private static func ranges(in body: ByteBuffer) -> [Range<Int>] {
+        var objects: [Range<Int>] = []
         let text = body.readableBytesUInt8Span
         var (start, depth, index) = (-1, 0, 0)
         var (isInString, isEscaped) = (false, false)
@@ -105,12 +122,12 @@ enum JSONObjects {
             case UInt8(ascii: "}"), UInt8(ascii: "]"):
                 depth -= 1
                 guard depth <= 0 else { continue }
-                if let object = body.getSlice(at: body.readerIndex + start, length: index - start) { objects.append(object) }
+                objects.append(start..<index)
                 (start, depth) = (-1, 0)
             default: break
             }
         }
-        if start >= 0, let rest = body.getSlice(at: body.readerIndex + start, length: text.count - start) { objects.append(rest) }
+        if start >= 0 { objects.append(start..<text.count) }
         return objects
     }
 

@@ -137,8 +137,9 @@ final class KeepAliveCall: RequestStream {
     private var isInputEnded = false
     private var hasEnded = false
 
-    /// With this many requests in flight, the client has to wait until half of them are done.
-    private static let maxPending = 10_000
+    /// With this many requests in flight, the client has to wait until half of them are done. A follower sends the
+    /// leader one message for each, and many thousands at once would delay the heartbeats.
+    private static let maxPending = 256
     /// The approximate memory per request in flight, here and in the replica.
     private static let bytesPerRequest = 256
 
