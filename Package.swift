@@ -122,7 +122,7 @@ let targets: [Target] = [
             "HTTPTransport",
             "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", logging,
         ]
-            + nio + ["CYAML", .product(name: "Crypto", package: "swift-crypto")]),
+            + nio + ["CYAML", "CZlib", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.
     module("CLI/ProcessStart"),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),

@@ -33,7 +33,7 @@ private enum Boundaries {
             "CCrypt": [], "Bcrypt": ["CCrypt"],
             "Server": [
                 "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
-                "HTTPTransport", "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual",
+                "HTTPTransport", "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
             ],
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": ["History", "CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],

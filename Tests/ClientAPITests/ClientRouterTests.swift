@@ -152,7 +152,7 @@ struct ClientRouterTests {
         _ = try server.send("GET", "/health")
         try server.onLoop { replica in
             replica.counters.logCommits.record(nanoseconds: 1_500_000)
-            replica.counters.applies.record(nanoseconds: 250_000, times: 3)
+            for _ in 1...3 { replica.counters.applies[AppliedKind.v2Put.rawValue].record(nanoseconds: 250_000, succeeded: true) }
             replica.counters.lateHeartbeats = 7
             var peer = PeerRecord(id: 0xb0b)
             (peer.isConnected, peer.disconnects, peer.bytesSent) = (true, 2, 1234)
@@ -169,9 +169,9 @@ struct ClientRouterTests {
             "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.002\"} 1",
             "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"+Inf\"} 1",
             "etcd_disk_wal_fsync_duration_seconds_sum 0.0015", "etcd_disk_wal_fsync_duration_seconds_count 1",
-            "etcd_server_apply_duration_seconds_bucket{version=\"v2\",le=\"0.0002\"} 0",
-            "etcd_server_apply_duration_seconds_bucket{version=\"v2\",le=\"0.0004\"} 3",
-            "etcd_server_apply_duration_seconds_bucket{version=\"v2\",le=\"52.4288\"} 3",
+            "etcd_server_apply_duration_seconds_bucket{op=\"PUT\",success=\"true\",version=\"v2\",le=\"0.0002\"} 0",
+            "etcd_server_apply_duration_seconds_bucket{op=\"PUT\",success=\"true\",version=\"v2\",le=\"0.0004\"} 3",
+            "etcd_server_apply_duration_seconds_bucket{op=\"PUT\",success=\"true\",version=\"v2\",le=\"52.4288\"} 3",
             "etcd_server_heartbeat_send_failures_total 7", "etcd_server_slow_apply_total 0",
             "etcd_server_read_indexes_failed_total 0",
             "etcd_network_active_peers{Local=\"ce2a822cea30bfca\",Remote=\"b0b\"} 1",

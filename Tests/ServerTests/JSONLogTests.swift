@@ -1,4 +1,5 @@
 import Foundation
+import GoCompat
 import Logging
 import Testing
 
@@ -6,18 +7,26 @@ import Testing
 
 @Suite("JSON log lines")
 struct JSONLogTests {
-    private func line(_ text: String, _ metadata: Logger.Metadata = [:]) -> String {
-        String(
-            decoding: JSONLogLine.bytes(
-                level: .warning, label: "etcdserver", text: text, metadata: metadata, seconds: 1_795_248_453, microseconds: 88),
-            as: UTF8.self)
+    private func line(_ text: String, _ fields: KeyValuePairs<String, any ZapValue> = [:], in format: LogFormat = .json) -> String
+    {
+        let bytes = format.bytes(
+            level: .warning, label: "etcdserver", ZapEntry(text, fields), caller: "a.swift:1", time: 1_795_248_453_000_088_000)
+        return String(decoding: bytes, as: UTF8.self)
     }
 
-    @Test("A line has etcd's field names, the time in UTC, and then the metadata")
-    func lineHasEtcdFieldsThenMetadata() {
+    @Test("A line has etcd's field names, the time in UTC, and then the typed fields in their order")
+    func lineHasEtcdFieldsThenItsOwn() {
+        let fields: KeyValuePairs<String, any ZapValue> = [
+            "took": Duration.milliseconds(5), "size": 3, "ok": true, "urls": ["a", "b"],
+        ]
+        let members = #""took":"5ms","size":3,"ok":true,"urls":["a","b"]"#
         #expect(
-            line("slow", ["took": "5ms", "msg": "not this"])
-                == #"{"level":"warn","ts":"2026-11-21T08:07:33.000088Z","logger":"etcdserver","msg":"slow","took":"5ms"}"# + "\n")
+            line("slow", fields)
+                == #"{"level":"warn","ts":"2026-11-21T08:07:33.000088Z","logger":"etcdserver","caller":"a.swift:1","msg":"slow",\#(members)}\#n"#
+        )
+        #expect(
+            line("a\nb", fields, in: .console)
+                == "2026-11-21T08:07:33.000088Z\twarn\tetcdserver\ta.swift:1\ta\\x0ab\t{\(members)}\n")
     }
 
     @Test(

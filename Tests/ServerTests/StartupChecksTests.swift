@@ -49,11 +49,10 @@ struct StartupChecksTests {
                 "--election-timeout[60000ms] is too long, and should be set less than 50000ms"
             ),
             (["--heartbeat-interval=0"], "--heartbeat-interval must be >0 (set to 0ms)"),
-            (["--log-outputs=foo"], #"unknown log-output "foo" (only supports "default", "stderr", "stdout")"#),
-            (["--log-outputs=default,stdout"], #"multi logoutput for "default" is not supported yet"#),
+            (["--log-format=text", "--log-outputs=default,stdout"], #"multi logoutput for "default" is not supported yet"#),
             (["--logger=foo"], #"unknown logger option "foo""#),
             (
-                ["--log-level=foo"],
+                ["--log-format=text", "--log-level=foo"],
                 #"unknown log-level "foo" (only supports "debug", "info", "warn", "error", "panic", "fatal")"#
             ),
             (["--auto-compaction-mode=foo"], #"unknown auto-compaction-mode "foo""#),

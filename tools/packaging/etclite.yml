@@ -20,5 +20,5 @@ data-dir: /var/lib/etclite
 
 # debug, info, warn or error; applied on reload.
 #log-level: info
-# text (etcd's classic format) or json.
+# text, json or console. As in etcd 3.5, it defaults to json once log-level or log-outputs is set.
 #log-format: text

@@ -6,7 +6,7 @@ package enum V3AuthCodec {
     package static let version: UInt8 = 1
 
     /// The raw values are stored (`log.operation`); never renumber.
-    private enum Operation: UInt8 {
+    enum Operation: UInt8 {
         case addUser = 1
         case changePassword = 2
         case deleteUser = 3

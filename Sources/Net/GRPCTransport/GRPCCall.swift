@@ -40,6 +40,9 @@ package final class GRPCCall {
         get { writableHandler }
         set { writableHandler = newValue }
     }
+    /// Called once when the last of the response has been passed to the socket, or the call is abandoned. It must not call back
+    /// into the transport.
+    package var onSent: (() -> Void)?
     /// Whether the call has finished or been cancelled.
     package var isClosed: Bool { hasEnded }
 
@@ -111,6 +114,7 @@ package final class GRPCCall {
         plainRequest = nil
         // The closures may retain the call.
         (messageHandler, inputEndHandler, endHandler, writableHandler) = (nil, nil, nil, nil)
+        onSent.take()?()
     }
 
     deinit { connection.liveCallCount -= 1 }

@@ -26,17 +26,24 @@ extension ByteBuffer {
         for line in lines { writeString("\(name){\(line.label)=\"\(line.is)\"} \(line.value)\n") }
     }
 
-    /// - Parameter counts: The non-cumulative count of each bucket, plus one for values above the last bound.
+    /// - Parameters:
+    ///   - bounds: The upper bounds in seconds, below ten million.
+    ///   - counts: The non-cumulative count of each bucket, plus one for values above the last bound.
     package mutating func writeHistogram(
-        _ name: String, _ labels: String, _ bounds: [String], _ counts: [UInt64], _ nanoseconds: UInt64
+        _ name: String, _ labels: String, _ bounds: [Double], _ counts: [UInt64], _ nanoseconds: UInt64
     ) {
         let comma = labels.isEmpty ? "" : ","
         let braces = labels.isEmpty ? "" : "{\(labels)}"
         var total: UInt64 = 0
-        for (bound, count) in zip(bounds + ["+Inf"], counts) {
+        for (bound, count) in zip(bounds.map(Self.label(ofBound:)) + ["+Inf"], counts) {
             total &+= count
             writeString("\(name)_bucket{\(labels)\(comma)le=\"\(bound)\"} \(total)\n")
         }
         writeString("\(name)_sum\(braces) \(Double(nanoseconds) / 1e9)\n\(name)_count\(braces) \(total)\n")
+    }
+
+    /// Queries select a bucket by this text, so it must be Go's: `1` rather than `1.0`.
+    private static func label(ofBound bound: Double) -> String {
+        bound >= 1e6 ? "\(bound / 1e6)e+06" : bound == bound.rounded() ? "\(Int(bound))" : "\(bound)"
     }
 }

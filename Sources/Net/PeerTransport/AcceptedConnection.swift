@@ -187,6 +187,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
 
     /// Closes the connection after a protocol violation, since later bytes cannot be interpreted.
     func failConnection(_ reason: String) {
+        links.recordProtocolViolation(by: member)
         links.logEvent(.protocolViolation(member, reason: reason))
         handleEnd(.broken(reason))
         context?.close(promise: nil)

@@ -260,6 +260,8 @@ package final class PeerLinks {
         peers[member] == nil ? min(limits.maxFrameBytes, PeerLimits.maxUnknownPeerFrameBytes) : limits.maxFrameBytes
     }
 
+    func recordProtocolViolation(by member: MemberID) { peers[member]?.statistics.protocolViolations += 1 }
+
     func recordBytesReceived(_ bytes: Int, from member: MemberID) { peers[member]?.statistics.bytesReceived += UInt64(bytes) }
 
     func handleMessages(_ messages: [PeerMessage], on connection: AcceptedConnection) {

@@ -18,6 +18,8 @@ package struct PeerStatistics: Equatable, Sendable {
     package var bytesReceived: UInt64 = 0
     /// Messages dropped because there was no connection, the queue was full, or the connection closed while they were queued.
     package var messagesDropped: UInt64 = 0
+    /// Inbound streams that were closed because of invalid input.
+    package var protocolViolations: UInt64 = 0
     /// The bytes currently queued.
     package var bytesUnsent = 0
     package var roundTrips = RoundTrips()

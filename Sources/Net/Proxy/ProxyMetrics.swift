@@ -76,7 +76,7 @@ final class ProxyMetrics {
         page.writeMetricHeader(
             "etcd_proxy_handling_duration_seconds", .histogram,
             help: "Time until the response headers of a forwarded request arrive, in seconds.")
-        let bounds = Self.bounds.map { "\(Double($0) / 1e9)" }
+        let bounds = Self.bounds.map { Double($0) / 1e9 }
         for (name, method) in methods {
             page.writeHistogram(
                 "etcd_proxy_handling_duration_seconds", "method=\"\(name)\"", bounds, method.durations, method.nanoseconds)

@@ -30,12 +30,24 @@ package struct ClientAPIConfiguration: Sendable {
     package var setLogLevel: @Sendable (String) -> Bool = { _ in false }
     /// Returns the current metrics of the process's certificates.
     package var certificates: @Sendable () -> [CertificateMetrics] = { [] }
+    package var featureGates: [FeatureGateState] = []
     /// The source of the scrub's metrics.
     package var scrubber: Scrubber?
     /// Whether the files that a healing has replaced still exist.
     package var hasDamagedFiles: @Sendable () -> Bool = { false }
 
     package init() {}
+}
+
+/// A feature gate of etcd, for `/metrics`.
+package struct FeatureGateState: Equatable, Sendable {
+    let name: String
+    let isBeta: Bool
+    let isEnabled: Bool
+
+    package init(name: String, isBeta: Bool, isEnabled: Bool) {
+        (self.name, self.isBeta, self.isEnabled) = (name, isBeta, isEnabled)
+    }
 }
 
 /// The certificate metrics of the client or the peer port, for `/metrics`.

@@ -50,7 +50,7 @@ struct TerminalTests {
         guard awaitLog("ready to serve client requests") else { throw Failure("the server did not start: \(window.text)") }
         #expect(try HTTPClient(port: port).put("/k", "v").isSuccess)
         window.kill()
-        #expect(awaitLog("received hangup signal, shutting down..."))
+        #expect(awaitLog(#""received signal; shutting down","signal":"hangup""#))
         // The lock file is empty after a clean shutdown.
         #expect(eventually(within: 20) { Files.size(testDir("data") + "/member/lock") == 0 })
     }

@@ -32,7 +32,8 @@ struct UsersAndRolesTests {
     @Test("Users and roles survive kill -9, backup, restore and replay, and no password is stored or logged in plain text")
     func authSurvivesCrashBackupAndReplayWithoutLeakingPasswords() throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: ["--log-level", "debug"])
+        let server = try Server(
+            testDir("data"), flags: ["--log-level", "debug", "--log-format=text", "--warning-unary-request-duration=1ns"])
         try enableAuth(server.client())
         #expect(try alice(server.client()).put("/app/a", "1").status == 201)
         #expect(try alice(server.client()).put("/other", "1").status == 401)

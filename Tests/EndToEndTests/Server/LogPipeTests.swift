@@ -43,7 +43,7 @@ struct LogPipeTests {
     @Test("Members elect a leader, serve and stop normally, and their log lines arrive in order once the pipe is read")
     func blockedLogDoesNotStallMembers() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--log-level", "debug"])
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--log-level", "debug", "--log-format=text"])
         let pipes = try cluster.members.map { try FullPipe($0.directory + ".log") }
         for member in cluster.members { try member.spawn() }
         for member in cluster.members { try #require(awaitHealthy(member), "\(member.name) is not healthy") }

@@ -5,14 +5,7 @@ import Testing
 @Suite("Metrics", .blocking)
 struct MetricsTests {
     private static func values(_ member: LocalCluster.Member) throws -> [String: Double] {
-        let text = try member.client().request("GET", "/metrics").text
-        return Dictionary(
-            text.split(separator: "\n").filter { !$0.hasPrefix("#") }.compactMap { line -> (String, Double)? in
-                guard let blank = line.lastIndex(of: " "), let value = Double(line[line.index(after: blank)...]) else {
-                    return nil
-                }
-                return (String(line[..<blank]), value)
-            }, uniquingKeysWith: { $1 })
+        try MetricsPage(port: member.port).values
     }
 
     @Test("Three members report disk, apply and peer metrics, including a disconnected peer")
@@ -33,7 +26,7 @@ struct MetricsTests {
         let before = try Self.values(leader)
         #expect(before["etcd_server_has_leader"] == 1 && before["etcd_server_is_leader"] == 1)
         #expect(before["etcd_disk_wal_write_bytes_total"] ?? 0 > 50_000)
-        #expect(before["etcd_server_apply_duration_seconds_count{version=\"v2\"}"] ?? 0 >= 50)
+        #expect(before["etcd_server_apply_duration_seconds_count{op=\"PUT\",success=\"true\",version=\"v2\"}"] ?? 0 >= 50)
         #expect(before["etcd_disk_wal_fsync_duration_seconds_count"] ?? 0 > 0)
         #expect(before["etcd_mvcc_db_total_size_in_bytes"] ?? 0 > 0)
         for other in others {
@@ -42,7 +35,9 @@ struct MetricsTests {
             #expect(before["etcd_network_peer_received_bytes_total{From=\"\(other)\"}"] ?? 0 > 0)
         }
         let follower = cluster.followers(of: leader)[0]
-        #expect(try Self.values(follower)["etcd_server_apply_duration_seconds_count{version=\"v2\"}"] ?? 0 >= 50)
+        #expect(
+            try Self.values(follower)["etcd_server_apply_duration_seconds_count{op=\"PUT\",success=\"true\",version=\"v2\"}"] ?? 0
+                >= 50)
         let id = try follower.id()
         follower.kill()
         #expect(
@@ -122,7 +117,7 @@ struct MetricsTests {
         let socket = try Socket(connectingTo: cluster.members[0].port)
         let body = #"{"create_request":{"key":"aw=="}}"#
         try socket.send(Array("POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)".utf8))
-        #expect(try eventually(within: 10) { try watches(cluster.members[0]) == [1, nil] })
+        #expect(try eventually(within: 10) { try watches(cluster.members[0]) == [1, 0] })
         socket.close()
         #expect(try eventually(within: 10) { try watches(cluster.members[0]) == [1, 1] })
     }
@@ -147,5 +142,62 @@ struct MetricsTests {
             #expect(["granted", "renewed", "revoked"].map { values["etcd_debugging_lease_\($0)_total"] } == [1, 1, 1])
             #expect(values["etcd_debugging_mvcc_watcher_total"] == 0)
         }
+    }
+
+    @Test("Every member counts every new leader")
+    func everyMemberCountsEveryLeaderChange() throws {
+        let cluster = try LocalCluster(["a", "b", "c"], in: TestDirectory())
+        try cluster.start()
+        func counts() throws -> [Double] {
+            try cluster.members.map { try Self.values($0)["etcd_server_leader_changes_seen_total"] ?? 0 }
+        }
+        #expect(try counts().allSatisfy { $0 >= 1 })
+        for _ in 1...3 {
+            let (leader, before) = (try cluster.leader(), try counts())
+            let target = try #require(UInt64(try cluster.followers(of: leader)[0].id(), radix: 16))
+            #expect(
+                try eventually(within: 60) {
+                    _ = try V3JSONClient(port: leader.port).call("maintenance/transfer-leadership", ["targetID": "\(target)"])
+                    return try zip(counts(), before).allSatisfy { $0 > $1 }
+                })
+        }
+    }
+
+    @Test("Requests, messages, events and compacted keys are counted under the names of etcd 3.7 and of Zabbix's template")
+    func requestsEventsAndCompactionsAreCounted() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--feature-gates=LeaseCheckpoint=true"])
+        let (client, watcher, key) = (V3JSONClient(port: server.port), server.client(), V3JSONClient.base64("/k"))
+        try watcher.startStream("/v3/watch", json: #"{"create_request":{"key":"\#(key)"}}"#)
+        #expect(try watcher.nextChunk()?.contains("created") == true)
+        for _ in 1...3 { _ = try client.put("/k", "12345") }
+        #expect(try client.put("/k", "1", lease: "7") == nil)
+        _ = try client.range("/")
+        _ = try client.call("kv/txn", ["success": [["requestRange": ["key": key]]]])
+        _ = try client.call("lease/grant", ["TTL": "100"])
+        _ = try client.call("kv/compaction", ["revision": "4"])
+        #expect(eventually { server.log.contains(#"finished scheduled compaction {"compact-revision":4,"#) }, "\(server.log)")
+        let values = try MetricsPage(port: server.port).values
+        let put = #"{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#
+        let watch = #"{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}"#
+        let expected: [String: Double] = [
+            #"etcd_server_request_duration_seconds_count{success="true",type="Put"}"#: 4,
+            #"etcd_server_request_duration_seconds_count{success="true",type="Range"}"#: 1,
+            #"etcd_server_request_duration_seconds_count{success="true",type="ReadonlyTxn"}"#: 1,
+            #"etcd_server_request_duration_seconds_count{success="true",type="Txn"}"#: 0,
+            #"etcd_server_request_duration_seconds_count{success="true",type="Compaction"}"#: 1,
+            #"etcd_server_range_duration_seconds_count{success="true"}"#: 1,
+            #"etcd_server_apply_duration_seconds_count{op="Put",success="true",version="v3"}"#: 3,
+            #"etcd_server_apply_duration_seconds_count{op="Put",success="false",version="v3"}"#: 1,
+            #"etcd_server_client_requests_total{client_api_version="unknown",type="stream"}"#: 1,
+            #"etcd_server_feature_enabled{name="LeaseCheckpoint",stage="ALPHA"}"#: 1,
+            #"etcd_server_feature_enabled{name="InitialCorruptCheck",stage="ALPHA"}"#: 0,
+            #"etcd_debugging_lease_ttl_total_bucket{le="64"}"#: 0, #"etcd_debugging_lease_ttl_total_bucket{le="128"}"#: 1,
+            "grpc_server_msg_received_total" + put: 4, "grpc_server_msg_sent_total" + put: 3,
+            "grpc_server_msg_received_total" + watch: 1, "grpc_server_msg_sent_total" + watch: 4,
+            "etcd_debugging_mvcc_events_total": 3, "etcd_debugging_mvcc_db_compaction_keys_total": 2,
+            "etcd_debugging_mvcc_total_put_size_in_bytes": 21,
+        ]
+        for (series, value) in expected { #expect(values[series] == value, "\(series)") }
     }
 }

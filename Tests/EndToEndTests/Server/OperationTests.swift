@@ -97,7 +97,7 @@ struct OperationTests {
             let ready = try #require(lines.first { $0.msg == "ready to serve client requests" })
             #expect(ready.level == "info" && ready.logger == "embed")
             #expect(ready.ts.wholeMatch(of: /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z/) != nil)
-            #expect(lines.contains { $0.level == "warn" || $0.msg.hasPrefix("received terminated signal") })
+            #expect(lines.contains { $0.msg == "received signal; shutting down" })
         }
         let both = try Server(testDir("both"), flags: ["--logger=zap", "--log-format=text"])
         #expect(both.log.contains(" I | embed: ready to serve client requests\n") && !both.log.contains("{\"level\""))
@@ -115,8 +115,8 @@ struct OperationTests {
         #expect(
             eventually { log(files[1]).contains("received hangup signal") || log(files[0]).contains("received hangup signal") })
         #expect(try server.stop() == .signal(SIGTERM))
-        #expect(log(files[0]) == server.log && server.log.contains("received terminated signal"))
-        #expect(log(files[1] + ".1") + log(files[1]) == server.log && log(files[1]).contains("received terminated signal"))
+        #expect(log(files[0]) == server.log && server.log.contains("closed etcd server"))
+        #expect(log(files[1] + ".1") + log(files[1]) == server.log && log(files[1]).contains("closed etcd server"))
     }
 
     @Test("SIGHUP reloads the log level from the configuration file and reopens the log file without interrupting clients")

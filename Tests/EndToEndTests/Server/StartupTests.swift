@@ -28,7 +28,8 @@ struct StartupTests {
         expect(server, logged: ["etcdserver: starting member", "etcdserver/membership: added member", "enabled capabilities"])
         #expect(try server.client().put("/a", "1").isSuccess)
         #expect(try server.stop() == .signal(SIGTERM))
-        #expect(server.messages.suffix(2).first?.contains("received terminated signal, shutting down...") == true)
+        expect(server, logged: ["received terminated signal, shutting down...", "closing etcd server"])
+        #expect(server.messages.last?.hasPrefix("embed: closed etcd server") == true)
         #expect(try Files.read(server.directory + "/member/lock").isEmpty)
 
         // Bootstrap flags are ignored on a restart. Other flags take effect.

@@ -44,6 +44,9 @@ package struct AppliedRequest: Sendable {
     /// Nil for entries that are not changes of keys.
     package let operation: Command.Operation?
     package let outcome: AppliedOutcome
+    package var kind: ApplyKind?
+    /// The time taken to apply the entry.
+    package var nanoseconds: Int64 = 0
 
     package init(request: UInt64, operation: Command.Operation?, outcome: AppliedOutcome) {
         self.request = request
@@ -83,4 +86,7 @@ package struct AppliedBatch: Sendable {
         self.members = members
         self.authStore = authStore
     }
+
+    /// The log index of the entry at this position of `results`.
+    package func index(ofResult position: Int) -> Index { Index(upTo.index.value &- UInt64(results.count - 1 - position)) }
 }

@@ -37,6 +37,8 @@ package struct DurationHistogram: Equatable, Sendable {
         sumNanoseconds &+= nanoseconds &* times
     }
 
-    /// The upper bounds in seconds, formatted for Prometheus.
-    package var bounds: [String] { (0..<counts.count - 1).map { "\(Double(first << UInt64($0)) / 1e9)" } }
+    package var isEmpty: Bool { counts.allSatisfy { $0 == 0 } }
+
+    /// The upper bounds in seconds.
+    package var bounds: [Double] { (0..<counts.count - 1).map { Double(first << UInt64($0)) / 1e9 } }
 }

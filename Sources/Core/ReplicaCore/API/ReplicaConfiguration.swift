@@ -64,6 +64,8 @@ package struct ReplicaConfiguration: Sendable {
     package var checksStateAtStart = false
     /// The idle time after which a simple token expires.
     package var tokenSeconds: UInt32 = 300
+    /// `--warning-apply-duration`.
+    package var slowApplyNanoseconds: Int64 = 100_000_000
     package var accessPolicy = AccessPolicy()
 
     package init(

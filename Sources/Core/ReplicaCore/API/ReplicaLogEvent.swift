@@ -32,11 +32,17 @@ package enum ReplicaLogEvent: Sendable {
     case memberRemoved(MemberID, cluster: MemberID)
     /// This member was removed from the cluster.
     case removed
-    case memberAdded(MemberID, peerURLs: [String], cluster: MemberID)
+    case memberAdded(MemberID, peerURLs: [String], isLearner: Bool, cluster: MemberID)
+    case memberUpdated(MemberID, peerURLs: [String])
+    case memberPromoted(MemberID)
     /// `before` is empty if the cluster had no version.
     case clusterVersionSet(String, before: String)
     case published(name: String, clientURLs: [String], cluster: MemberID)
     case logCompacted(upTo: Index)
+    /// The rows that a compaction of the v3 history made invisible are deleted.
+    case storeCompacted(revision: Int64, nanoseconds: Int64)
+    /// An entry for which no client of this member waits took longer than `expected` to apply.
+    case slowApply(Index, operation: String, nanoseconds: Int64, expected: Int64)
     /// A line from the archiver.
     case history(String, isWarning: Bool)
     case backupFailed(String)

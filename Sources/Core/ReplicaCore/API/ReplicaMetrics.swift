@@ -50,6 +50,7 @@ package struct StoreStatistics: Equatable, Sendable {
 
 /// The replica's counters for `/metrics`; totals since the process started.
 package struct ReplicaCounters: Sendable {
+    /// Each time that this member learned of a leader, after another one or after none.
     package var leaderChanges: UInt64 = 0
     package var proposalsPending: UInt64 = 0
     package var proposalsFailed: UInt64 = 0
@@ -65,9 +66,9 @@ package struct ReplicaCounters: Sendable {
     package var logCommits = DurationMetrics.disk
     /// Durations of commits of `tree.db`.
     package var stateCommits = DurationMetrics.disk
-    /// The time to apply an entry. Entries that are applied as a batch are recorded with the batch's average.
-    package var applies = DurationMetrics.apply
-    /// Entries that took more than 100 ms, or belonged to a batch whose average did.
+    /// The time to apply an entry, indexed by `ApplyKind`.
+    package var applies = [OutcomeDurations](repeating: OutcomeDurations(.apply), count: ApplyKind.allCases.count)
+    /// Entries that took longer than `--warning-apply-duration`.
     package var slowApplies: UInt64 = 0
     /// Durations of copies of the state database, for backups and snapshots.
     package var copies = DurationMetrics.copy
@@ -90,7 +91,12 @@ package struct MVCCMetrics: Sendable {
     package var deletions: UInt64 = 0
     /// Transactions with more than one operation, as etcd counts them.
     package var transactions: UInt64 = 0
+    /// The size of the keys and values that were put.
+    package var putBytes: UInt64 = 0
+    /// The rows that compactions have deleted.
+    package var compactedRows: UInt64 = 0
     package var leasesGranted: UInt64 = 0
+    package var leaseTTLs = DurationMetrics(first: 1_000_000_000, bounds: 24)
     /// Renewals handled by this member as the leader.
     package var leasesRenewed: UInt64 = 0
     package var leasesExpired: UInt64 = 0
@@ -134,6 +140,20 @@ package struct MVCCMetrics: Sendable {
 
 /// An alias for the client APIs, which do not import `Codec`.
 package typealias DurationMetrics = DurationHistogram
+package typealias AppliedKind = ApplyKind
+
+/// The durations of one kind of operation, by etcd's label `success`.
+package struct OutcomeDurations: Sendable {
+    package private(set) var successes: DurationMetrics
+    package private(set) var failures: DurationMetrics
+
+    package init(_ buckets: DurationMetrics) { (successes, failures) = (buckets, buckets) }
+
+    package mutating func record(nanoseconds: Int64, succeeded: Bool) {
+        let nanoseconds = UInt64(clamping: nanoseconds)
+        if succeeded { successes.record(nanoseconds: nanoseconds) } else { failures.record(nanoseconds: nanoseconds) }
+    }
+}
 
 /// The statistics of this member's connections to one peer; totals since the process started.
 package struct PeerRecord: Sendable {
@@ -158,6 +178,8 @@ package struct PeerRecord: Sendable {
     package var bytesReceived: UInt64 = 0
     /// Messages that could not be sent.
     package var sendFailures: UInt64 = 0
+    /// Streams from the peer that were closed because their contents could not be decoded.
+    package var receiveFailures: UInt64 = 0
     package var roundTrips = DurationMetrics.roundTrip
     package var snapshots = Snapshots()
 

@@ -88,14 +88,19 @@ package final class Membership: ReplicaComponent {
     func handleApplied(_ batch: AppliedBatch) {
         // Every membership entry that takes effect sets `members`.
         guard let members = batch.members else { return }
+        let learners = state.active.filter(\.isLearner).map(\.id)
         update(members)
         for result in batch.results {
             guard case .membership(let change) = result.outcome else { continue }
             switch change {
-            case .add(let member): logEvent(.memberAdded(member.id, peerURLs: member.peerURLs, cluster: context.cluster))
+            case .add(let member) where !member.isLearner && learners.contains(member.id): logEvent(.memberPromoted(member.id))
+            case .add(let member):
+                logEvent(
+                    .memberAdded(member.id, peerURLs: member.peerURLs, isLearner: member.isLearner, cluster: context.cluster))
             case .clusterVersion(let version): update(clusterVersion: version)
             case .remove(let member): logEvent(.memberRemoved(member, cluster: context.cluster))
-            case .update, .publish, .alarm: break
+            case .update(let member, let urls): logEvent(.memberUpdated(member, peerURLs: urls))
+            case .publish, .alarm: break
             }
         }
     }

@@ -8,6 +8,8 @@ import Raft
 final class CommitPipeline: ReplicaComponent {
     let context: ReplicaContext
     private var pipeline: ApplyPipeline
+    private(set) var timeline = EntryTimeline()
+    private var lastCommitNanoseconds: Int64 = 0
 
     init(_ context: ReplicaContext) {
         self.context = context
@@ -24,11 +26,21 @@ final class CommitPipeline: ReplicaComponent {
     /// - Parameter requests: The client requests that complete once the entries are durable.
     func persist(_ request: PersistRequest, completing requests: [UInt64]) {
         pipeline.beginPersist(request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: requests))
+        timeline.beginPersist(request.entries.first.map { $0.index...request.entries[request.entries.count - 1].index })
         log.persist(request)
     }
 
+    /// Records the duration of the commit that `completePersists` reports next.
+    func recordCommit(nanoseconds: UInt64) {
+        metrics.counters.logCommits.record(nanoseconds: nanoseconds)
+        lastCommitNanoseconds = Int64(clamping: nanoseconds)
+    }
+
     /// Returns the work that waited for the oldest `count` persist requests. Call `handlePersisted` after it is done.
-    func completePersists(_ count: Int) -> [ApplyPipeline.AfterPersist] { pipeline.completePersists(count) }
+    func completePersists(_ count: Int) -> [ApplyPipeline.AfterPersist] {
+        timeline.completePersists(count, nanoseconds: lastCommitNanoseconds)
+        return pipeline.completePersists(count)
+    }
 
     func handlePersisted(_ ticket: PersistTicket, bytes: Int) {
         raft.step(.persisted(ticket))
@@ -66,6 +78,7 @@ final class CommitPipeline: ReplicaComponent {
 
     private func dispatch(_ entries: [LogEntry]) {
         pipeline.dispatch(entries)
+        timeline.dispatch(upTo: pipeline.dispatched, at: timers.monotonic)
         log.recordCommitIndex(raft.committed)
         stateQueue.apply(entries)
     }
@@ -78,5 +91,6 @@ final class CommitPipeline: ReplicaComponent {
     }
 
     func recordProgress(applied index: Index) { pipeline.recordProgress(applied: index) }
+    func discardTimeline(upTo index: Index) { timeline.discard(upTo: index) }
     func updateStateDisk(isFull: Bool) { pipeline.updateStateDisk(isFull: isFull) }
 }

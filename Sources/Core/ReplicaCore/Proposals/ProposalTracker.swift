@@ -15,6 +15,14 @@ struct ProposalTracker {
         let start: Int64
         fileprivate let bytes: Int
         fileprivate let completion: Completion
+        fileprivate let batchTime: BatchTime
+
+        fileprivate var timing: RequestTiming { RequestTiming(submitted: start, proposed: batchTime.proposed) }
+    }
+
+    /// The time at which a batch was proposed, shared by its requests.
+    fileprivate final class BatchTime {
+        var proposed: Int64?
     }
 
     /// The completion handler of a proposal.
@@ -40,6 +48,7 @@ struct ProposalTracker {
     private var adminCount = 0
     private var batch: [EntryPayload] = []
     private var batchBytes = 0
+    private var batchTime = BatchTime()
     private var policy = GroupCommitPolicy()
     /// Whether a task is scheduled to propose the batch at the end of this event-loop tick.
     private var isScheduled = false
@@ -83,7 +92,7 @@ struct ProposalTracker {
         if case .admin = completion { adminCount += 1 }
         waitList.add(
             payload.request, deadline: start + timeout,
-            Pending(request: payload.request, start: start, bytes: size, completion: completion))
+            Pending(request: payload.request, start: start, bytes: size, completion: completion, batchTime: batchTime))
     }
 
     // MARK: Batching
@@ -122,47 +131,61 @@ struct ProposalTracker {
         swap(&taken, &batch)
         batch.reserveCapacity(taken.count)
         batchBytes = 0
+        batchTime.proposed = now
+        batchTime = BatchTime()
         policy.recordProposal(waiting: waitList.count, at: now)
         return taken
     }
 
     // MARK: Completion
 
+    func isPending(_ request: UInt64) -> Bool { waitList[request] != nil }
+
     /// Completes an applied request of any member. Returns nil if no client of this member is waiting for it.
     mutating func complete(_ request: UInt64, _ outcome: AppliedOutcome) -> DeferredCallback? {
-        remove(request).map { Self.callback(of: outcome, to: $0.completion) }
+        remove(request).map { Self.callback(of: outcome, to: $0.completion, $0.timing) }
     }
 
     /// Completes a batch of applied requests.
-    mutating func complete(_ results: [AppliedRequest], into callbacks: inout [DeferredCallback]) {
-        for index in results.indices {
-            if let pending = remove(results[index].request) {
-                callbacks.append(Self.callback(of: results[index].outcome, to: pending.completion))
-            }
+    mutating func complete(
+        _ batch: AppliedBatch, _ timeline: EntryTimeline, at now: Int64, into callbacks: inout [DeferredCallback]
+    ) {
+        let dispatched = timeline.dispatchTime(of: batch.upTo.index)
+        for position in batch.results.indices {
+            guard let pending = remove(batch.results[position].request) else { continue }
+            var timing = pending.timing
+            (timing.dispatched, timing.completed) = (dispatched, now)
+            timing.fsync = timeline.commitNanoseconds(of: batch.index(ofResult: position))
+            timing.execution = batch.results[position].nanoseconds
+            callbacks.append(Self.callback(of: batch.results[position].outcome, to: pending.completion, timing))
         }
     }
 
-    private static func callback(of outcome: AppliedOutcome, to completion: Completion) -> DeferredCallback {
+    private static func callback(of outcome: AppliedOutcome, to completion: Completion, _ timing: RequestTiming)
+        -> DeferredCallback
+    {
         switch completion {
-        case .admin(let completion): return .other { completion(.applied(outcome)) }
+        case .admin(let completion): return .admin(Reply(completion, .applied(outcome), timing))
         case .v2(let completion):
-            switch outcome {
-            case .event(let event): return .proposal(Reply(completion, .applied(event)))
-            case .rejected(let error, let index): return .proposal(Reply(completion, .refused(error, index: index)))
-            case .denied: return .proposal(Reply(completion, .denied))
-            case .revisions(.failure(.noSpace), _, _): return .proposal(Reply(completion, .unavailable(.quotaExceeded)))
-            case .nothing, .expired, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions:
-                return .proposal(Reply(completion, .unavailable(.stopped)))
-            }
+            let result: ProposalResult =
+                switch outcome {
+                case .event(let event): .applied(event)
+                case .rejected(let error, let index): .refused(error, index: index)
+                case .denied: .denied
+                case .revisions(.failure(.noSpace), _, _): .unavailable(.quotaExceeded)
+                case .nothing, .expired, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions:
+                    .unavailable(.stopped)
+                }
+            return .proposal(Reply(completion, result, timing))
         case .v3(let completion):
-            switch outcome {
-            case .revisions(.success(let outcome), _, let revision):
-                return .v3Write(Reply(completion, .done(outcome, revision: revision)))
-            case .revisions(.failure(let error), _, let revision):
-                return .v3Write(Reply(completion, .refused(error, revision: revision)))
-            case .denied: return .v3Write(Reply(completion, .denied))
-            default: return .v3Write(Reply(completion, .unavailable(.stopped)))
-            }
+            let result: MVCCResult<MVCCOutcome> =
+                switch outcome {
+                case .revisions(.success(let outcome), _, let revision): .done(outcome, revision: revision)
+                case .revisions(.failure(let error), _, let revision): .refused(error, revision: revision)
+                case .denied: .denied
+                default: .unavailable(.stopped)
+                }
+            return .v3Write(Reply(completion, result, timing))
         }
     }
 
@@ -185,10 +208,11 @@ struct ProposalTracker {
 
     static func failure(of pending: Pending, _ reason: Unavailable) -> DeferredCallback {
         switch pending.completion {
-        case .v2(let completion): .proposal(Reply(completion, .unavailable(reason)))
+        case .v2(let completion): .proposal(Reply(completion, .unavailable(reason), pending.timing))
         // A v3 client takes a disk-full error to mean that the write will never be applied, but this one still may be.
-        case .v3(let completion): .v3Write(Reply(completion, .unavailable(reason == .diskFull ? .timedOut : reason)))
-        case .admin(let completion): .other { completion(.unavailable(reason)) }
+        case .v3(let completion):
+            .v3Write(Reply(completion, .unavailable(reason == .diskFull ? .timedOut : reason), pending.timing))
+        case .admin(let completion): .admin(Reply(completion, .unavailable(reason), pending.timing))
         }
     }
 

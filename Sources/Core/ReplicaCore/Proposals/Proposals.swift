@@ -9,6 +9,7 @@ package final class Proposals: ReplicaComponent {
     /// Ends the delay of a batch, at `timerDue` in monotonic nanoseconds.
     private var timer: (any Cancellable)?
     private var timerDue: Int64?
+    private var slowLines = LogLineBudget()
 
     init(_ context: ReplicaContext, _ pipeline: CommitPipeline) {
         self.context = context
@@ -88,9 +89,24 @@ package final class Proposals: ReplicaComponent {
 
     // MARK: Completion
 
+    /// Counts the entries that were slow to apply, and logs those for which no client waits here. The client API logs the others,
+    /// with their request. Call it before `handleApplied`.
+    func reportSlowEntries(of batch: AppliedBatch) {
+        let limit = context.configuration.slowApplyNanoseconds
+        guard batch.nanoseconds > limit else { return }
+        for (position, result) in batch.results.enumerated() where result.nanoseconds > limit {
+            guard let kind = result.kind else { continue }
+            metrics.counters.slowApplies += 1
+            guard !tracker.isPending(result.request), slowLines.take(at: timers.monotonic) else { continue }
+            logEvent(
+                .slowApply(
+                    batch.index(ofResult: position), operation: kind.name, nanoseconds: result.nanoseconds, expected: limit))
+        }
+    }
+
     func handleApplied(_ batch: AppliedBatch) {
         let now = timers.monotonic
-        tracker.complete(batch.results, into: &work.callbacks)
+        tracker.complete(batch, pipeline.timeline, at: now, into: &work.callbacks)
         tracker.recordCompletions(at: now)
     }
 
@@ -105,7 +121,9 @@ package final class Proposals: ReplicaComponent {
 
     /// Withdraws a proposal whose client has disconnected. Starts an update if it needs one.
     func withdraw(_ request: UInt64) {
-        if case .proposed = tracker.withdraw(request) { work.perform { raft.step(.abandoned([request])) } }
+        let withdrawn = tracker.withdraw(request)
+        if withdrawn != .notPending { metrics.counters.proposalsFailed += 1 }
+        if withdrawn == .proposed { work.perform { raft.step(.abandoned([request])) } }
     }
 
     func failTimedOut(at now: Int64) {

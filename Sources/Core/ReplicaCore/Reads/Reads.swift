@@ -22,6 +22,8 @@ package final class Reads: ReplicaComponent {
         /// Monotonic nanoseconds.
         let start: Int64
         let continuation: Continuation
+
+        var timing: RequestTiming { RequestTiming(submitted: start, proposed: start) }
     }
 
     /// A v2 read on the apply thread.
@@ -30,6 +32,13 @@ package final class Reads: ReplicaComponent {
         let operation: any Cancellable
         /// Nil if the client has disconnected.
         var completion: ((ReadResult) -> Void)?
+        let timing: RequestTiming
+    }
+
+    /// A v3 read on the apply thread.
+    private struct RunningV3Read {
+        let completion: (MVCCResult<OperationResult>) -> Void
+        let timing: RequestTiming
     }
 
     let context: ReplicaContext
@@ -39,7 +48,7 @@ package final class Reads: ReplicaComponent {
     private let maxPending: Int
     private var waiters: WaitList<Waiter>
     private var runningV2: [UInt64: RunningV2Read] = [:]
-    private var runningV3: [UInt64: (MVCCResult<OperationResult>) -> Void] = [:]
+    private var runningV3: [UInt64: RunningV3Read] = [:]
     private var v2Cache = ReadCache(maxBytes: 8 << 20)
     private var rangeCache = RangeCache()
     /// The applied revision, with which `rangeCache` is consistent.
@@ -115,9 +124,22 @@ package final class Reads: ReplicaComponent {
         return ReadResult(.found(.file(node)), index: keysIndex)
     }
 
-    private func dispatch(_ request: V2Read, _ completion: @escaping (ReadResult) -> Void) {
+    /// The timing of a read that is dispatched now, after `waiter` has waited for its read index.
+    private func dispatchTiming(after waiter: Waiter?) -> RequestTiming {
+        let now = timers.monotonic
+        return RequestTiming(submitted: waiter?.start ?? now, proposed: waiter?.start, dispatched: now)
+    }
+
+    private func completed(_ timing: RequestTiming) -> RequestTiming {
+        var timing = timing
+        timing.completed = timers.monotonic
+        return timing
+    }
+
+    private func dispatch(_ request: V2Read, _ completion: @escaping (ReadResult) -> Void, after waiter: Waiter? = nil) {
         let operation = stateQueue.read(request)
-        runningV2[request.number] = RunningV2Read(path: request.path, operation: operation, completion: completion)
+        runningV2[request.number] = RunningV2Read(
+            path: request.path, operation: operation, completion: completion, timing: dispatchTiming(after: waiter))
     }
 
     func complete(_ number: UInt64, _ result: ReadResult) {
@@ -125,7 +147,7 @@ package final class Reads: ReplicaComponent {
         guard let read = runningV2.removeValue(forKey: number) else { return }
         // A result from the scan thread can have another index than the cache, and the file may have changed in between.
         if result.index == keysIndex, case .found(.file(let node)) = result.outcome { v2Cache.insert(node, at: read.path) }
-        if let completion = read.completion { work.add(.read(Reply(completion, result))) }
+        if let completion = read.completion { work.add(.read(Reply(completion, result, completed(read.timing)))) }
     }
 
     // MARK: v3
@@ -158,14 +180,17 @@ package final class Reads: ReplicaComponent {
         return .read(number)
     }
 
-    private func dispatch(_ operation: Operation, _ number: UInt64, _ completion: @escaping (MVCCResult<OperationResult>) -> Void)
-    {
-        runningV3[number] = completion
+    private func dispatch(
+        _ operation: Operation, _ number: UInt64, _ completion: @escaping (MVCCResult<OperationResult>) -> Void,
+        after waiter: Waiter? = nil
+    ) {
+        runningV3[number] = RunningV3Read(completion: completion, timing: dispatchTiming(after: waiter))
         stateQueue.read(operation, number: number)
     }
 
     func complete(_ number: UInt64, _ result: MVCCResult<OperationResult>) {
-        if let completion = runningV3.removeValue(forKey: number) { work.add(.v3Read(Reply(completion, result))) }
+        guard let read = runningV3.removeValue(forKey: number) else { return }
+        work.add(.v3Read(Reply(read.completion, result, completed(read.timing))))
     }
 
     // MARK: ReadIndex
@@ -217,10 +242,10 @@ package final class Reads: ReplicaComponent {
         guard let waiter = waiters.remove(number) else { return }
         switch waiter.continuation {
         case .v2(let request, let completion):
-            guard let cached = cachedFile(request) else { return dispatch(request, completion) }
-            work.add(.read(Reply(completion, cached)))
-        case .v3(let operation, let completion): dispatch(operation, number, completion)
-        case .barrier(let completion): work.add(.other { completion(nil) })
+            guard let cached = cachedFile(request) else { return dispatch(request, completion, after: waiter) }
+            work.add(.read(Reply(completion, cached, completed(waiter.timing))))
+        case .v3(let operation, let completion): dispatch(operation, number, completion, after: waiter)
+        case .barrier(let completion): work.add(.barrier(Reply(completion, nil, completed(waiter.timing))))
         case .action(let action): action()
         }
     }
@@ -233,9 +258,9 @@ package final class Reads: ReplicaComponent {
 
     private func fail(_ waiter: Waiter, _ reason: Unavailable) {
         switch waiter.continuation {
-        case .v2(_, let completion): work.add(.read(Reply(completion, ReadResult(.unavailable(reason), index: 0))))
-        case .v3(_, let completion): work.add(.v3Read(Reply(completion, .unavailable(reason))))
-        case .barrier(let completion): work.add(.other { completion(reason) })
+        case .v2(_, let completion): work.add(.read(Reply(completion, ReadResult(.unavailable(reason), index: 0), waiter.timing)))
+        case .v3(_, let completion): work.add(.v3Read(Reply(completion, .unavailable(reason), waiter.timing)))
+        case .barrier(let completion): work.add(.barrier(Reply(completion, reason, waiter.timing)))
         case .action: break
         }
     }
@@ -263,7 +288,7 @@ package final class Reads: ReplicaComponent {
         (runningV2, runningV3) = ([:], [:])
         let result = ReadResult(.unavailable(reason), index: 0)
         for completion in v2.compactMap(\.value.completion) { work.add(.read(Reply(completion, result))) }
-        for (_, completion) in v3 { work.add(.v3Read(Reply(completion, .unavailable(reason)))) }
+        for (_, read) in v3 { work.add(.v3Read(Reply(read.completion, .unavailable(reason), read.timing))) }
     }
 
     /// Withdraws a read whose client has disconnected. Starts an update if it needs one.

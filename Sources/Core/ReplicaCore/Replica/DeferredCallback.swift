@@ -15,6 +15,8 @@ enum DeferredCallback {
     case read(Reply<ReadResult>)
     case v3Write(Reply<MVCCResult<MVCCOutcome>>)
     case v3Read(Reply<MVCCResult<OperationResult>>)
+    case barrier(Reply<Unavailable?>)
+    case admin(Reply<ProposalTracker.AdminOutcome>)
     /// Newly applied events. If the stream does not accept them, the watcher becomes unsynced.
     case v3Events(V3Watcher, [SharedMVCCEvent], revision: Int64)
     /// Events from the history, for a watcher that is or was unsynced.
@@ -34,8 +36,10 @@ enum DeferredCallback {
 struct Reply<Result> {
     private let completion: (Result) -> Void
     private let result: Result
+    let timing: RequestTiming?
 
-    init(_ completion: @escaping (Result) -> Void, _ result: Result) {
+    init(_ completion: @escaping (Result) -> Void, _ result: Result, _ timing: RequestTiming? = nil) {
+        self.timing = timing
         self.completion = completion
         self.result = result
     }

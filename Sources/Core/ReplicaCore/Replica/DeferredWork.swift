@@ -14,6 +14,8 @@ final class DeferredWork {
     /// The components that run the callbacks to watchers.
     weak var v2Watches: V2Watches?
     weak var v3Watches: V3Watches?
+    /// The timing of the request whose callback is running.
+    var timing: RequestTiming?
     private let network: any PeerNetwork
     private var isUpdating = false
     private var isRunningCallbacks = false
@@ -50,6 +52,12 @@ final class DeferredWork {
     func add(_ callback: consuming DeferredCallback?) { if let callback { callbacks.append(callback) } }
     func add(contentsOf more: [DeferredCallback]) { callbacks += more }
 
+    private func complete<Result>(_ reply: Reply<Result>) {
+        timing = reply.timing
+        reply.complete()
+        timing = nil
+    }
+
     private func runCallbacks() {
         guard !isRunningCallbacks, !callbacks.isEmpty else { return }
         isRunningCallbacks = true
@@ -59,12 +67,14 @@ final class DeferredWork {
             swap(&batch, &callbacks)
             for position in batch.indices {
                 switch batch[position] {
-                case .proposal(let reply): reply.complete()
-                case .read(let reply): reply.complete()
-                case .v3Write(let reply): reply.complete()
-                case .v3Read(let reply): reply.complete()
+                case .proposal(let reply): complete(reply)
+                case .read(let reply): complete(reply)
+                case .v3Write(let reply): complete(reply)
+                case .v3Read(let reply): complete(reply)
                 case .event, .flush, .started, .cleared, .ended, .unavailable: v2Watches?.run(batch[position])
                 case .v3Events, .v3History, .progress, .flushV3, .catchUp: v3Watches?.run(batch[position])
+                case .barrier(let reply): complete(reply)
+                case .admin(let reply): complete(reply)
                 case .other(let body): body()
                 }
             }

@@ -15,23 +15,22 @@ final class NodeMetrics {
     private var receiveStarts: [MemberID: Int64] = [:]
 
     func count(_ batch: AppliedBatch) {
-        recordApply(batch.results.count, nanoseconds: batch.nanoseconds)
         for index in batch.results.indices {
             switch batch.results[index].outcome {
             case .expired(let events): store.expires += UInt64(events.count)
-            case .revisions(.success(let outcome), _, _): count(outcome)
+            case .revisions(.success(let outcome), let events, _):
+                count(outcome)
+                for position in events.indices where !events[position].isDeletion {
+                    counters.mvcc.putBytes &+= UInt64(events[position].state.key.count + events[position].state.value.count)
+                }
             default: break
+            }
+            if let kind = batch.results[index].kind {
+                counters.applies[kind.rawValue].record(
+                    nanoseconds: batch.results[index].nanoseconds, succeeded: batch.results[index].outcome.isSuccess)
             }
             if let operation = batch.results[index].operation { count(operation, batch.results[index].outcome) }
         }
-    }
-
-    /// - Parameter nanoseconds: The total for all `entries`.
-    private func recordApply(_ entries: Int, nanoseconds: UInt64) {
-        guard entries > 0 else { return }
-        let each = nanoseconds / UInt64(entries)
-        counters.applies.record(nanoseconds: each, times: UInt64(entries))
-        if each > Self.slowApplyNanoseconds { counters.slowApplies += UInt64(entries) }
     }
 
     func recordSnapshotSent(to member: MemberID, nanoseconds: UInt64, succeeded: Bool) {
@@ -58,9 +57,6 @@ final class NodeMetrics {
         snapshots[member] = peerMetrics
     }
 
-    /// The same threshold as in etcd.
-    private static let slowApplyNanoseconds: UInt64 = 100_000_000
-
     /// Counts a get that was served from the cache.
     func countGetHit() { store.gets.success += 1 }
 
@@ -76,7 +72,9 @@ final class NodeMetrics {
     private func count(_ outcome: MVCCOutcome) {
         switch outcome {
         case .operation(let result): counters.mvcc.count(result)
-        case .granted: counters.mvcc.leasesGranted += 1
+        case .granted(_, let seconds):
+            counters.mvcc.leasesGranted += 1
+            counters.mvcc.leaseTTLs.record(nanoseconds: UInt64(clamping: seconds) &* 1_000_000_000)
         case .revoked(let leases): counters.mvcc.leasesRevoked += UInt64(leases.count)
         case .checkpointed, .compacted, .responseTooLarge: break
         }
@@ -99,6 +97,18 @@ final class NodeMetrics {
             store[keyPath: counter].fail += 1
         } else {
             store[keyPath: counter].success += 1
+        }
+    }
+}
+
+extension AppliedOutcome {
+    /// As etcd counts it, for which compacting a revision twice is no failure.
+    fileprivate var isSuccess: Bool {
+        switch self {
+        case .nothing, .event, .expired, .membership, .access, .revisions(.success, _, _), .revisions(.failure(.compacted), _, _),
+            .rangeAccess(.success):
+            true
+        case .rejected, .membershipRejected, .accessRejected, .revisions(.failure, _, _), .rangeAccess(.failure), .denied: false
         }
     }
 }

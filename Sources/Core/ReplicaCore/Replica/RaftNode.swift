@@ -81,6 +81,7 @@ package final class RaftNode {
     func updateLeader(_ clock: ClusterClock) -> Bool {
         let leader = leader
         guard leader != leaderTracker.current else { return false }
+        if leader != .none { metrics.counters.leaderChanges += 1 }
         return leaderTracker.update(leader, wall: clock.now, monotonic: timers.monotonic)
     }
 
@@ -90,10 +91,9 @@ package final class RaftNode {
             since: start, at: now, localID: id, election: electionTimeout, configuration: configuration, connections: connections)
     }
 
-    /// Returns the lines for the server log, and counts this member's elections.
+    /// Returns the lines for the server log.
     func logEvents(for event: CoreLogEvent) -> [ReplicaLogEvent] {
         guard case .becameLeader(let term) = event else { return isSingleVoter ? [] : [.core(id, event)] }
-        metrics.counters.leaderChanges += 1
         return (isSingleVoter ? [.electionStarted(id, term: term)] : []) + [.becameLeader(id, term: term)]
     }
 

@@ -64,6 +64,9 @@ package final class Replica: ReplicaComponent {
         raft.replica = self
     }
 
+    /// The timing of the request whose completion handler is running. Only the first call returns it.
+    package func takeTiming() -> RequestTiming? { work.timing.take() }
+
     package var node: RaftNode { raft }
 
     /// - Parameter onPublished: Called once, when clients may be served.
@@ -193,7 +196,7 @@ package final class Replica: ReplicaComponent {
         case .logCompacted(let position): raft.step(.logCompacted(position))
         case .logBytesAllowed(let bytes): raft.step(.logBytesAllowed(bytes))
         case .writeStalled(let file, let stall): diskMonitor.handleWriteStall(of: file, reason: stall)
-        case .commitDuration(let nanoseconds, isLog: true): metrics.counters.logCommits.record(nanoseconds: nanoseconds)
+        case .commitDuration(let nanoseconds, isLog: true): pipeline.recordCommit(nanoseconds: nanoseconds)
         case .commitDuration(let nanoseconds, isLog: false): metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
         case .installed(let snapshot): handleInstalled(snapshot)
         case .flushed: copies.handleStateFlushed()
@@ -206,6 +209,7 @@ package final class Replica: ReplicaComponent {
         pipeline.recordProgress(applied: batch.upTo.index)
         clock.advance(to: batch.newestTime)
         metrics.count(batch)
+        proposals.reportSlowEntries(of: batch)
         membership.handleApplied(batch)
         accounts.handleApplied(batch)
         let hasExpired = expiry.handleApplied(batch)
@@ -216,6 +220,7 @@ package final class Replica: ReplicaComponent {
         v3Watches.handleApplied(batch)
         // After the events, so that watchers are notified before the writer gets its response.
         proposals.handleApplied(batch)
+        pipeline.discardTimeline(upTo: batch.upTo.index)
         relay.handleApplied(batch)
         let requests = raft.machine.wantsAppliedRequests ? batch.results.map(\.request) : []
         raft.step(.applied(batch.upTo, requests: requests, members: batch.members))

@@ -9,8 +9,11 @@ extension HTTPConnection {
     }
 
     func respond(
-        _ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer, fields: (inout ByteBuffer) -> Void
+        _ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer, sent: (() -> Void)? = nil,
+        fields: (inout ByteBuffer) -> Void
     ) {
+        var sent = sent
+        defer { sent?() }
         guard let context else { return }
         // One HTTP/2 connection can leave thousands of small responses unread.
         if !isHead, isHTTP2 || body.readableBytes > HTTPServerLimits.maxSmallMessageBytes, !account.maySend(body.readableBytes) {
@@ -26,7 +29,14 @@ extension HTTPConnection {
         } else {
             // A stream's response always waits in a queue, where it would keep the whole scratch buffer allocated.
             enqueueWrite(isHTTP2 ? ByteBuffer(bytes: response.readableBytesView) : response, to: context)
-            if !isHead, !isInline { enqueueWrite(body, to: context) }
+            if !isHead, !isInline {
+                let promise = sent.take().map { sent in
+                    let promise = context.eventLoop.makePromise(of: Void.self)
+                    promise.futureResult.assumeIsolated().whenComplete { _ in sent() }
+                    return promise
+                }
+                enqueueWrite(body, to: context, promise: promise)
+            }
             needsFlush = true
         }
         listener.scratch = response

@@ -36,6 +36,12 @@ package struct HTTPExchange {
         if isOpen { connection.respond(status, type, body: body, fields: fields) }
     }
 
+    /// Like `respond`, and calls `sent` once the socket has accepted the body or never will. It must not call back into the
+    /// transport.
+    package func respond(_ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer, sent: @escaping () -> Void) {
+        if isOpen { connection.respond(status, type, body: body, sent: sent, fields: { _ in }) } else { sent() }
+    }
+
     /// Like `respond`, but closes the connection afterwards, for a request whose remaining input cannot be trusted.
     package func respondAndClose(_ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer) {
         guard isOpen else { return }

@@ -2,12 +2,16 @@ import HTTPTransport
 import NIOCore
 import ReplicaCore
 
-/// Per-peer metrics. A single-member cluster has none.
+/// Per-peer metrics.
 extension PrometheusHandler {
     func writePeers(into page: inout ByteBuffer) {
         guard let replica else { return }
         let localLabel = "Local=\"\(String(replica.status.memberID, radix: 16))\",Remote="
         let peers = replica.peers.map { (id: String($0.id, radix: 16), metrics: $0) }
+        page.writeMetricHeader("etcd_network_known_peers", .gauge, help: "Always 1, for each member including this one.")
+        for member in replica.members {
+            page.writeString("etcd_network_known_peers{\(localLabel)\"\(String(member.id, radix: 16))\"} 1\n")
+        }
         guard !peers.isEmpty else { return }
         func write(_ name: String, _ kind: MetricKind, by label: String, help: String, _ value: (PeerRecord) -> UInt64) {
             page.writeMetricHeader(name, kind, help: help)
@@ -16,11 +20,9 @@ extension PrometheusHandler {
         func write(_ name: String, by label: String, help: String, _ histogram: (PeerRecord) -> DurationMetrics) {
             page.writeMetricHeader(name, .histogram, help: help)
             for peer in peers {
-                let durations = histogram(peer.metrics)
-                page.writeHistogram(name, "\(label)\"\(peer.id)\"", durations.bounds, durations.counts, durations.sumNanoseconds)
+                page.writeHistogram(name, "\(label)\"\(peer.id)\"", histogram(peer.metrics))
             }
         }
-        write("etcd_network_known_peers", .gauge, by: localLabel, help: "Always 1, for each peer of this member.") { _ in 1 }
         write(
             "etcd_network_active_peers", .gauge, by: localLabel, help: "Whether the peer is connected (1) or not (0)."
         ) { $0.isConnected ? 1 : 0 }
@@ -34,6 +36,9 @@ extension PrometheusHandler {
         write(
             "etcd_network_peer_sent_failures_total", .counter, by: "To=",
             help: "Number of messages that could not be sent to the peer.", \.sendFailures)
+        write(
+            "etcd_network_peer_received_failures_total", .counter, by: "From=",
+            help: "Number of streams from the peer that were closed because of invalid input.", \.receiveFailures)
         write(
             "etcd_network_peer_round_trip_time_seconds", by: "To=", help: "Round-trip time to the peer, in seconds.", \.roundTrips
         )

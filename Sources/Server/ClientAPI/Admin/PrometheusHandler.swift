@@ -4,16 +4,8 @@ import NIOCore
 import ReplicaCore
 import ReplicaRuntime
 
-/// Serves `/metrics` in the Prometheus text format, with etcd's metric names.
-///
-/// These etcd metrics have no equivalent here:
-/// - The Go runtime (`go_*`).
-/// - Defragmentation (`etcd_disk_backend_defrag_duration_seconds`).
-/// - Receive errors (`etcd_network_peer_received_failures_total`). A broken stream is closed and counted in
-///   `etcd_network_disconnected_peers_total`.
-/// - Snapshot staging files (`etcd_snap_*`).
-///
-/// Metrics that none of etcd's dashboards or alerts use, such as `grpc_server_msg_*`, are omitted too.
+/// Serves `/metrics` in the Prometheus text format. A metric with one of etcd's names has etcd's meaning, type, labels and buckets.
+/// docs/metrics.md lists them all.
 final class PrometheusHandler {
     /// Nil until the replica exists; its metrics are zero until then.
     var replica: (any V2Backend)?
@@ -36,10 +28,7 @@ final class PrometheusHandler {
         self.configuration = configuration
     }
 
-    private static let requestBounds = [
-        "0.0005", "0.001", "0.002", "0.004", "0.008", "0.016", "0.032", "0.064", "0.128", "0.256", "0.512", "1.024",
-        "2.048",
-    ]
+    private static let requestBounds = DurationMetrics(first: 500_000, bounds: RequestMetrics.bucketCount).bounds
 
     func respond(on exchange: HTTPExchange) {
         guard let services else { return respond(keys: nil, on: exchange) }
@@ -117,7 +106,7 @@ final class PrometheusHandler {
             help: "Number of proposals that are waiting for their result.")
         page.writeMetric(
             "etcd_server_proposals_failed_total", .counter, counters.proposalsFailed,
-            help: "Number of proposals that were refused, dropped or timed out.")
+            help: "Number of proposals that were refused, dropped, cancelled or timed out.")
         // A ReadIndex request can fail only by timing out without a quorum, so both metrics have the same value.
         page.writeMetric(
             "etcd_server_slow_read_indexes_total", .counter, counters.readsFailed,
@@ -129,8 +118,9 @@ final class PrometheusHandler {
             "etcd_server_heartbeat_send_failures_total", .counter, counters.lateHeartbeats,
             help: "Number of heartbeat rounds that started more than one heartbeat interval late.")
         page.writeMetric(
-            "etcd_server_slow_apply_total", .counter, counters.slowApplies,
-            help: "Number of entries in batches that took over 100 ms per entry to apply.")
+            "etcd_server_slow_apply_total", .counter,
+            counters.slowApplies + (services?.context.metrics.slowRequests.slowReads ?? 0),
+            help: "Number of log entries and reads that took longer than --warning-apply-duration.")
         page.writeMetric(
             "etcd_server_snapshot_apply_in_progress_total", .gauge, counters.isInstalling ? 1 : 0,
             help: "Whether a snapshot is being installed (1) or not (0).")
@@ -142,9 +132,26 @@ final class PrometheusHandler {
             help: "Always 1, with the etcd version reported to clients as a label.")
         if let cluster = ReportedVersion(server: configuration.serverVersion, agreed: status.clusterVersion).cluster {
             page.writeMetric(
-                "etcd_cluster_version", .gauge, [("cluster_version", cluster, "1")],
+                "etcd_cluster_version", .gauge,
+                [("cluster_version", cluster.split(separator: ".").prefix(2).joined(separator: "."), "1")],
                 help: "Always 1, with the cluster version as a label.")
         }
+        page.writeMetricHeader("etcd_server_feature_enabled", .gauge, help: "Whether a feature gate is on (1) or not (0).")
+        for gate in configuration.featureGates {
+            let labels = "name=\"\(gate.name)\",stage=\"\(gate.isBeta ? "BETA" : "ALPHA")\""
+            page.writeString("etcd_server_feature_enabled{\(labels)} \(gate.isEnabled ? 1 : 0)\n")
+        }
+        page.writeMetric(
+            "etclite_write_stalled", .gauge, status.writeStall == nil ? 0 : 1,
+            help: "Whether a full disk, or a locked or removed file, keeps this member from writing (1) or not (0).")
+        let alarms = services?.context.reportedAlarms ?? []
+        page.writeMetric(
+            "etclite_alarms", .gauge,
+            [
+                ("alarm", "NOSPACE", "\(alarms.count { $0.kind == .noSpace })"),
+                ("alarm", "CORRUPT", "\(alarms.count { $0.kind == .corrupt })"),
+            ],
+            help: "Number of members for which an alarm is raised.")
         page.writeMetric(
             "etclite_version", .gauge, [("version", configuration.productVersion, "1")],
             help: "Always 1, with the etclite version as a label.")
@@ -152,10 +159,7 @@ final class PrometheusHandler {
 
     private func writeDisk(into page: inout ByteBuffer) {
         let counters = replica?.counters ?? ReplicaCounters()
-        func write(_ name: String, labels: String = "", _ histogram: DurationMetrics, help: String) {
-            page.writeMetricHeader(name, .histogram, help: help)
-            page.writeHistogram(name, labels, histogram.bounds, histogram.counts, histogram.sumNanoseconds)
-        }
+        func write(_ name: String, _ histogram: DurationMetrics, help: String) { page.writeMetric(name, histogram, help: help) }
         write(
             "etcd_disk_wal_fsync_duration_seconds", counters.logCommits,
             help: "Duration of a commit of the Raft log including its fsync, in seconds.")
@@ -165,14 +169,18 @@ final class PrometheusHandler {
         write(
             "etcd_disk_backend_snapshot_duration_seconds", counters.copies,
             help: "Time to copy the state database for a backup or snapshot, in seconds.")
-        write(
-            "etcd_server_apply_duration_seconds", labels: "version=\"v2\"", counters.applies,
-            help: "Time to apply a log entry, averaged over its batch, in seconds.")
+        page.writeMetricHeader("etcd_server_apply_duration_seconds", .histogram, help: "Time to apply a log entry, in seconds.")
+        for (kind, durations) in zip(AppliedKind.allCases, counters.applies) {
+            let labels: (String) -> String = { "op=\"\(kind.name)\",\($0),version=\"\(kind.isV2 ? "v2" : "v3")\"" }
+            page.writeHistograms("etcd_server_apply_duration_seconds", durations, isShownAtZero: kind == .put, labels: labels)
+        }
         page.writeMetric(
-            "etcd_disk_wal_write_bytes_total", .counter, counters.logBytesWritten, help: "Payload bytes written to the Raft log.")
-        page.writeMetric(
-            "etcd_mvcc_db_total_size_in_bytes", .gauge, counters.stateBytes,
-            help: "Size of the state database including free pages, in bytes.")
+            "etcd_disk_wal_write_bytes_total", .gauge, counters.logBytesWritten, help: "Payload bytes written to the Raft log.")
+        for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
+            page.writeMetric(
+                prefix + "db_total_size_in_bytes", .gauge, counters.stateBytes,
+                help: "Size of the state database including free pages, in bytes.")
+        }
         let pinned = counters.pinnedWALBytes
         page.writeMetric(
             "etclite_wal_pinned_bytes", .gauge, [("file", "log.db", "\(pinned.log)"), ("file", "tree.db", "\(pinned.tree)")],
@@ -181,7 +189,6 @@ final class PrometheusHandler {
 
     private func writeRequests(into page: inout ByteBuffer) {
         let methods = RequestMetrics.Method.allCases.map { ($0.name, requests.byMethod[$0.rawValue]) }
-            .filter { $0.1.received > 0 }
         page.writeMetric(
             "etcd_http_received_total", .counter, methods.map { ("method", $0.0, String($0.1.received)) },
             help: "Number of v2 key requests received, excluding watches.")
@@ -252,18 +259,17 @@ final class PrometheusHandler {
 
     private func writeStore(into page: inout ByteBuffer) {
         let store = replica?.storeStatistics ?? StoreStatistics()
+        func lines(_ actions: KeyValuePairs<String, StoreStatistics.Pair>) -> [(String, String, String)] {
+            actions.map { ("action", $0.key, String($0.value.success &+ $0.value.fail)) }
+        }
         page.writeMetric(
-            "etcd_debugging_store_reads_total", .counter, [("action", "get", String(store.gets.success))],
-            help: "Number of successful v2 reads on this member.")
+            "etcd_debugging_store_reads_total", .counter, lines(["get": store.gets]), help: "Number of v2 reads on this member.")
         page.writeMetric(
             "etcd_debugging_store_writes_total", .counter,
-            [
-                ("action", "set", String(store.sets.success)), ("action", "create", String(store.creates.success)),
-                ("action", "update", String(store.updates.success)),
-                ("action", "compareAndSwap", String(store.compareAndSwaps.success)),
-                ("action", "delete", String(store.deletes.success)),
-                ("action", "compareAndDelete", String(store.compareAndDeletes.success)),
-            ], help: "Number of successful v2 writes.")
+            lines([
+                "set": store.sets, "create": store.creates, "update": store.updates, "compareAndSwap": store.compareAndSwaps,
+                "delete": store.deletes, "compareAndDelete": store.compareAndDeletes,
+            ]), help: "Number of v2 writes that this member has applied.")
         page.writeMetric(
             "etcd_debugging_store_expires_total", .counter, store.expires, help: "Number of v2 keys that have expired.")
         page.writeMetric(
@@ -290,17 +296,37 @@ final class PrometheusHandler {
             help: "Size limit of the state database, set by the quota or else by the disk, in bytes.")
         if let keys { page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys, help: "Number of keys in the v3 store.") }
         let counters = replica?.counters.mvcc ?? MVCCMetrics()
+        // Monitoring templates for etcd 3.4 still use the second name.
+        for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
+            page.writeMetric(
+                prefix + "range_total", .counter, counters.ranges - min(counters.ranges, ownCountRequests),
+                help: "Number of v3 range operations, including those in transactions.")
+            page.writeMetric(
+                prefix + "put_total", .counter, counters.puts,
+                help: "Number of v3 put operations, including those in transactions.")
+            page.writeMetric(
+                prefix + "delete_total", .counter, counters.deletions,
+                help: "Number of v3 delete operations, including those in transactions.")
+            page.writeMetric(
+                prefix + "txn_total", .counter, counters.transactions,
+                help: "Number of v3 transactions with more than one operation.")
+        }
         page.writeMetric(
-            "etcd_mvcc_range_total", .counter, counters.ranges - min(counters.ranges, ownCountRequests),
-            help: "Number of v3 range operations, including those in transactions.")
+            "etcd_debugging_mvcc_total_put_size_in_bytes", .gauge, counters.putBytes,
+            help: "Size of all v3 keys and values that were put, in bytes.")
         page.writeMetric(
-            "etcd_mvcc_put_total", .counter, counters.puts, help: "Number of v3 put operations, including those in transactions.")
+            "etcd_debugging_mvcc_db_compaction_keys_total", .counter, counters.compactedRows,
+            help: "Number of key versions that compactions have deleted.")
         page.writeMetric(
-            "etcd_mvcc_delete_total", .counter, counters.deletions,
-            help: "Number of v3 delete operations, including those in transactions.")
+            "etcd_debugging_mvcc_events_total", .counter, context.metrics.eventsSent, help: "Number of events sent to v3 watches."
+        )
         page.writeMetric(
-            "etcd_mvcc_txn_total", .counter, counters.transactions,
-            help: "Number of v3 transactions with more than one operation.")
+            "etcd_debugging_mvcc_pending_events_total", .gauge, 0,
+            help: "Always 0: an event goes straight to its stream, or its watch counts as slow.")
+        page.writeMetric(
+            "etcd_debugging_auth_revision", .gauge, context.authorizer.backend.v3AuthStore.revision,
+            help: "Revision of the v3 users and roles.")
+        page.writeMetric("etcd_debugging_lease_ttl_total", counters.leaseTTLs, help: "TTL of granted leases, in seconds.")
         page.writeMetric(
             "etcd_debugging_mvcc_watch_stream_total", .gauge, counters.watchStreams, help: "Number of open v3 watch streams.")
         page.writeMetric("etcd_debugging_mvcc_watcher_total", .gauge, counters.watches, help: "Number of open v3 watches.")
@@ -325,7 +351,7 @@ final class PrometheusHandler {
         page.writeMetric(
             "etcd_network_client_grpc_sent_bytes_total", .counter, bytes.sent,
             help: "Size of all gRPC messages sent to clients, in bytes.")
-        page.writeCallMetrics(services.metrics)
+        CallMetricsWriter(methods: services.metrics, shared: context.metrics).write(into: &page)
     }
 
     private func writeProcess(into page: inout ByteBuffer) {

@@ -1,5 +1,7 @@
+import Auth
 import HTTPTransport
-import NIOCore
+import ReplicaRuntime
+import V2Store
 
 /// Counts `/v2/keys` requests as etcd does: after parsing, excluding watches, and by the method of the Raft request.
 final class RequestMetrics {
@@ -17,10 +19,16 @@ final class RequestMetrics {
         }
     }
 
-    /// The method and start time of a request in flight.
+    /// A request in flight.
     struct Timing {
         let method: Method
-        let start: NIODeadline
+        let path: TreePath
+        let address: [UInt8]
+        let user: AuthName?
+        /// The size of the value that it writes.
+        var valueBytes = 0
+        /// Monotonic nanoseconds.
+        let start = WallClock.monotonic
     }
 
     struct MethodMetrics {
@@ -32,16 +40,20 @@ final class RequestMetrics {
     }
 
     static let bucketCount = 13
+    /// Nil until the member serves clients.
+    var slowRequests: (log: SlowRequestLog, replica: any V2Backend)?
 
     private(set) var byMethod = [MethodMetrics](repeating: MethodMetrics(), count: Method.allCases.count)
 
-    func begin(_ method: Method) -> Timing {
+    func begin(_ method: Method, _ path: TreePath, from request: HTTPRequest, as user: AuthName?, valueBytes: Int = 0) -> Timing {
         byMethod[method.rawValue].received &+= 1
-        return Timing(method: method, start: .now())
+        return Timing(method: method, path: path, address: request.remoteAddress, user: user, valueBytes: valueBytes)
     }
 
     func end(_ timing: Timing) {
-        let elapsed = UInt64(max(0, (NIODeadline.now() - timing.start).nanoseconds))
+        let now = WallClock.monotonic
+        logIfSlow(timing, at: now)
+        let elapsed = UInt64(max(0, now - timing.start))
         var bucket = 0
         var bound: UInt64 = 500_000
         while bucket < Self.bucketCount, elapsed > bound {
@@ -53,11 +65,28 @@ final class RequestMetrics {
     }
 
     func end(_ timing: Timing, failedWith status: HTTPStatus) {
+        logIfSlow(timing, failedWith: status, at: WallClock.monotonic)
         let method = timing.method.rawValue
         if let index = byMethod[method].failed.firstIndex(where: { $0.code == status.code }) {
             byMethod[method].failed[index].count &+= 1
         } else {
             byMethod[method].failed.append((status.code, 1))
         }
+    }
+
+    /// The response does not exist yet, so the line has neither its size nor the time to send it.
+    private func logIfSlow(_ timing: Timing, failedWith status: HTTPStatus? = nil, at now: Int64) {
+        guard let (log, replica) = slowRequests else { return }
+        var trace = RequestTrace(start: timing.start)
+        trace.isReadOnly = timing.method == .get || timing.method == .quorumGet
+        trace.requestBytes = timing.path.bytes.count + timing.valueBytes
+        trace.add(replica.takeTiming())
+        guard log.isSlow(trace, at: now) else { return }
+        let report = RequestReport(
+            method: timing.method.name + " /v2/keys", trace, ready: now, address: timing.address, user: timing.user, log: log)
+        let size = timing.valueBytes > 0 ? " value_size:\(timing.valueBytes)" : ""
+        report.summary = RequestReport.Summary(request: "key:" + RequestText.quoted(timing.path.bytes) + size, responseBytes: -1)
+        report.error = status.map { "HTTP \($0.code)" }
+        report.finish()
     }
 }

@@ -74,6 +74,7 @@ package final class ClientRouter: HTTPResponder {
             if let listener { services.context.budget = listener.budget }
             grpc.startServing(services)
             metrics.services = services
+            requests.slowRequests = (services.context.metrics.slowRequests, replica)
             AutoCompaction(services.context, configuration.v3.compactionRetention).start()
         }
         endpoints = services.map { ReplicaEndpoints(replica: replica, services: $0, requests: requests) }

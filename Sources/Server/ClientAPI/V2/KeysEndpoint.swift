@@ -98,7 +98,7 @@ final class KeysEndpoint {
         }
         switch operation {
         case .read(let recursive, let quorum):
-            let timing = metrics.begin(quorum ? .quorumGet : .get)
+            let timing = metrics.begin(quorum ? .quorumGet : .get, path, from: request, as: permission?.user)
             if machines.owns(path) {
                 let status = replica.status
                 respondWithOutcome(machines.read(path), at: path, index: status.keysIndex, status, timing, on: exchange)
@@ -114,7 +114,9 @@ final class KeysEndpoint {
                 permission ?? WatchPermission(user: nil, key: path.bytes, recursive: recursive)
             ).start(path, recursive: recursive)
         case .change(let command, let onlyAction):
-            let timing = metrics.begin(request.verb == .put ? .put : request.verb == .post ? .post : .delete)
+            let timing = metrics.begin(
+                request.verb == .put ? .put : request.verb == .post ? .post : .delete, path, from: request, as: permission?.user,
+                valueBytes: command.value.count)
             if machines.owns(path) {
                 let error = V2Error.keyword(path, index: replica.status.keysIndex)
                 return reject(error, timing, on: exchange)

@@ -1,64 +1,109 @@
-import HTTPTransport
-import NIOCore
+import ReplicaCore
 
-/// The call counts, status codes and latencies of one v3 method (`grpc_server_*` in `/metrics`). Confined to the replica's event
-/// loop.
+/// The counts, status codes and durations of the calls of one v3 method. Confined to the replica's event loop.
 final class CallMetrics {
+    /// The gRPC path, such as `/etcdserverpb.KV/Put`.
+    let path: String
+    let isStream: Bool
     /// The labels that etcd's dashboards select on.
     let labels: String
+    /// The label `type` of `etcd_server_request_duration_seconds`; nil for a method that etcd does not count there.
+    let requestType: String?
+    let shared: V3Metrics
     private(set) var started: UInt64 = 0
+    var messagesReceived: UInt64 = 0
+    var messagesSent: UInt64 = 0
     /// Indexed by status code.
     private(set) var handled = [UInt64](repeating: 0, count: 17)
-    /// Durations of unary calls, in non-cumulative buckets; empty if latency is not recorded.
+    /// In non-cumulative buckets; empty without `--metrics extensive`.
     private(set) var durations: [UInt64]
     private(set) var nanoseconds: UInt64 = 0
+    private(set) var requests = OutcomeDurations(.disk)
+    /// The durations of successful calls, for the maintenance methods that have a histogram of their own.
+    private(set) var work: (name: String, durations: DurationMetrics)?
     /// The Prometheus client libraries' default buckets, in milliseconds.
-    fileprivate static let bounds: [UInt64] = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000]
+    static let bounds: [UInt64] = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000]
 
-    /// The bidirectional streaming methods.
     private static let bidiStreams = ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"]
+    private static let requestTypes = [
+        "Range": "Range", "Put": "Put", "DeleteRange": "DeleteRange", "Txn": "Txn", "Compact": "Compaction",
+        "LeaseGrant": "LeaseGrant", "LeaseRevoke": "LeaseRevoke", "Alarm": "Alarm",
+    ]
+    private static let workHistograms = [
+        "Defragment": ("etcd_disk_backend_defrag_duration_seconds", DurationMetrics(first: 100_000_000, bounds: 13)),
+        "Hash": ("etcd_mvcc_hash_duration_seconds", DurationMetrics(first: 10_000_000, bounds: 15)),
+        "HashKV": ("etcd_mvcc_hash_rev_duration_seconds", DurationMetrics(first: 10_000_000, bounds: 15)),
+    ]
 
-    /// - Parameter method: The gRPC path, such as `/etcdserverpb.KV/Put`.
-    init(method: String, isStream: Bool, recordsLatency: Bool) {
+    init(method path: String, isStream: Bool, recordsLatency: Bool, shared: V3Metrics) {
+        (self.path, self.isStream, self.shared) = (path, isStream, shared)
         durations = recordsLatency ? [UInt64](repeating: 0, count: Self.bounds.count + 1) : []
-        let parts = method.split(separator: "/")
-        let kind = !isStream ? "unary" : Self.bidiStreams.contains(method) ? "bidi_stream" : "server_stream"
-        labels = "grpc_method=\"\(parts.last ?? "")\",grpc_service=\"\(parts.first ?? "")\",grpc_type=\"\(kind)\""
+        let parts = path.split(separator: "/")
+        let (service, method) = (parts.first ?? "", String(parts.last ?? ""))
+        let kind = !isStream ? "unary" : Self.bidiStreams.contains(path) ? "bidi_stream" : "server_stream"
+        labels = "grpc_method=\"\(method)\",grpc_service=\"\(service)\",grpc_type=\"\(kind)\""
+        let authType = method.hasPrefix("Auth") ? method : "Auth" + method
+        requestType = service == "etcdserverpb.Auth" ? authType : Self.requestTypes[method]
+        work = Self.workHistograms[method]
     }
 
-    /// - Returns: The start time, if latency is recorded.
-    func begin() -> NIODeadline? {
+    var inFlight: UInt64 { started &- handled.reduce(0, &+) }
+
+    func begin(apiVersion: String?) {
         started &+= 1
-        return durations.isEmpty ? nil : .now()
+        shared.countCall(isStream: isStream, apiVersion: apiVersion)
     }
 
-    func end(_ code: GRPCCode, since start: NIODeadline?) {
+    func end(_ code: GRPCCode, _ trace: RequestTrace, at now: Int64) {
         handled[Int(code.rawValue)] &+= 1
-        guard let start else { return }
-        let elapsed = UInt64(max(0, (NIODeadline.now() - start).nanoseconds))
-        durations[Self.bounds.firstIndex { elapsed <= $0 * 1_000_000 } ?? Self.bounds.count] &+= 1
-        nanoseconds &+= elapsed
+        let elapsed = max(0, now - trace.start)
+        if !durations.isEmpty {
+            durations[Self.bounds.firstIndex { elapsed <= $0 * 1_000_000 } ?? Self.bounds.count] &+= 1
+            nanoseconds &+= UInt64(elapsed)
+        }
+        if code == .ok { work?.durations.record(nanoseconds: UInt64(elapsed)) }
+        // etcd rejects an invalid request before it starts to measure.
+        guard requestType != nil, code != .invalidArgument else { return }
+        switch trace.operation {
+        case .txn? where trace.isReadOnly: shared.readOnlyTransactions.record(nanoseconds: elapsed, succeeded: code == .ok)
+        case .range?:
+            requests.record(nanoseconds: elapsed, succeeded: code == .ok)
+            if code == .ok || trace.hasResult { shared.ranges.record(nanoseconds: trace.apply, succeeded: code == .ok) }
+        // For etcd, a write has succeeded once it is applied, even if the store rejects it.
+        default: requests.record(nanoseconds: elapsed, succeeded: code == .ok || trace.hasResult)
+        }
     }
 }
 
-extension ByteBuffer {
-    mutating func writeCallMetrics(_ metrics: [CallMetrics]) {
-        let called = metrics.filter { $0.started > 0 }.sorted { $0.labels < $1.labels }
-        writeMetricHeader("grpc_server_started_total", .counter, help: "Number of v3 calls started.")
-        for method in called { writeString("grpc_server_started_total{\(method.labels)} \(method.started)\n") }
-        writeMetricHeader("grpc_server_handled_total", .counter, help: "Number of v3 calls finished, by status code.")
-        for method in called {
-            for (code, count) in method.handled.enumerated() where count > 0 {
-                let name = GRPCCode(rawValue: UInt8(code))?.goName ?? ""
-                writeString("grpc_server_handled_total{grpc_code=\"\(name)\",\(method.labels)} \(count)\n")
-            }
-        }
-        let timed = called.filter { !$0.durations.isEmpty }
-        if timed.isEmpty { return }
-        writeMetricHeader("grpc_server_handling_seconds", .histogram, help: "Duration of unary v3 calls, in seconds.")
-        let bounds = CallMetrics.bounds.map { "\(Double($0) / 1000)" }
-        for method in timed {
-            writeHistogram("grpc_server_handling_seconds", method.labels, bounds, method.durations, method.nanoseconds)
-        }
+/// The metrics of the v3 API that do not belong to one method. Confined to the replica's event loop.
+final class V3Metrics {
+    let slowRequests: SlowRequestLog
+    var readOnlyTransactions = OutcomeDurations(.disk)
+    /// The time that the store took to read a range.
+    var ranges = OutcomeDurations(.apply)
+    var eventsSent: UInt64 = 0
+    var promotions: UInt64 = 0
+    /// By etcd's error message.
+    var failedPromotions: [String: UInt64] = [:]
+    /// The calls by `client-api-version`. The first entry counts those without a usable one.
+    private(set) var callsByVersion = [(version: "unknown", unary: UInt64(0), streams: UInt64(0))]
+
+    /// Clients choose the versions, and each one is a series.
+    private static let maxVersions = 16
+
+    init(slowRequests: SlowRequestLog) { self.slowRequests = slowRequests }
+
+    fileprivate func countCall(isStream: Bool, apiVersion: String?) {
+        let index = apiVersion.map(index(ofVersion:)) ?? 0
+        if isStream { callsByVersion[index].streams &+= 1 } else { callsByVersion[index].unary &+= 1 }
+    }
+
+    private func index(ofVersion version: String) -> Int {
+        if let index = callsByVersion.firstIndex(where: { $0.version == version }) { return index }
+        guard callsByVersion.count < Self.maxVersions, (1...8).contains(version.utf8.count),
+            version.utf8.allSatisfy("0123456789.".utf8.contains)
+        else { return 0 }
+        callsByVersion.append((version, 0, 0))
+        return callsByVersion.count - 1
     }
 }

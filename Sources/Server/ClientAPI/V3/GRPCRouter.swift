@@ -78,8 +78,12 @@ package final class GRPCRouter: GRPCResponder {
             switch result {
             case .success(let response):
                 // The request may have taken effect, which a timeout error allows for.
-                guard call.hasCapacity(for: response.readableBytes) else { return call.reject(.timedOut) }
+                guard call.hasCapacity(for: response.readableBytes) else {
+                    caller.report?.error = V3Error.timedOut.message
+                    return call.reject(.timedOut)
+                }
                 call.respond(response)
+                if !call.isClosed, let report = caller.report.take() { call.onSent = report.finish }
             case .failure(let error): call.reject(error)
             }
         }
@@ -124,14 +128,17 @@ private final class GRPCResponseStream: ResponseStream {
     }
 
     var isWritable: Bool { call.isWritable }
-    func send(_ message: ByteBuffer) { call.send(message) }
+    func send(_ message: ByteBuffer) {
+        caller.recordSent(message)
+        call.send(message)
+    }
     /// Messages are flushed at the end of the event-loop tick.
     func flush() {}
     func chargeState(_ bytes: Int) { call.chargeState(bytes) }
     func pauseRequests() { call.pauseInput() }
     func resumeRequests() { call.resumeInput() }
     func finish(_ error: V3Error?) {
-        caller.recordEnd(error?.code ?? .ok)
+        caller.recordEnd(error)
         caller.clearCancelHandlers()
         call.finish(Int(error?.code.rawValue ?? 0), error?.message ?? "")
     }

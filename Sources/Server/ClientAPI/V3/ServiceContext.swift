@@ -1,3 +1,4 @@
+import GoCompat
 import HTTPTransport
 import MVCC
 import NIOCore
@@ -27,6 +28,7 @@ final class ServiceContext {
     let leaseAuthorizer: LeaseAuthorizer
     let limits: V3Limits
     let traffic = TrafficMonitor()
+    let metrics: V3Metrics
     /// The listener's memory budget, once there is a listener.
     var budget: MemoryBudget
     let loop: any EventLoop
@@ -44,6 +46,7 @@ final class ServiceContext {
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
         leaseAuthorizer = LeaseAuthorizer(backend)
         self.limits = limits
+        metrics = V3Metrics(slowRequests: SlowRequestLog(limits.slowRequests, write: limits.logSlowRequest))
         budget = MemoryBudget(loop: loop)
         self.loop = loop
     }
@@ -67,7 +70,8 @@ final class ServiceContext {
         _ operation: Operation, isSerializable: Bool, _ caller: V3Caller,
         _ completion: @escaping (MVCCResult<OperationResult>) -> Void
     ) {
-        let token = kv.read(operation, isSerializable: isSerializable) { [authorizer] result in
+        let token = kv.read(operation, isSerializable: isSerializable) { [authorizer, replica] result in
+            caller.trace.add(replica.takeTiming())
             if case .done = result, !authorizer.mayStillRead(caller, operation) { return completion(.denied) }
             completion(result)
         }
@@ -101,6 +105,9 @@ package struct V3Limits: Sendable {
     package var compactionRetention = CompactionRetention.all
     /// Whether `/metrics` includes call latency histograms (`--metrics`).
     package var recordsLatency = false
+    package var slowRequests = SlowRequestThresholds()
+    /// Writes a warning to the server log.
+    package var logSlowRequest: @Sendable (ZapEntry) -> Void = { _ in }
     /// The etcd version reported to clients (`Status`, `/version`).
     package var serverVersion = "3.7.1"
     /// Signs tokens (`--auth-token`); nil for simple tokens, which are random and replicated through the log.

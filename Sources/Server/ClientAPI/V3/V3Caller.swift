@@ -56,16 +56,61 @@ final class V3Caller {
     /// Held by a JSON call until it ends, if their number is limited.
     var slot: CallLimiter.Slot?
 
+    var trace = RequestTrace()
     /// The metrics that the call is counted in, until it ends.
-    private var measurement: (metrics: CallMetrics, start: NIODeadline?)?
+    private var metrics: CallMetrics?
+    /// Exists while the transport is given the response. A transport that needs time to send it takes the report and finishes it.
+    var report: RequestReport?
 
-    func recordStart(_ metrics: CallMetrics) { measurement = (metrics, metrics.begin()) }
+    /// A smaller response is sent at once.
+    static let maxPromptResponseBytes = 32 << 10
 
-    /// Only the first call has an effect.
-    func recordEnd(_ code: GRPCCode) {
-        guard let (metrics, start) = measurement else { return }
-        measurement = nil
-        metrics.end(code, since: start)
+    func recordStart(_ metrics: CallMetrics) {
+        self.metrics = metrics
+        metrics.begin(apiVersion: apiVersion)
+    }
+
+    func recordReceived(_ message: ByteBuffer) {
+        metrics?.messagesReceived &+= 1
+        trace.requestBytes &+= message.readableBytes
+    }
+
+    func recordSent(_ message: ByteBuffer) {
+        metrics?.messagesSent &+= 1
+        trace.responseBytes &+= message.readableBytes
+    }
+
+    /// Records the end of a stream or a cancellation. Only the first end of a call has an effect.
+    func recordEnd(_ error: V3Error?) { end(error)?.finish() }
+
+    /// Records the end of a unary call, and passes its result to the transport.
+    func complete(_ result: Result<ByteBuffer, V3Error>, _ completion: UnaryCompletion) {
+        switch result {
+        case .success(let response):
+            recordSent(response)
+            report = end(nil)
+            report?.response = response
+        case .failure(let error): report = end(error)
+        }
+        completion(result)
+        report.take()?.finish()
+    }
+
+    /// - Returns: Nil unless the call is slow or may become so.
+    private func end(_ error: V3Error?) -> RequestReport? {
+        guard let metrics = metrics.take() else { return nil }
+        let (now, log) = (WallClock.monotonic, metrics.shared.slowRequests)
+        metrics.end(error?.code ?? .ok, trace, at: now)
+        // Of the streams, only a range is a request that can be slow.
+        guard !metrics.isStream || trace.operation != nil,
+            trace.responseBytes > Self.maxPromptResponseBytes || log.isSlow(trace, at: now)
+        else { return nil }
+        let user = (identity ?? v2Identity)?.user
+        let report = RequestReport(method: metrics.path, trace, ready: now, address: address, user: user, log: log)
+        report.error = error?.message
+        // A cancelled call was in the middle of a step.
+        report.hasStages = !isCancelled && (metrics.requestType != nil || trace.operation != nil)
+        return report
     }
 
     /// Calls `body` once if the caller cancels before its response, or has already done so. Each step of a call replaces the
@@ -86,6 +131,7 @@ final class V3Caller {
         var isFinished = false
         let token = kv.waitForReadIndex { [self] reason in
             isFinished = true
+            trace.add(replica.takeTiming())
             waits[number] = nil
             body(reason)
         }
@@ -114,7 +160,7 @@ final class V3Caller {
         slot = nil
         if isCancelled { return }
         isCancelled = true
-        recordEnd(.cancelled)
+        recordEnd(V3Error.cancelled)
         let (handler, undo, withdrawals) = (cancelHandler, undoOnCancel, waits)
         clearCancelHandlers()
         waits = [:]

@@ -9,6 +9,22 @@ private final class DiscardingStream: RequestStream {
     func receive(_ message: ByteBuffer) {}
 }
 
+/// Counts the requests of a call.
+private final class CountingStream: RequestStream {
+    private let handler: any RequestStream
+    private let caller: V3Caller
+
+    init(_ handler: any RequestStream, _ caller: V3Caller) { (self.handler, self.caller) = (handler, caller) }
+
+    func receive(_ message: ByteBuffer) {
+        caller.recordReceived(message)
+        handler.receive(message)
+    }
+
+    func inputEnded() { handler.inputEnded() }
+    func responsesBecameWritable() { handler.responsesBecameWritable() }
+}
+
 /// The table of all v3 methods and their handlers. Confined to the replica's event loop.
 final class V3Services {
     let context: ServiceContext
@@ -36,7 +52,7 @@ final class V3Services {
     ) -> any RequestStream {
         if caller.requiresLeader {
             leaderMonitor.add(caller) { [weak caller, weak responseStream] in
-                caller?.recordEnd(.unavailable)
+                caller?.recordEnd(.noLeader)
                 caller?.cancel()
                 responseStream?.finish(.noLeader)
             }
@@ -199,16 +215,18 @@ final class V3Services {
     ) {
         let path = "/\(package).\(name)"
         let metrics: CallMetrics
+        let recordsLatency = context.limits.recordsLatency
         var handler = MethodGuard(context: context, rule: rule, usesMaintenanceErrors: Self.untranslated.contains(name)).guarding(
             handler)
         switch handler {
         case .unary(let serve):
-            metrics = CallMetrics(method: path, isStream: false, recordsLatency: context.limits.recordsLatency)
+            metrics = CallMetrics(method: path, isStream: false, recordsLatency: recordsLatency, shared: context.metrics)
             handler = .unary { [context, authorizer = context.authorizer] message, caller, completion in
                 caller.recordStart(metrics)
+                caller.recordReceived(message)
                 let counted: UnaryCompletion = { result in
-                    if case .failure(let error) = result { caller.recordEnd(error.code) } else { caller.recordEnd(.ok) }
-                    completion(result)
+                    caller.trace.add(context.replica.takeTiming())
+                    caller.complete(result, completion)
                 }
                 if context.replica.isQuarantined, !Quarantine.allows(path) { return counted(.failure(.corrupt)) }
                 if context.cluster.isLearner, !Self.isAllowedOnLearner(path, message) {
@@ -223,7 +241,7 @@ final class V3Services {
                 }
             }
         case .stream(let open):
-            metrics = CallMetrics(method: path, isStream: true, recordsLatency: false)
+            metrics = CallMetrics(method: path, isStream: true, recordsLatency: recordsLatency, shared: context.metrics)
             handler = .stream { [context] caller, responseStream in
                 caller.recordStart(metrics)
                 if context.replica.isQuarantined {
@@ -233,7 +251,7 @@ final class V3Services {
                 }
                 // A learner may serve a snapshot, since a backup there does not load the voters.
                 guard context.cluster.isLearner, path != "/etcdserverpb.Maintenance/Snapshot", !path.hasPrefix("/grpc.health")
-                else { return open(caller, responseStream) }
+                else { return CountingStream(open(caller, responseStream), caller) }
                 // Finish in a later tick: the transport cannot end a call while opening it.
                 let boundStream = NIOLoopBound(responseStream, eventLoop: context.loop)
                 let error = V3Error.notForLearners(caller)

@@ -82,6 +82,9 @@ package protocol V2Backend: AnyObject {
     /// - Parameter client: The caller, encoded by `Requester`.
     func changeV2Auth(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void)
 
+    /// In the completion handler of a write or a read, the first call returns when that request passed its stages.
+    func takeTiming() -> RequestTiming?
+
     var storeStatistics: StoreStatistics { get }
     var counters: ReplicaCounters { get }
     /// The other members, ordered by id.
@@ -98,6 +101,7 @@ package protocol V2Backend: AnyObject {
 extension V2Backend {
     package var isQuarantined: Bool { false }
     package var quarantinedMembers: [UInt64] { [] }
+    package func takeTiming() -> RequestTiming? { nil }
 
     @discardableResult
     package func read(_ path: TreePath, recursive: Bool, quorum: Bool, completion: @escaping (ReadResult) -> Void) -> RequestToken

@@ -89,6 +89,7 @@ final class PeerConnections: PeerNetwork {
             record.bytesSent = peer.bytesSent
             record.bytesReceived = peer.bytesReceived
             record.sendFailures = peer.messagesDropped
+            record.receiveFailures = peer.protocolViolations
             record.roundTrips = peer.roundTrips.histogram
             if let replica { record.snapshots = replica.statistics.snapshots(of: peer.member) }
             return record

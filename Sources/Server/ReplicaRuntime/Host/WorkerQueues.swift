@@ -21,6 +21,8 @@ final class WorkerQueues: LogQueue, StateQueue {
         self.requestTimeout = requestTimeout
     }
 
+    var compactedRows: UInt64 { threads?.flushWorker.compactionReport.deletedRows ?? 0 }
+
     var pinnedWALBytes: (log: Int, tree: Int) {
         (threads?.log.readerGuard.pinnedBytes ?? 0, threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
     }

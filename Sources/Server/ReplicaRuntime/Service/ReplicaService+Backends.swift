@@ -10,7 +10,12 @@ extension ReplicaService: V2Backend, KVBackend, AuthBackend, MaintenanceBackend 
     package var origin: ResponseOrigin { replica.statistics.origin }
     package var appliedIndex: UInt64 { replica.statistics.appliedIndex }
     package var storeStatistics: StoreStatistics { replica.statistics.store }
-    package var counters: ReplicaCounters { replica.statistics.counters(pinnedWALBytes: queues.pinnedWALBytes) }
+    package var counters: ReplicaCounters {
+        var counters = replica.statistics.counters(pinnedWALBytes: queues.pinnedWALBytes)
+        counters.mvcc.compactedRows = queues.compactedRows
+        return counters
+    }
+    package func takeTiming() -> RequestTiming? { replica.takeTiming() }
     package var peers: [PeerRecord] { network.records }
     package var followers: [FollowerRecord]? { network.followers }
     package var appendCounts: (received: UInt64, sent: UInt64) { network.appendCounts }

@@ -377,8 +377,9 @@ final class ApplyWorker: @unchecked Sendable {
         }
         for entry in entries where entry.index > stateMachine.applied.index {
             if batch.count == ApplyWorker.maxBatchResults { emitBatch() }
+            let entryStart = WallClock.monotonic
             let outcome = try stateMachine.apply(entry)
-            batch.add(entry, outcome, of: stateMachine)
+            batch.add(entry, outcome, of: stateMachine, nanoseconds: WallClock.monotonic - entryStart)
             responseBytes += outcome.responseBytes
             // Backpressure: small entries can have large responses, which must not pile up ahead of the event loop.
             if responseBytes > ApplyWorker.maxBatchResponseBytes {

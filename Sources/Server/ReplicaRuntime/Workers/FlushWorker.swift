@@ -35,6 +35,7 @@ final class FlushWorker: @unchecked Sendable {
     /// Set before the thread starts.
     var scrubber: Scrubber?
     private var files: FilePresence
+    let compactionReport: CompactionReport
     private let maxBufferBytes = Atomic<Int>(.max)
     private let needed = Atomic<Int>(0)
     private let fileLock: StateFileLock
@@ -95,6 +96,7 @@ final class FlushWorker: @unchecked Sendable {
         files = FilePresence(database: DataDirectory(path: directory).stateDatabase)
         // Checkpoint what the previous run left in the WAL. No caller waits for this.
         retriesCheckpoint = store.durable.index < store.state.applied.index
+        compactionReport = CompactionReport(compacted: store.state.revisions.compacted, logEvent: logEvent)
         self.fileLock = fileLock
         self.mailbox = mailbox
         self.fail = fail
@@ -274,9 +276,12 @@ final class FlushWorker: @unchecked Sendable {
     private func compact() throws(StorageError) {
         do throws(StorageError) {
             let compacted = store.state.revisions.compacted
-            let removable = revisionPins.claimRemovable(of: compacted, at: WallClock.monotonic)
+            let (start, rows) = (WallClock.monotonic, store.compactedRows)
+            let removable = revisionPins.claimRemovable(of: compacted, at: start)
             isHistoryPinned = removable < compacted
             isCompacting = try store.compactStep(upTo: removable)
+            compactionReport.recordStep(
+                of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !isHistoryPinned)
             if isCompacting { try checkpoint(force: false) }
         } catch .diskFull {
             // The next flush triggers another attempt.

@@ -1,3 +1,4 @@
+import ClientAPI
 import GoCompat
 
 /// The value of `--feature-gates`: comma-separated `Name=true` or `Name=false` pairs, as in etcd 3.6 and 3.7.
@@ -46,6 +47,16 @@ enum FeatureGates {
             values[name] = value
         }
         return values
+    }
+
+    /// The state of each gate, for `/metrics`. Call it after `apply`.
+    static func states(_ settings: Settings) -> [FeatureGateState] {
+        let values = (try? parse(settings.text("feature-gates"))) ?? [:]
+        return all.map { gate in
+            let given = values[gate.name] ?? values[gate.isBeta ? "AllBeta" : "AllAlpha"]
+            let isEnabled = gate.option.map(settings.boolean) ?? given ?? gate.isBeta
+            return FeatureGateState(name: gate.name, isBeta: gate.isBeta, isEnabled: isEnabled)
+        }
     }
 
     /// Sets the option of each gate. A named gate and a given option both take precedence over `AllAlpha` and `AllBeta`.

@@ -168,8 +168,8 @@ private struct LaunchAttempt {
         let time = hostEnvironment.now()
         return notices.map { notice in
             let line = format.bytes(
-                level: notice.level, label: notice.label, text: notice.text, seconds: time.seconds,
-                microseconds: time.microseconds)
+                level: notice.level, label: notice.label, ZapEntry(notice.text),
+                time: time.seconds * 1_000_000_000 + time.microseconds * 1000)
             return String(decoding: line, as: UTF8.self)
         }.joined()
     }

@@ -28,8 +28,12 @@ extension OptionTable {
         Option(
             "watch-progress-notify-interval", .duration, "10m", in: .experimental,
             "Interval of progress notifications to idle v3 watches that request them; use 5s for kube-apiserver."),
-        inert("warning-apply-duration", .duration, "100ms"),
-        inert("warning-unary-request-duration", .duration, "300ms"),
+        Option(
+            "warning-apply-duration", .duration, "100ms", in: .experimental,
+            "Log a warning for a read that takes longer, and for a write that takes longer to apply."),
+        Option(
+            "warning-unary-request-duration", .duration, "300ms", in: .experimental,
+            "Log a warning for a request that takes longer from its arrival until its response is sent."),
         Option(
             "memory-mlock", .boolean, "false", in: .experimental, "Lock the server's memory, so that it is never swapped out."),
         Option(

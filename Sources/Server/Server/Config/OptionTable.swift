@@ -281,7 +281,7 @@ enum OptionTable {
         Option("debug", .boolean, "false", in: .logging, "Same as --log-level=debug."),
         Option(
             "log-outputs", .list, "default", in: .logging,
-            "Log destinations: default (stderr), or a comma-separated list of stderr, stdout and file paths. A path must contain a slash; files are reopened on SIGHUP."
+            "Log destinations: default (stderr), or a comma-separated list of stderr, stdout, systemd/journal and file paths. Files are reopened on SIGHUP."
         ),
         Option(
             "logger", .text, "capnslog", in: .logging,
@@ -289,9 +289,14 @@ enum OptionTable {
         Option("log-package-levels", .text, "", .inert, in: .logging, "Log levels for individual packages."),
         Option(
             "log-format", .choice(["text", "console", "json"]), "text", in: .logging,
-            "Log format: text or console (etcd's classic lines), or json (one object per line)."),
-        Option("enable-log-rotation", .boolean, "false", .inert, in: .logging, "Rotate log files."),
-        Option("log-rotation-config-json", .text, "", .inert, in: .logging, "Log rotation settings, as JSON."),
+            "Log format: text (as etcd 3.4), json or console. It defaults to json with --log-level, --log-outputs or --enable-log-rotation."
+        ),
+        Option("enable-log-rotation", .boolean, "false", in: .logging, "Rotate the files of --log-outputs by size."),
+        Option(
+            "log-rotation-config-json", .text,
+            #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#, in: .logging,
+            "Log rotation: the size of a file in MiB; the days and the number of rotated files to keep (0: all); local time in their names; gzip."
+        ),
         Option(
             "enable-pprof", .boolean, "false", .ignored("etclite is not a Go program, and serves no /debug/pprof"), in: .logging,
             "Serve Go profiling data."),

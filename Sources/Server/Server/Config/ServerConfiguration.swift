@@ -12,16 +12,6 @@ package struct ServerConfiguration: Equatable, Sendable {
         case new, existing
     }
 
-    package enum LogLevel: String, CaseIterable, Sendable {
-        case debug, info, warn, error, panic, fatal
-    }
-
-    package enum LogOutput: Equatable, Sendable {
-        case standardError, standardOutput
-        /// Reopened on SIGHUP.
-        case file(String)
-    }
-
     package var name = "default"
     /// As given, or `<name>.etcd`; relative to the working directory.
     package var dataDirectory = "default.etcd"
@@ -97,6 +87,10 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// Every line goes to every output. Never empty.
     package var logOutputs = [LogOutput.standardError]
     package var logFormat = LogFormat.text
+    /// Nil unless log files are rotated.
+    package var logRotation: LogRotation?
+    package var slowRequests = SlowRequestThresholds()
+    package var featureGates: [FeatureGateState] = []
     /// The number of past v2 events retained for watches.
     package var historyEvents = 1000
     package var history = HistorySettings()
@@ -259,8 +253,14 @@ extension ServerConfiguration {
         etcdVersion = text("etcd-version")
         compactionRetention = Self.compactionRetention(
             text("auto-compaction-retention"), isRevisionMode: text("auto-compaction-mode") == "revision")
-        logLevel = settings.boolean("debug") ? .debug : LogLevel(rawValue: text("log-level")) ?? .info
-        logOutputs = Self.logOutputs(Blanks.items(text("log-outputs")))
+        logLevel = settings.boolean("debug") ? .debug : LogLevel(named: text("log-level")) ?? .info
+        logOutputs = Self.logOutputs(settings)
+        logRotation = try? Self.logRotation(settings)
+        slowRequests.applyNanoseconds = max(0, settings.duration("warning-apply-duration"))
+        // As in etcd, 0 selects the default.
+        let slowUnary = settings.duration("warning-unary-request-duration")
+        if slowUnary > 0 { slowRequests.unaryNanoseconds = slowUnary }
+        featureGates = FeatureGates.states(settings)
         logFormat = Self.logFormat(settings)
         historyEvents = count("history-events")
         history.maxBytes = settings.isGiven("history-max-bytes") ? count("history-max-bytes") : nil
@@ -292,24 +292,6 @@ extension ServerConfiguration {
         if isRevisionMode { return number.map { $0 > 0 ? .revisions($0) : .all } ?? .all }
         let kept = number.map { max(0, min($0, 1 << 40)) * 3600 } ?? OptionValue.seconds(retention)
         return kept > 0 ? .seconds(kept) : .all
-    }
-
-    /// `console` is zap's name for text. Without `--log-format`, `--logger=zap` selects JSON.
-    static func logFormat(_ settings: Settings) -> LogFormat {
-        let word =
-            settings.isGiven("log-format") ? settings.text("log-format") : settings.text("logger") == "zap" ? "json" : "text"
-        return word == "json" ? .json : .text
-    }
-
-    private static func logOutputs(_ items: [String]) -> [LogOutput] {
-        var outputs: [LogOutput] = []
-        for item in items.isEmpty ? ["default"] : items {
-            // `systemd/journal` maps to stderr, which systemd forwards to the journal.
-            let isFile = item.contains("/") && item != "systemd/journal"
-            let output: LogOutput = item == "stdout" ? .standardOutput : isFile ? .file(item) : .standardError
-            if !outputs.contains(output) { outputs.append(output) }
-        }
-        return outputs
     }
 
     /// A member that listens on all interfaces but advertises the default `localhost` would direct other hosts to themselves. As

@@ -76,19 +76,17 @@ enum StartupChecks {
             throw .verification("unknown logger option \(GoFormat.quoted(logger))")
         }
         let outputs = Blanks.items(settings.text("log-outputs"))
-        for output in outputs where !["default", "stderr", "stdout"].contains(output) && !output.contains("/") {
-            throw .verification(
-                "unknown log-output \(GoFormat.quoted(output)) (only supports \"default\", \"stderr\", \"stdout\")")
-        }
         guard Set(outputs).count <= 1 || !outputs.contains("default") else {
             throw .verification("multi logoutput for \(GoFormat.quoted("default")) is not supported yet")
         }
         guard outputs.count <= maxLogOutputs else {
             throw .verification("--log-outputs lists \(outputs.count) outputs, but at most \(maxLogOutputs) are supported")
         }
+        _ = try ServerConfiguration.logRotation(settings)
         let level = settings.text("log-level")
-        guard level.isEmpty || ServerConfiguration.LogLevel(rawValue: level) != nil else {
-            let known = ServerConfiguration.LogLevel.allCases.map { GoFormat.quoted($0.rawValue) }.joined(separator: ", ")
+        guard level.isEmpty || ServerConfiguration.LogLevel(named: level) != nil else {
+            let known = ServerConfiguration.LogLevel.allCases.filter { $0 != .dpanic }.map { GoFormat.quoted($0.rawValue) }
+                .joined(separator: ", ")
             throw .verification("unknown log-level \(GoFormat.quoted(level)) (only supports \(known))")
         }
     }

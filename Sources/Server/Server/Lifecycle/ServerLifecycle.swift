@@ -3,6 +3,7 @@ import Codec
 import Discovery
 import GRPCTransport
 import Glibc
+import GoCompat
 import HTTPTransport
 import Logging
 import Manual
@@ -29,6 +30,7 @@ final class ServerLifecycle: @unchecked Sendable {
     /// Components that cache file contents register a reload hook here.
     var reloader = Reloader()
     private let embed = Logger(label: "embed")
+    private var lifecycleLog: LifecycleLog { LifecycleLog(configuration) }
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let loop: any EventLoop
     private var listeners: [Listener] = []
@@ -66,6 +68,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Returns once the ports are bound and the data directory is open. Clients are served only after the member is published.
     func start() {
+        lifecycleLog.starting(isInitialised: directory.isInitialised)
         if configuration.locksMemory { MemoryLock.lock() }
         do {
             jwtProvider = try configuration.tokens.makeProvider()
@@ -139,7 +142,7 @@ final class ServerLifecycle: @unchecked Sendable {
         let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
         try bind(
             configuration.isProxy ? [] : configuration.listenPeerURLs, certificates.peers, maxConnections: descriptors.peers,
-            "listening for peers on"
+            isPeerPort: true
         ) { listener in
             self.peerListener = listener
             listener.secondaryProtocol = PeerLinks.unavailable
@@ -200,7 +203,7 @@ final class ServerLifecycle: @unchecked Sendable {
     /// - Parameters:
     ///   - configure: Called before the listener accepts connections. Runs on the event loop, as does `responder`.
     private func bind(
-        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, _ logPrefix: String? = nil, servesV3: Bool = false,
+        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, isPeerPort: Bool = false, servesV3: Bool = false,
         configure: @escaping @Sendable (Listener) -> Void,
         responder: @escaping @Sendable () -> any HTTPResponder
     ) throws {
@@ -218,7 +221,12 @@ final class ServerLifecycle: @unchecked Sendable {
             let log = Logger(label: "embed")
             listener.onHandshakeRejected = { address, reason, others in
                 let more = others > 0 ? "; \(others) more since the last message" : ""
-                log.warning("rejected connection from \"\(address)\" (error \"\(reason)\", ServerName \"\")\(more)")
+                let entry = ZapEntry(
+                    "rejected connection on \(isPeerPort ? "peer" : "client") endpoint",
+                    ["remote-addr": "\(address)", "server-name": "", "error": "\(reason)", "suppressed": others])
+                log.log(
+                    .warning, entry,
+                    classic: "rejected connection from \"\(address)\" (error \"\(reason)\", ServerName \"\")\(more)")
             }
             // Retained for `stop`; accessed on the event loop.
             self.listeners.append(listener)
@@ -233,7 +241,7 @@ final class ServerLifecycle: @unchecked Sendable {
                 let message = "listen \(url.scheme.isSocketFile ? "unix" : "tcp") \(url.hostAndPort): bind: \(reason)"
                 throw StartupError.fatal(NextStep.findListener(port: url.port, socket: url.socketPath).appended(to: message))
             }
-            if let logPrefix { embed.info("\(logPrefix) \(url.hostAndPort)") }
+            if isPeerPort { lifecycleLog.servingPeers(on: url) }
         }
     }
 
@@ -269,6 +277,7 @@ final class ServerLifecycle: @unchecked Sendable {
             if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }
         }
         settings.snapshotCount = configuration.snapshotCount
+        settings.slowApplyNanoseconds = configuration.slowRequests.applyNanoseconds
         settings.historyEvents = configuration.historyEvents
         // In etcd, 0 selects the default.
         if configuration.tokenSeconds > 0 { settings.tokenSeconds = configuration.tokenSeconds }
@@ -301,7 +310,10 @@ final class ServerLifecycle: @unchecked Sendable {
                     peerLimits: configuration.peerConnections.limits,
                     scrubber: scrubber, logEvent: { log.write($0) },
                     logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
-                    onStart: { self.replica = $0 }, onRemoved: { self.exitAfterRemoval() },
+                    onStart: {
+                        self.replica = $0
+                        self.lifecycleLog.opened(member: $0.status.memberID)
+                    }, onRemoved: { self.exitAfterRemoval() },
                     onDiverged: { self.restart.handleDivergence() }, onPublished: { self.serve(handlers.value.clients) })
             }
         }
@@ -374,14 +386,7 @@ final class ServerLifecycle: @unchecked Sendable {
         guard let replica else { preconditionFailure("the member was published before its replica started") }
         clients.startServing(replica)
         healingReports?.cancel()
-        embed.info("ready to serve client requests")
-        for url in configuration.listenClientURLs {
-            if url.scheme.isEncrypted {
-                embed.info("serving client requests on \(url.hostAndPort)")
-            } else {
-                embed.notice("serving insecure client requests on \(url.hostAndPort), this is strongly discouraged!")
-            }
-        }
+        lifecycleLog.ready()
         notifyReady()
     }
 
@@ -403,19 +408,9 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     private var api: ClientAPIConfiguration {
-        var api = ClientAPIConfiguration()
-        api.corsOrigins = configuration.corsOrigins
-        api.hostWhitelist = configuration.hostWhitelist
-        api.isV2Enabled = configuration.enableV2
-        api.accessPolicy = configuration.accessPolicy
-        api.isJSONEnabled = configuration.enableJSON
-        api.serverVersion = configuration.etcdVersion
-        api.v3.serverVersion = configuration.etcdVersion
-        api.v3.compactionRetention = configuration.compactionRetention
-        api.v3.maxRequestBytes = Int(clamping: configuration.maxRequestBytes)
-        api.v3.maxTxnOps = Int(clamping: configuration.maxTxnOperations)
+        var api = configuration.clientAPI
         api.v3.jwtProvider = jwtProvider
-        api.v3.recordsLatency = configuration.isMetricsPageExtensive
+        api.v3.logSlowRequest = { Logger(label: "etcdserver").log(.warning, $0) }
         api.productVersion = BuildVersion.etclite
         api.commandLine = ["etclite"] + V3DiscoveryOptions.redacted(arguments)
         if let certificates {
@@ -430,8 +425,6 @@ final class ServerLifecycle: @unchecked Sendable {
         api.scrubber = scrubber
         api.hasDamagedFiles = { [path = DamageMarker(in: directory).keptPath] in FileOperations.exists(path) }
         api.setLogLevel = { LogThreshold.set(named: $0) }
-        api.requestTimeoutMilliseconds = configuration.requestTimeoutMilliseconds
-        api.bcryptCost = Failpoint.limit("ETCLITE_BCRYPT_COST", otherwise: configuration.bcryptCost)
         if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat() }
         if 1..<Int(UInt32.max) ~= configuration.maxConcurrentStreams { api.v3.maxJSONCalls = configuration.maxConcurrentStreams }
         return api
@@ -455,8 +448,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     func stop(because signal: Int32) {
         restart.beginShutdown()
-        Logger(label: "pkg/osutil").notice(
-            "received \(signal == SIGINT ? "interrupt" : signal == SIGHUP ? "hangup" : "terminated") signal, shutting down...")
+        lifecycleLog.closing(signal: signal == SIGINT ? "interrupt" : signal == SIGHUP ? "hangup" : "terminated")
         notifySystemd("STOPPING=1")
         let stopped = loop.makePromise(of: Void.self)
         loop.execute {
@@ -477,6 +469,7 @@ final class ServerLifecycle: @unchecked Sendable {
             self.grpcServer?.close()
             for listener in self.listeners { listener.close() }
         }.wait()
+        lifecycleLog.closed()
     }
 
     /// Logs the reason and exits without running exit handlers, because other threads may be in the middle of a write.

@@ -6,14 +6,6 @@ package enum ClassicLogLine {
     /// Longer messages are truncated: a client's key can have any length, and many lines may be queued at once.
     static let maxTextBytes = 16 << 10
 
-    /// Formats a line with the current time.
-    package static func bytesNow(level: Logger.Level, label: String, text: String) -> [UInt8] {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return bytes(
-            level: level, label: label, text: text, seconds: Int64(time.tv_sec), microseconds: Int64(time.tv_nsec) / 1000)
-    }
-
     /// Formats one line, including its newline.
     ///
     /// Control characters in `text` are escaped, so that a newline in a client's key or name cannot forge a log line.
@@ -66,7 +58,8 @@ package enum ClassicLogLine {
         line.append(contentsOf: digits.utf8)
     }
 
-    private static func append(_ text: String, to line: inout [UInt8]) {
+    /// Appends the text, truncated and with its control characters escaped.
+    static func append(_ text: String, to line: inout [UInt8]) {
         for byte in text.utf8.prefix(maxTextBytes) {
             if byte >= 0x20, byte != 0x7f {
                 line.append(byte)

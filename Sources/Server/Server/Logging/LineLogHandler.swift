@@ -1,27 +1,32 @@
+import GoCompat
 import Logging
+import ReplicaRuntime
 
 /// The format of log lines.
 package enum LogFormat: String, Sendable {
-    /// etcd's classic format.
+    /// The classic format of etcd 3.4.
     case text
-    /// One JSON object per line, with the field names of etcd's `zap` output.
+    /// One JSON object per line, as etcd writes since 3.5.
     case json
+    /// etcd's `--log-format=console`: the contents of `json`, separated by tabs.
+    case console
 
-    /// Formats a line with the given time. See `ClassicLogLine` and `JSONLogLine`.
-    package func bytes(level: Logger.Level, label: String, text: String, seconds: Int64, microseconds: Int64) -> [UInt8] {
-        switch self {
-        case .text: ClassicLogLine.bytes(level: level, label: label, text: text, seconds: seconds, microseconds: microseconds)
-        case .json: JSONLogLine.bytes(level: level, label: label, text: text, seconds: seconds, microseconds: microseconds)
-        }
-    }
-
-    /// Formats a line with the current time.
-    package func bytesNow(level: Logger.Level, label: String, text: String, metadata: Logger.Metadata = [:]) -> [UInt8] {
-        switch self {
+    /// Formats a line. See `ClassicLogLine` and `JSONLogLine`.
+    ///
+    /// - Parameters:
+    ///   - caller: The source file and line.
+    ///   - time: Nanoseconds since 1970 UTC.
+    package func bytes(
+        level: Logger.Level, label: String, _ entry: ZapEntry, caller: String = #fileID, time: Int64 = WallClock.systemTime
+    ) -> [UInt8] {
+        let line = JSONLogLine(level: level, label: label, entry: entry, caller: caller, time: time)
+        return switch self {
         case .text:
-            let fields = metadata.sorted { $0.key < $1.key }.map { " \($0.key)=\($0.value)" }.joined()
-            return ClassicLogLine.bytesNow(level: level, label: label, text: text + fields)
-        case .json: return JSONLogLine.bytesNow(level: level, label: label, text: text, metadata: metadata)
+            ClassicLogLine.bytes(
+                level: level, label: label, text: entry.description, seconds: time / 1_000_000_000,
+                microseconds: time % 1_000_000_000 / 1000)
+        case .json: line.json
+        case .console: line.console
         }
     }
 }
@@ -35,13 +40,15 @@ package struct LineLogHandler: LogHandler {
     private let format: LogFormat
     /// Every writer gets every line.
     private let writers: [LineWriter]
+    private let journal: LineWriter?
     /// Overrides the process-wide level for this logger.
     private var ownLevel: Logger.Level?
 
-    package init(label: String, format: LogFormat = .text, writers: [LineWriter]) {
+    package init(label: String, format: LogFormat = .text, writers: [LineWriter], journal: LineWriter? = nil) {
         self.label = label
         self.format = format
         self.writers = writers
+        self.journal = journal
     }
 
     package var logLevel: Logger.Level {
@@ -58,8 +65,22 @@ package struct LineLogHandler: LogHandler {
         var all = metadata
         if let provided = metadataProvider?.get() { all.merge(provided) { _, new in new } }
         if let given = event.metadata { all.merge(given) { _, new in new } }
-        let line = format.bytesNow(level: event.level, label: label, text: event.message.description, metadata: all)
-        for writer in writers { writer.write(line, isLast: event.level == .critical) }
+        for entry in entries(event.message.description, all) {
+            let line = format.bytes(level: event.level, label: label, entry, caller: "\(event.file):\(event.line)")
+            for writer in writers { writer.write(line, isLast: event.level == .critical) }
+            journal?.write(Journal.datagram(line, level: event.level), isLast: event.level == .critical)
+        }
+    }
+
+    private func entries(_ message: String, _ metadata: Logger.Metadata) -> [ZapEntry] {
+        if case .stringConvertible(let value)? = metadata[StructuredEvent.metadataKey], let event = value as? StructuredEvent {
+            return format == .text ? event.textLines.map { ZapEntry($0) } : [event.entry]
+        }
+        var entry = ZapEntry(message)
+        for (name, value) in metadata.sorted(by: { $0.key < $1.key }) {
+            if format == .text { entry.message += " \(name)=\(value)" } else { entry.add(name, "\(value)") }
+        }
+        return [entry]
     }
 }
 
@@ -71,7 +92,7 @@ extension ServerConfiguration.LogLevel {
         case .info: .info
         case .warn: .warning
         case .error: .error
-        case .panic, .fatal: .critical
+        case .dpanic, .panic, .fatal: .critical
         }
     }
 }

@@ -38,13 +38,20 @@ package final class LineWriter: Sendable {
     private let descriptor: Int32
     private let maxBytes: Int
     private let dropReport: DropReporter
+    private let willWrite: (@Sendable (Int) -> Void)?
     private let queue = Mutex(LineQueue())
     private let wake = DispatchSemaphore(value: 0)
 
     /// Starts the writer thread, which lives as long as the process.
     ///
-    /// - Parameter maxBytes: The limit on the total size of queued lines.
-    package init(descriptor: Int32, maxBytes: Int = 1 << 20, dropReport: @escaping DropReporter) {
+    /// - Parameters:
+    ///   - maxBytes: The limit on the total size of queued lines.
+    ///   - willWrite: Called on the writer thread with the size of the next line.
+    package init(
+        descriptor: Int32, maxBytes: Int = 1 << 20, willWrite: (@Sendable (Int) -> Void)? = nil,
+        dropReport: @escaping DropReporter
+    ) {
+        self.willWrite = willWrite
         self.descriptor = descriptor
         self.maxBytes = maxBytes
         self.dropReport = dropReport
@@ -97,6 +104,7 @@ package final class LineWriter: Sendable {
             wake.wait()
             while let items = dequeueAll() {
                 for item in items {
+                    willWrite?(item.line.count)
                     output.put(item.line, dropped: item.dropped)
                     queue.withLock { queue in
                         queue.bytes -= item.line.count

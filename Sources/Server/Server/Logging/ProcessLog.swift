@@ -1,4 +1,5 @@
 import Glibc
+import GoCompat
 import Logging
 import Synchronization
 
@@ -7,8 +8,8 @@ package enum ProcessLog {
     private struct State {
         /// One writer per output, so that a stalled output does not delay the others.
         var writers: [LineWriter] = []
-        /// The outputs that are files.
-        var files: [(path: String, descriptor: Int32)] = []
+        var journal: LineWriter?
+        var files: [LogFile] = []
     }
 
     private static let state = Mutex(State())
@@ -21,59 +22,58 @@ package enum ProcessLog {
         LogThreshold.current = configuration.logLevel.loggerLevel
         let format = configuration.logFormat
         var (new, openError) = (State(), String?.none)
-        func write(to descriptor: Int32) {
-            let writer = LineWriter(descriptor: descriptor) { dropped in
-                format.bytesNow(
-                    level: .warning, label: "etcdmain",
-                    text: "\(dropped) log lines were dropped because the log output did not accept them")
-            }
-            new.writers.append(writer)
+        let dropReport: LineWriter.DropReporter = {
+            let text = "\($0) log lines were dropped because the log output did not accept them"
+            return format.bytes(level: .warning, label: "etcdmain", ZapEntry(text))
         }
         for output in configuration.logOutputs {
             switch output {
-            case .standardError: write(to: STDERR_FILENO)
-            case .standardOutput: write(to: STDOUT_FILENO)
+            case .standardError: new.writers.append(LineWriter(descriptor: STDERR_FILENO, dropReport: dropReport))
+            case .standardOutput: new.writers.append(LineWriter(descriptor: STDOUT_FILENO, dropReport: dropReport))
+            case .journal:
+                if let socket = Journal.connect() {
+                    new.journal = LineWriter(descriptor: socket) { Journal.datagram(dropReport($0), level: .warning) }
+                } else if !configuration.logOutputs.contains(.standardError) {
+                    new.writers.append(LineWriter(descriptor: STDERR_FILENO, dropReport: dropReport))
+                }
             case .file(let path):
-                let opened = append(to: path)
-                if opened >= 0 {
-                    new.files.append((path, opened))
-                    write(to: opened)
-                } else {
-                    openError = failure(path)
+                do {
+                    let file = try LogFile(path: path, rotation: configuration.logRotation)
+                    new.files.append(file)
+                    new.writers.append(
+                        LineWriter(
+                            descriptor: file.descriptor, willWrite: { file.rotateIfFull(adding: $0) }, dropReport: dropReport))
+                } catch {
+                    openError = error.text
                 }
             }
         }
-        if new.writers.isEmpty { write(to: STDERR_FILENO) }
+        if new.writers.isEmpty, new.journal == nil {
+            new.writers.append(LineWriter(descriptor: STDERR_FILENO, dropReport: dropReport))
+        }
         state.withLock { $0 = new }
-        LoggingSystem.bootstrap { [writers = new.writers] in LineLogHandler(label: $0, format: format, writers: writers) }
+        LoggingSystem.bootstrap { [new] in LineLogHandler(label: $0, format: format, writers: new.writers, journal: new.journal) }
         return openError
     }
 
-    /// Reopens the log files by name, for log rotation.
+    /// Reopens the log files by name, after another program has rotated them.
     ///
     /// - Returns: An error message for each file that cannot be reopened. Those keep their old descriptor.
     package static func reopen() -> [String] {
         state.withLock(\.files).compactMap { file in
-            let opened = append(to: file.path)
-            guard opened >= 0 else { return failure(file.path) }
-            defer { close(opened) }
-            // The writer thread may be in the middle of a line. It keeps its descriptor number, which refers to the new file from
-            // the next write on.
-            guard dup2(opened, file.descriptor) >= 0, fcntl(file.descriptor, F_SETFD, FD_CLOEXEC) >= 0 else {
-                return failure(file.path)
+            do throws(LogFile.OpenError) {
+                try file.reopen()
+                return nil
+            } catch {
+                return error.text
             }
-            return nil
         }
     }
-
-    private static func failure(_ path: String) -> String { "open \(path): \(String(cString: strerror(errno)).lowercased())" }
-
-    private static func append(to path: String) -> Int32 { Glibc.open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o640) }
 
     /// Flushes the log before the process exits. A stalled output delays the exit by at most `milliseconds`.
     package static func flush(milliseconds: Int = 1000) {
         let end = ContinuousClock.now + .milliseconds(milliseconds)
-        for writer in state.withLock(\.writers) {
+        for writer in state.withLock({ $0.writers + [$0.journal].compactMap(\.self) }) {
             writer.flush(milliseconds: max(1, Int((end - .now) / .milliseconds(1))))
         }
     }

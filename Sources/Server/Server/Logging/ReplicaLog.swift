@@ -1,3 +1,4 @@
+import GoCompat
 import Logging
 import PeerTransport
 import Raft
@@ -10,26 +11,42 @@ final class ReplicaLog: Sendable {
     private let membership = Logger(label: "etcdserver/membership")
     private let raft = Logger(label: "raft")
     private let node = Logger(label: "raft.node")
-    private let peers = Logger(label: "rafthttp")
     private let storage = Logger(label: "storage")
     /// The last known leader, for the "lost leader" line.
     private let leader = Mutex<MemberID?>(nil)
+    /// Known from the first event of a start on.
+    private let identity = Mutex<(member: MemberID, cluster: MemberID)>((.none, .none))
 
-    func write(_ event: PeerLogEvent) {
-        switch event.severity {
-        case .info: peers.info("\(event.text)")
-        case .warning: peers.warning("\(event.text)")
-        case .error: peers.error("\(event.text)")
-        }
+    func write(_ event: PeerLogEvent) { PeerLog(local: identity.withLock(\.member)).write(event) }
+
+    /// Logs an event whose first fields are the IDs of the cluster and of this member.
+    private func write(
+        _ message: String, _ fields: KeyValuePairs<String, any ZapValue> = [:], to logger: Logger, level: Logger.Level = .info,
+        classic: String? = nil, isAwaited: Bool = false, line: UInt = #line
+    ) {
+        let (member, cluster) = identity.withLock { $0 }
+        var entry = ZapEntry(message, ["cluster-id": cluster, "local-member-id": member])
+        for (name, value) in fields { entry.add(name, value) }
+        logger.log(level, entry, classic: classic, isAwaited: isAwaited, line: line)
     }
+
+    /// Logs a line about the leader, which etcd 3.5 has in its `raft` logger with this prefix.
+    private func writeLeader(_ text: String) { node.log(.info, ZapEntry("raft.node: " + text), classic: text) }
 
     func write(_ notice: ReplicaLogEvent) {
         switch notice {
-        case .founded(let member, let cluster): server.info("starting member \(member) in cluster \(cluster)")
+        case .founded(let member, let cluster), .joining(let member, let cluster):
+            identity.withLock { $0 = (member, cluster) }
+            write("starting local member", to: server, classic: "starting member \(member) in cluster \(cluster)")
         case .restarting(let member, let cluster, let commit, let version):
-            server.info("restarting member \(member) in cluster \(cluster) at commit index \(commit)")
+            identity.withLock { $0 = (member, cluster) }
+            write(
+                "restarting local member", ["commit-index": commit], to: server,
+                classic: "restarting member \(member) in cluster \(cluster) at commit index \(commit)")
             guard !version.isEmpty else { return }
-            membership.info("set the cluster version to \(Self.majorMinor(version)) from store")
+            write(
+                "set cluster version from store", ["cluster-version": Self.majorMinor(version)], to: membership,
+                classic: "set the cluster version to \(Self.majorMinor(version)) from store")
             writeCapabilities(version)
         case .treeRebuilt(let index): storage.warning("tree.db was missing; rebuilding it from the log, from index \(index)")
         case .verifyingStateDatabase(let file):
@@ -39,7 +56,7 @@ final class ReplicaLog: Sendable {
         case .electionStarted(let member, let term): raft.info("\(member) is starting a new election at term \(term)")
         case .becameLeader(let member, let term):
             raft.info("\(member) became leader at term \(term)")
-            node.info("\(member) elected leader \(member) at term \(term)")
+            writeLeader("\(member) elected leader \(member) at term \(term)")
         case .core(let member, let event): write(event, of: member)
         case .v2AuthEnabled(let guestHasFullAccess):
             server.notice("auth: enabled auth")
@@ -51,17 +68,18 @@ final class ReplicaLog: Sendable {
             }
         case .v2AuthDisabled: server.notice("auth: disabled auth")
         case .v3AuthEnabled:
-            server.notice("auth: enabled auth of the v3 API")
+            server.log(.notice, ZapEntry("enabled authentication"), classic: "auth: enabled auth of the v3 API")
             server.notice("auth: if v2 authentication is off, the v2 keys are closed unless --open-v2-keys is set")
-        case .v3AuthDisabled: server.notice("auth: disabled auth of the v3 API")
+        case .v3AuthDisabled:
+            server.log(.notice, ZapEntry("disabled authentication"), classic: "auth: disabled auth of the v3 API")
         case .comparison(let finding, let marker): ComparisonLog.write(finding, marker: marker, to: server)
         case .divergedEarlier(let marker):
             server.error("this member has diverged from the majority; \(ComparisonLog.consequence(marker: marker))")
         case .divergenceNotRecorded(let reason):
             server.error("\(reason); after a restart this member would serve until it is compared again, so do not restart it")
         case .changeRefused(let reason): server.warning("rejecting the member change: \(reason)")
-        case .joining(let member, let cluster): server.info("starting member \(member) in cluster \(cluster)")
         case .forcedNewCluster(let member, let cluster, let commit, let isChanged):
+            identity.withLock { $0 = (member, cluster) }
             if isChanged { server.notice("forcing restart of member \(member) in cluster \(cluster) at commit index \(commit)") }
             server.warning(
                 "--force-new-cluster made this member the only one in its cluster; it is ignored from now on, until a start without it"
@@ -72,28 +90,67 @@ final class ReplicaLog: Sendable {
             )
         case .assumedCommitted(let tail):
             server.warning("\(tail); --force-new-cluster treats the whole log as committed, unacknowledged writes included")
-        case .memberRemoved(let member, let cluster): membership.info("removed member \(member) from cluster \(cluster)")
+        case .memberRemoved(let member, let cluster):
+            write(
+                "removed member", ["removed-remote-peer-id": member], to: membership,
+                classic: "removed member \(member) from cluster \(cluster)")
         case .removed:
-            server.error("the member has been permanently removed from the cluster")
-            server.error("the data-dir used by this member must be removed.")
-        case .memberAdded(let member, let peerURLs, let cluster):
-            membership.info("added member \(member) [\(peerURLs.joined(separator: " "))] to cluster \(cluster)")
+            let reason = "the member has been permanently removed from the cluster"
+            server.log(.error, ZapEntry("server error", ["error": reason]), classic: reason)
+            server.log(
+                .error, ZapEntry("data-dir used by this member must be removed"),
+                classic: "the data-dir used by this member must be removed.")
+        case .memberAdded(let member, let peerURLs, let isLearner, let cluster):
+            write(
+                "added member", ["added-peer-id": member, "added-peer-peer-urls": peerURLs, "added-peer-is-learner": isLearner],
+                to: membership, classic: "added member \(member) [\(peerURLs.joined(separator: " "))] to cluster \(cluster)")
+        case .memberUpdated(let member, let peerURLs):
+            write("updated member", ["updated-remote-peer-id": member, "updated-remote-peer-urls": peerURLs], to: membership)
+        case .memberPromoted(let member): write("promote member", ["promoted-member-id": member], to: membership)
         case .clusterVersionSet(let version, let before):
-            let majorMinor = Self.majorMinor(version)
-            membership.notice(
-                before.isEmpty
-                    ? "set the initial cluster version to \(majorMinor)"
-                    : "updated the cluster version from \(Self.majorMinor(before)) to \(majorMinor)")
+            let (old, new) = (Self.majorMinor(before), Self.majorMinor(version))
+            if before.isEmpty {
+                write(
+                    "set initial cluster version", ["cluster-version": new], to: membership, level: .notice,
+                    classic: "set the initial cluster version to \(new)")
+            } else {
+                write(
+                    "updated cluster version", ["from": old, "to": new], to: membership, level: .notice,
+                    classic: "updated the cluster version from \(old) to \(new)")
+            }
             writeCapabilities(version)
         case .published(let name, let clientURLs, let cluster):
-            server.info("published {Name:\(name) ClientURLs:[\(clientURLs.joined(separator: " "))]} to cluster \(cluster)")
-        case .logCompacted(let index): storage.info("log compaction: cutting the log up to index \(index)")
+            let attributes = "{Name:\(name) ClientURLs:[\(clientURLs.joined(separator: " "))]}"
+            write(
+                "published local member to cluster through raft", ["local-member-attributes": attributes], to: server,
+                classic: "published \(attributes) to cluster \(cluster)", isAwaited: true)
+        case .logCompacted(let index):
+            storage.log(
+                .info, ZapEntry("compacted Raft logs", ["compact-index": index]),
+                classic: "log compaction: cutting the log up to index \(index)")
+        case .storeCompacted(let revision, let nanoseconds):
+            let fields: KeyValuePairs<String, any ZapValue> = [
+                "compact-revision": Int(revision), "took": Duration.nanoseconds(nanoseconds),
+            ]
+            storage.log(.info, ZapEntry("finished scheduled compaction", fields))
+        case .slowApply(let index, let operation, let nanoseconds, let expected):
+            let fields: KeyValuePairs<String, any ZapValue> = [
+                "took": Duration.nanoseconds(nanoseconds), "expected-duration": Duration.nanoseconds(expected), "prefix": "",
+                "request": "index:\(index) op:\(operation)", "response": "",
+            ]
+            server.log(.warning, ZapEntry("apply request took too long", fields))
         case .history(let text, let isWarning): Logger(label: "history").log(level: isWarning ? .warning : .info, "\(text)")
         case .backupFailed(let reason): storage.error("a hot backup failed: \(reason)")
         case .scanFailed(let reason): storage.warning("directory listing or history scan failed: \(reason)")
         case .snapshotFailed(let reason): storage.warning("a snapshot failed: \(reason)")
-        case .snapshotInstalling(let index): raft.info("applying snapshot at index \(index)...")
-        case .snapshotInstalled(let index): raft.info("raft applied incoming snapshot at index \(index)")
+        case .snapshotInstalling(let index):
+            raft.log(
+                .info, ZapEntry("applying snapshot", ["incoming-leader-snapshot-index": index]),
+                classic: "applying snapshot at index \(index)...")
+        case .snapshotInstalled(let index):
+            raft.log(
+                .info, ZapEntry("applied snapshot", ["incoming-leader-snapshot-index": index]),
+                classic: "raft applied incoming snapshot at index \(index)")
         case .checkpointBlocked(let file, let bytes, let holders):
             let holder =
                 holders.isEmpty ? "a backup, a snapshot or a process in another container" : holders.joined(separator: ", ")
@@ -115,7 +172,9 @@ final class ReplicaLog: Sendable {
     }
 
     private func writeCapabilities(_ version: String) {
-        Logger(label: "etcdserver/api").info("enabled capabilities for version \(Self.majorMinor(version))")
+        Logger(label: "etcdserver/api").log(
+            .info, ZapEntry("enabled capabilities for version", ["cluster-version": Self.majorMinor(version)]),
+            classic: "enabled capabilities for version \(Self.majorMinor(version))")
     }
 
     private static func majorMinor(_ version: String) -> String { version.split(separator: ".").prefix(2).joined(separator: ".") }
@@ -131,15 +190,26 @@ final class ReplicaLog: Sendable {
                 defer { leader = new == .none ? nil : new }
                 return leader
             }
-            if let old, new != old { node.info("\(member) lost leader \(old) at term \(term)") }
+            if let old, new != old { writeLeader("\(member) lost leader \(old) at term \(term)") }
             // The `becameLeader` event has already logged this member's own election.
-            if new != .none, new != member { node.info("\(member) elected leader \(new) at term \(term)") }
+            if new != .none, new != member { writeLeader("\(member) elected leader \(new) at term \(term)") }
         case .lostQuorum(let term): raft.warning("\(member) stepped down to follower at term \(term) since quorum is not active")
         case .configurationChanged(let configuration, let index):
             let voters = configuration.voters.map(\.description).joined(separator: " ")
             raft.info("\(member) switched to configuration voters=(\(voters)) at index \(index)")
-        case .transferStarted(let target): raft.info("\(member) starts leadership transfer to \(target)")
+        case .transferStarted(let target):
+            write(
+                "leadership transfer starting", ["current-leader-member-id": member, "transferee-member-id": target], to: raft,
+                classic: "\(member) starts leadership transfer to \(target)")
         case .transferFailed(let target): raft.warning("\(member) aborted the leadership transfer to \(target)")
         }
     }
+}
+
+extension MemberID: ZapValue {
+    package var zapJSON: String { description.zapJSON }
+}
+
+extension Index: ZapValue {
+    package var zapJSON: String { description }
 }

@@ -15,7 +15,7 @@ package struct AppliedBatchBuilder {
     package var count: Int { results.count }
 
     /// Adds the entry that `machine` has just applied.
-    package mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine) {
+    package mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, nanoseconds: Int64 = 0) {
         newestTime = max(newestTime, entry.payload.time)
         switch outcome {
         case .membership: members = machine.members
@@ -24,7 +24,9 @@ package struct AppliedBatchBuilder {
         }
         let isKeys = entry.payload.kind == EntryKind.keys.rawValue
         let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
-        results.append(AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome))
+        var result = AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome)
+        (result.kind, result.nanoseconds) = (ApplyKind(entry.payload), nanoseconds)
+        results.append(result)
     }
 
     /// Returns the entries added since the last call.

@@ -271,6 +271,9 @@ package final class StateWriter {
         return !mvcc.isSwept(compacted)
     }
 
+    /// The rows that `compactStep` has deleted since the file was opened.
+    package var compactedRows: Int { mvcc.compactedRows }
+
     private func hashRemovedNodes(_ removals: [WriteBuffer.DeferredRemoval]) throws(StorageError) -> StateHash {
         var hash = StateHash()
         if removals.isEmpty { return hash }

@@ -87,7 +87,7 @@ final class JSONGateway {
                     caller.clearCancelHandlers()
                     caller.slot = nil
                     switch result {
-                    case .success(let response): self.respond(response, method.json, on: exchange)
+                    case .success(let response): self.respond(response, method.json, to: caller, on: exchange)
                     case .failure(let error): self.reject(exchange, error)
                     }
                 }
@@ -131,13 +131,17 @@ final class JSONGateway {
     }
 
     /// Converting a megabyte takes as long as many requests, so a large response is converted on another thread.
-    private func respond(_ response: ByteBuffer, _ json: JSONTranscoder, on exchange: HTTPExchange) {
+    private func respond(_ response: ByteBuffer, _ json: JSONTranscoder, to caller: V3Caller, on exchange: HTTPExchange) {
         let count = response.readableBytes
         if count <= Self.maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
         // The request may have taken effect, which a timeout error allows for.
         guard exchange.account.maySend(count) else { return reject(exchange, .timedOut) }
         // The response exists now, so a half-close no longer needs to cancel the call.
         exchange.onInputClosed {}
+        let report = caller.report.take()
+        // The report must not keep the response, which the memory budget stops counting once it is converted.
+        report?.summarize()
+        exchange.onClose { report?.finish() }
         let charge = exchange.account.budget.cappedCharge(response.allocatedBytes)
         exchange.chargeBuffered(charge)
         // The decoded message, and two copies of its base64.
@@ -145,7 +149,10 @@ final class JSONGateway {
             json.encodeResponse(response)
         } then: { text in
             exchange.chargeBuffered(-charge)
-            if let text { exchange.respond(.ok, .json, body: text) } else { self.reject(exchange, .timedOut) }
+            if let text { return exchange.respond(.ok, .json, body: text, sent: { report?.finish() }) }
+            report?.error = V3Error.timedOut.message
+            report?.finish()
+            self.reject(exchange, .timedOut)
         }
     }
 

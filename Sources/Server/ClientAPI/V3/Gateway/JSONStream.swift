@@ -68,6 +68,7 @@ final class JSONStream: ResponseStream {
 
     func send(_ message: ByteBuffer) {
         if hasEnded { return }
+        caller.recordSent(message)
         let text = json.encodeResponse(message)
         pending.writeStaticString("{\"result\":")
         pending.writeImmutableBuffer(text)
@@ -86,7 +87,7 @@ final class JSONStream: ResponseStream {
 
     func finish(_ error: V3Error?) {
         if hasEnded { return }
-        caller.recordEnd(error?.code ?? .ok)
+        caller.recordEnd(error)
         close()
         begin(error?.code.status ?? .ok)
         if let error { pending.writeImmutableBuffer(error.line) }
@@ -97,7 +98,7 @@ final class JSONStream: ResponseStream {
 
     /// Ends the call from the transport's side: its handler is cancelled first.
     func abort(_ error: V3Error?) {
-        if let error { caller.recordEnd(error.code) }
+        if let error { caller.recordEnd(error) }
         caller.cancel()
         finish(error)
     }

@@ -37,6 +37,7 @@ final class ChunkedRange {
     func read(isSerializable: Bool) {
         if isSerializable { return readOrUseCache() }
         let token = context.kv.waitForReadIndex { [self] reason in
+            caller.trace.add(context.replica.takeTiming())
             if let reason { return completion(.failure(V3Error(reason))) }
             if !caller.isCancelled { readOrUseCache() }
         }

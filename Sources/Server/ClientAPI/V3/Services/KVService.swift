@@ -13,7 +13,7 @@ final class KVService {
         do throws(V3Error) {
             let (request, isSerializable) = try KVRequests.range(message)
             try context.authorizer.checkPermissions(of: caller, to: .range(request))
-            context.traffic.count(.range(request), by: caller)
+            context.noteRequest(.range(request), isReadOnly: true, by: caller)
             if let long = ChunkedRange(request, context, caller, completion) { return long.read(isSerializable: isSerializable) }
             read(.range(request), isSerializable: isSerializable, caller, completion)
         } catch {
@@ -50,7 +50,7 @@ final class KVService {
             let request = try TxnRequest(message, limits: context.limits)
             try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
             guard request.writes else {
-                context.traffic.count(.txn(request.txn), by: caller)
+                context.noteRequest(.txn(request.txn), isReadOnly: true, by: caller)
                 return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion)
             }
             try checkSize(message)
@@ -95,7 +95,7 @@ final class KVService {
     }
 
     private func change(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        context.traffic.count(operation, by: caller)
+        context.noteRequest(operation, isReadOnly: false, by: caller)
         let token = context.kv.propose(.operation(operation), client: caller.client) { [context] result in
             if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
             completion(
@@ -108,6 +108,12 @@ final class KVService {
 }
 
 extension ServiceContext {
+    /// Notes an admitted request for `etclitectl top` and for the slow-request log.
+    func noteRequest(_ operation: Operation, isReadOnly: Bool, by caller: V3Caller) {
+        traffic.count(operation, by: caller)
+        (caller.trace.operation, caller.trace.isReadOnly) = (operation, isReadOnly)
+    }
+
     /// Converts the result of a store request into a response with its header.
     ///
     /// - Parameter encode: Returns nil if the response exceeds the maximum message size.

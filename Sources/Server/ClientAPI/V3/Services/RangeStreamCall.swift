@@ -32,7 +32,7 @@ final class RangeStreamCall: RequestStream {
         do throws(V3Error) {
             let (request, isSerializable) = try KVRequests.range(message)
             try context.authorizer.checkPermissions(of: caller, to: .range(request))
-            context.traffic.count(.range(request), by: caller)
+            context.noteRequest(.range(request), isReadOnly: true, by: caller)
             self.request = request
             // A scan can resume after the last key only in key order.
             let isSingleChunk =
@@ -80,6 +80,7 @@ final class RangeStreamCall: RequestStream {
         let first = self.first ?? (current.revision == 0 ? revision : current.revision, revision, found.count)
         self.first = first
         sentKeys += Int64(found.keyValues.count)
+        caller.trace.streamedKeys = (Int(sentKeys), Int(first.count))
         let isLast = isSingleChunk || !found.hasMore || current.limit > 0 && sentKeys >= current.limit
         var chunk = ByteBuffer()
         if isLast { chunk.writeHeader(context.header(first.header)) }

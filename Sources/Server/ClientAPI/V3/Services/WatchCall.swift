@@ -238,6 +238,7 @@ extension WatchCall: MVCCWatchSink {
 
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
         guard let watch = watches[watch], watch.reason.isEmpty else { return }
+        context.metrics.eventsSent &+= UInt64(events.count)
         let encoded = events.map { watch.wantsPrevious ? $0.withPrevious : $0.plain }
         let bytes = encoded.reduce(0) { $0 + $1.readableBytes }
         guard watch.isFragmented, bytes >= context.limits.maxMessageBytes, events.count > 1 else {

@@ -214,6 +214,8 @@ final class MVCCWriter {
         fileprivate(set) var change: Int64
         /// The further progress through the changes of the compaction revision itself: that revision, and the last change.
         fileprivate var reached: (compacted: Int64, change: Int64) = (0, 0)
+        /// The rows deleted since the file was opened.
+        fileprivate var deletedRows = 0
 
         fileprivate init(revision: Int64, change: Int64) {
             self.revision = revision
@@ -242,12 +244,12 @@ final class MVCCWriter {
         }
         var next = swept
         for row in rows where row.revision <= compacted {
-            if row.previous != 0 { try remove(row.previous) }
+            if row.previous != 0 { next.deletedRows += try remove(row.previous) }
             next.reached = (compacted, row.change)
             guard row.revision < compacted else { continue }
             next.change = row.change
             guard row.version == 0 else { continue }
-            try remove(row.change)
+            next.deletedRows += try remove(row.change)
             try deleteCompactedTombstone.bind(1, blob: row.key)
             try deleteCompactedTombstone.bind(2, row.change)
             try deleteCompactedTombstone.run()
@@ -261,8 +263,12 @@ final class MVCCWriter {
 
     func didSweep(_ swept: SweepProgress) { self.swept = swept }
 
-    private func remove(_ change: Int64) throws(SQLiteError) {
+    var compactedRows: Int { swept.deletedRows }
+
+    /// - Returns: The number of deleted rows.
+    private func remove(_ change: Int64) throws(SQLiteError) -> Int {
         try deleteChange.bind(1, change)
         try deleteChange.run()
+        return connection.changes
     }
 }

@@ -1,0 +1,36 @@
+import ReplicaCore
+import Synchronization
+
+/// Counts and logs the progress of the compactions of the v3 history.
+final class CompactionReport: Sendable {
+    private struct State {
+        /// The last compaction revision that needs no log line.
+        var finished: Int64
+        /// The start of the compaction in progress, in monotonic nanoseconds.
+        var start: Int64?
+        var deletedRows: UInt64 = 0
+    }
+
+    private let state: Mutex<State>
+    private let logEvent: @Sendable (ReplicaLogEvent) -> Void
+
+    init(compacted revision: Int64, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void) {
+        state = Mutex(State(finished: revision))
+        self.logEvent = logEvent
+    }
+
+    var deletedRows: UInt64 { state.withLock(\.deletedRows) }
+
+    /// Records one step of the compaction at `revision`, which began at `start`.
+    func recordStep(of revision: Int64, since start: Int64, deletedRows: Int, isLast: Bool) {
+        state.withLock { state in
+            state.deletedRows += UInt64(deletedRows)
+            guard revision > state.finished else { return }
+            let start = state.start ?? start
+            state.start = isLast ? nil : start
+            guard isLast else { return }
+            state.finished = revision
+            logEvent(.storeCompacted(revision: revision, nanoseconds: WallClock.monotonic - start))
+        }
+    }
+}

@@ -1,0 +1,71 @@
+import MVCC
+import ReplicaCore
+import ReplicaRuntime
+import Testing
+
+@testable import ClientAPI
+
+@Suite("The slow-request log")
+struct SlowRequestTests {
+    @Test("The steps of a request add up by stage, and a step of an earlier request is ignored")
+    func stepsAddUpByStage() {
+        var write = RequestTrace(start: 100)
+        write.add(RequestTiming(submitted: 99, proposed: 99, dispatched: 120, completed: 130))
+        var timing = RequestTiming(submitted: 110, proposed: 120, dispatched: 170, completed: 190)
+        (timing.fsync, timing.execution) = (30, 5)
+        write.add(timing)
+        #expect([write.consensus, write.fsync, write.apply, write.send(ready: 195, end: 200)] == [20, 30, 20, 10])
+        #expect(write.applyDuration(ready: 195) == 5)
+
+        var read = RequestTrace(start: 100)
+        read.isReadOnly = true
+        read.add(RequestTiming(submitted: 100, proposed: 100, completed: 140))
+        read.add(RequestTiming(submitted: 141, dispatched: 141, completed: 150))
+        read.add(RequestTiming(submitted: 153, dispatched: 153, completed: 160))
+        #expect([read.consensus, read.fsync, read.apply, read.send(ready: 162, end: 170)] == [40, 0, 16, 13])
+        #expect(read.applyDuration(ready: 162) == 62)
+    }
+
+    @Test("A transaction is shown as etcd shows it, without values")
+    func transactionTextHasNoValues() {
+        let (key, secret) = (Array("a\n".utf8), Array("secret".utf8))
+        let txn = Txn(
+            compares: [Compare(KeyRange(key), .notEqual, .value(secret))], success: [.put(PutRequest(key: key, value: secret))],
+            failure: [.range(RangeRequest(KeyRange(key, .open)))])
+        #expect(
+            RequestText(.txn(txn)).text
+                == #"compare:<result:NOT_EQUAL target:VALUE key:"a\n" value_size:6 > success:<request_put:<key:"a\n" value_size:6 > > "#
+                + #"failure:<request_range:<key:"a\n" range_end:"\x00" > >"#)
+    }
+
+    @Test("The text of a wide and deep transaction with long keys is bounded")
+    func textIsBounded() {
+        let key = [UInt8](repeating: 0xff, count: 10_000)
+        var operation = MVCC.Operation.delete(DeleteRequest(KeyRange(key, .before(key))))
+        for _ in 1...100 { operation = .txn(Txn(success: [operation, operation], failure: [operation])) }
+        #expect(RequestText(operation).text.utf8.count < 6000)
+    }
+
+    @Test("The budget admits a burst of 100 lines, and then one every 100 ms")
+    func budgetLimitsTheRate() {
+        var budget = LogLineBudget()
+        let start: Int64 = 1_000_000_000_000
+        #expect((1...500).count { _ in budget.take(at: start) } == 100)
+        #expect((1...500).count { _ in budget.take(at: start + 1_000_000_000) } == 10)
+    }
+
+    @Test("Requests beyond the budget are counted but not logged, and a report is logged once")
+    func floodIsCountedNotLogged() {
+        var (thresholds, lines) = (SlowRequestThresholds(), 0)
+        thresholds.unaryNanoseconds = 1
+        let log = SlowRequestLog(thresholds) { _ in lines += 1 }
+        let start = WallClock.monotonic
+        for _ in 1...1000 {
+            let report = RequestReport(
+                method: "m", RequestTrace(start: start - 10), ready: start, address: [], user: nil, log: log)
+            report.finish()
+            report.finish()
+        }
+        #expect(log.total == 1000 && lines >= 100 && lines <= 101 + (WallClock.monotonic - start) / 100_000_000)
+    }
+}

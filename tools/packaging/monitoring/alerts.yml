@@ -1,0 +1,139 @@
+# Prometheus alert rules for etclite with its default flags; see docs/metrics.md. Each cluster must have its own `job` label.
+groups:
+  - name: etclite
+    rules:
+      - alert: EtcliteMemberDown
+        expr: up == 0 and on (job) count by (job) (last_over_time(etclite_version[1d]))
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: The member cannot be scraped. Read the last lines of its log.
+      - alert: EtcliteNoLeader
+        expr: etcd_server_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The member has no leader, so it serves no writes or linearizable reads. Check its peers and the network.
+      - alert: EtcliteLeaderUnstable
+        expr: increase(etcd_server_leader_changes_seen_total[15m]) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader changes often. Check the latency of the disks and of the network.
+      - alert: EtclitePeerDisconnected
+        expr: min by (job, instance) (etcd_network_active_peers) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member cannot reach a peer. Its log names the peer and the reason.
+      - alert: EtcliteWritesFail
+        expr: rate(etcd_server_proposals_failed_total[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Writes time out or are refused. Look for "request stats" in the log.
+      - alert: EtcliteCallsFail
+        expr: >-
+          sum by (job, instance) (rate(grpc_server_handled_total{grpc_type="unary",grpc_code=~"Unavailable|Internal|DataLoss|ResourceExhausted"}[5m]))
+          / sum by (job, instance) (rate(grpc_server_handled_total{grpc_type="unary"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 5 % of the v3 calls fail on the server side. The dashboard shows their codes.
+      - alert: EtcliteSlowRequests
+        expr: rate(etclite_slow_requests_total[5m]) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Many requests are slow. The log has their keys, clients and stages.
+      - alert: EtcliteSlowDisk
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Commits of the Raft log are slow, and every write waits for one. Use a faster disk, or --wal-dir.
+      - alert: EtcliteApplyBehind
+        expr: etcd_server_proposals_committed_total - etcd_server_proposals_applied_total > 5000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member applies entries more slowly than they are committed. Check its CPU and its disk.
+      - alert: EtcliteSpaceLow
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The store is at 80 % of its quota or disk. Run etclitectl du, then delete keys or compact.
+      - alert: EtcliteWritesStalled
+        expr: etclite_write_stalled == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The member cannot write its files. Its log says whether the disk is full or a file is locked.
+      - alert: EtcliteAlarm
+        expr: max by (job, instance) (etclite_alarms) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A NOSPACE or CORRUPT alarm is raised. Run etclitectl alarm list.
+      - alert: EtcliteDamageFound
+        expr: etclite_damaged_files_kept + etclite_scrub_log_damaged > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member has found damaged files. Check its disk, then remove member/damaged.
+      - alert: EtcliteWALPinned
+        expr: max by (job, instance) (etclite_wal_pinned_bytes) > 256 * 1024 * 1024
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A long read keeps a WAL growing. The log names the process to end.
+      - alert: EtcliteConnectionsHigh
+        expr: etclite_client_connections / etclite_client_connections_max > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member is close to its connection limit. Raise --max-connections and the file descriptor limit.
+      - alert: EtcliteCertificateExpires
+        expr: min by (job, instance) (etclite_tls_days_until_expiry) < 14
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate or a CA expires within two weeks. Replace its file.
+  - name: etclite-recovery
+    rules:
+      - alert: EtcliteArchiveBehind
+        expr: min by (job, destination) (etclite_archive_lag_seconds) > 180
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No member has archived the writes of the last three intervals. The log says why.
+      - alert: EtcliteArchiveNotRestorable
+        expr: max by (job, destination) (etclite_archive_restorable) == 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: The newest archived entry does not follow a base snapshot. Run etcliteutl verify on the archive.
+      - alert: EtcliteArchiveGap
+        expr: increase(etclite_archive_gaps_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The member left a gap in the archive. Run etcliteutl verify, since another member may have filled it.
+      - alert: EtcliteBackupOld
+        expr: etclite_backup_age_seconds > 2 * 86400 and changes(etcd_server_proposals_applied_total[1d]) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster changes, but the member has no recent backup or base snapshot. Take a backup.
+      - alert: EtcliteHistoryShort
+        expr: time() - etclite_history_oldest_timestamp_seconds < 3600
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: The size limit keeps less than an hour of history. Raise --history-max-bytes.
+      - alert: EtcliteNoBaseSnapshot
+        expr: etclite_history_base_needed_bytes > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: A base snapshot does not fit into the history. Raise --history-max-bytes to this value.
