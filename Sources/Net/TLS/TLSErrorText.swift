@@ -37,7 +37,8 @@ package enum TLSErrorText {
         ("ALERT_CERTIFICATE_REQUIRED", "remote error: tls: certificate required"),
         ("ALERT_UNKNOWN_CA", "remote error: tls: unknown certificate authority"),
         ("ALERT_CERTIFICATE_EXPIRED", "remote error: tls: expired certificate"),
-        ("ALERT_CERTIFICATE_UNKNOWN", "remote error: tls: unknown certificate"),
+        // What another member sends for a certificate that it rejects, where etcd sends `bad_certificate`.
+        ("ALERT_CERTIFICATE_UNKNOWN", "remote error: tls: bad certificate"),
         ("ALERT_UNSUPPORTED_CERTIFICATE", "remote error: tls: unsupported certificate"),
         ("ALERT_ACCESS_DENIED", "remote error: tls: access denied"),
         ("ALERT_HANDSHAKE_FAILURE", "remote error: tls: handshake failure"),

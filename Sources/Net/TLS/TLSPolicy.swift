@@ -65,7 +65,8 @@ package final class TLSPolicy: Sendable {
         guard let context = offersHTTP2 ? contexts.http2Server : contexts.server else {
             throw TLSError("no server certificate is configured")
         }
-        let verification = HandshakeVerification(contexts.verifier, for: .client, on: verifications)
+        let verification = HandshakeVerification(
+            contexts.verifier, for: .client, on: verifications, nameRejection: nameRejection(of:))
         let handler = NIOSSLServerHandler(context: context, customVerificationCallback: verification.verify)
         try pipeline.addHandlers([handler, verification], position: .before(next))
         return handler
@@ -93,7 +94,8 @@ package final class TLSPolicy: Sendable {
             try pipeline.addHandler(handler)
             return handler
         }
-        let verification = HandshakeVerification(verifier, for: .server(host: host), on: verifications)
+        let verification = HandshakeVerification(
+            verifier, for: .server(host: host), on: verifications, nameRejection: nameRejection(of:))
         let handler = try NIOSSLClientHandler(
             context: context, serverHostname: name, customVerificationCallback: verification.verify)
         try pipeline.addHandlers([handler, verification])
@@ -129,21 +131,31 @@ package final class TLSPolicy: Sendable {
         if let reason = state.withLock({ $0.contexts.revocations?.rejectionMessage(of: info) }) { return .rejected(reason) }
         // A resumed session skips verification, and its certificate may have expired since the first handshake.
         if !isOutbound, let problem = info.validityError(at: CertificateTime.now()) { return .rejected("tls: \(problem)") }
-        if !settings.allowedCommonNames.isEmpty, !settings.allowedCommonNames.contains(info.commonName) {
-            let names = settings.allowedCommonNames.joined(separator: " or ")
-            return .rejected(
-                "tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)")
-        }
-        if !settings.allowedHostnames.isEmpty, !settings.allowedHostnames.contains(where: info.matchesHost) {
-            let names = settings.allowedHostnames.joined(separator: " or ")
-            return .rejected("tls: client certificate authentication failed: \(info.subject) is not valid for \(names)")
-        }
+        if let reason = nameRejection(in: info) { return .rejected(reason) }
         guard settings.checksAddress, !isOutbound, let address, !(info.addresses.isEmpty && info.dnsNames.isEmpty) else {
             return .admitted(info)
         }
         guard let bytes = IPAddress.bytes(address) else { return .rejected(TLSPolicy.mismatchMessage(address, info)) }
         if info.addresses.contains(bytes) { return .admitted(info) }
         return info.dnsNames.isEmpty ? .rejected(TLSPolicy.mismatchMessage(address, info)) : .needsDNSLookup(info)
+    }
+
+    /// Checks the allowed names during the handshake already, so that the other side gets an alert, as from etcd.
+    private func nameRejection(of certificate: NIOSSLCertificate) -> String? {
+        if settings.allowedCommonNames.isEmpty, settings.allowedHostnames.isEmpty { return nil }
+        return (try? CertificateInfo(certificate, in: nil)).flatMap(nameRejection(in:))
+    }
+
+    private func nameRejection(in info: CertificateInfo) -> String? {
+        if !settings.allowedCommonNames.isEmpty, !settings.allowedCommonNames.contains(info.commonName) {
+            let names = settings.allowedCommonNames.joined(separator: " or ")
+            return "tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)"
+        }
+        if !settings.allowedHostnames.isEmpty, !settings.allowedHostnames.contains(where: info.matchesHost) {
+            let names = settings.allowedHostnames.joined(separator: " or ")
+            return "tls: client certificate authentication failed: \(info.subject) is not valid for \(names)"
+        }
+        return nil
     }
 
     /// The most names of one certificate that are resolved. A member's certificate has only a few.

@@ -14,13 +14,18 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
     private let verifier: ChainVerifier
     private let purpose: ChainVerifier.Purpose
     private let queue: VerificationQueue
+    /// Returns the reason if the name of a trusted certificate is not allowed.
+    private let nameRejection: (NIOSSLCertificate) -> String?
     private var context: ChannelHandlerContext?
     private var isVerifying = false
     private var isReadDeferred = false
     private var rejection: (any Error)?
 
-    init(_ verifier: ChainVerifier, for purpose: ChainVerifier.Purpose, on queue: VerificationQueue) {
-        (self.verifier, self.purpose, self.queue) = (verifier, purpose, queue)
+    init(
+        _ verifier: ChainVerifier, for purpose: ChainVerifier.Purpose, on queue: VerificationQueue,
+        nameRejection: @escaping (NIOSSLCertificate) -> String?
+    ) {
+        (self.verifier, self.purpose, self.queue, self.nameRejection) = (verifier, purpose, queue, nameRejection)
     }
 
     /// NIOSSL's verification callback.
@@ -31,6 +36,7 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
         verified.futureResult.assumeIsolated().whenComplete { outcome in
             self.isVerifying = false
             if case .failure(let error) = outcome { self.rejection = error }
+            self.rejection = self.rejection ?? presented.first.flatMap(self.nameRejection).map { TLSError($0) }
             result.succeed(self.rejection == nil ? .certificateVerified : .failed)
             if self.isReadDeferred { self.context?.read() }
         }
