@@ -11,6 +11,8 @@ package enum EntryEffect: Equatable {
     /// Commands for etcd's internal v2 keys: members and cluster version under `/0`, users and roles under `/2`. Each successful
     /// command also consumes a v2 index.
     case v2System([Command])
+    /// A membership change, which etcd validates only when it applies it.
+    case membership(MemberChange)
     /// A command for the v3 store.
     case mvcc(MVCCCommand)
     /// A change to the v3 users and roles.
@@ -19,7 +21,7 @@ package enum EntryEffect: Equatable {
 
     init(_ entry: Etcdfiles_Entry, of path: String) throws(EtcdFormatError) {
         guard entry.type == .normal else {
-            self = .v2System(Self.commands(try decode(entry.data, of: path)))
+            self = .membership(MemberChange(try decode(entry.data, of: path)))
             return
         }
         // A v2 request is usually stored without the `InternalRaftRequest` wrapper. Other entries do not decode to a known
@@ -42,17 +44,6 @@ package enum EntryEffect: Equatable {
         } else {
             self = Self.command(request).map { .mvcc($0) } ?? .nothing
         }
-    }
-
-    /// Translates a configuration change. A removed member moves from `/0/members` to `/0/removed_members`.
-    private static func commands(_ change: Etcdfiles_ConfChange) -> [Command] {
-        let id = String(change.nodeID, radix: 16)
-        guard change.type == .removeNode else {
-            return [set("/0/members/\(id)/raftAttributes", String(decoding: change.context, as: UTF8.self))]
-        }
-        var removal = Command(.delete, TreePath("/0/members/\(id)"))
-        (removal.isDirectory, removal.isRecursive) = (true, true)
-        return [removal, Command(.create, TreePath("/0/removed_members/\(id)"))]
     }
 
     private static func set(_ path: String, _ value: String) -> Command {

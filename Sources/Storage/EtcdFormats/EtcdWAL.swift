@@ -8,6 +8,8 @@ package struct EtcdWAL {
     /// The commit index of the last hard state. It is a lower bound, because etcd does not fsync when only the commit index
     /// changes.
     package private(set) var commit: UInt64 = 0
+    /// The term of the last hard state.
+    package private(set) var term: UInt64 = 0
     /// The contiguous entries after the snapshot.
     private var entries: [Etcdfiles_Entry] = []
     private let directory: String
@@ -84,7 +86,7 @@ package struct EtcdWAL {
             guard let state = try? Etcdfiles_Entry(serializedBytes: record.data) else {
                 throw .corrupt(file: path, location: "a hard state", reason: "it cannot be decoded")
             }
-            commit = state.index
+            (term, commit) = (UInt64(clamping: state.type.rawValue), state.index)
         case .snapshot:
             guard let mark = try? Etcdfiles_SnapshotMark(serializedBytes: record.data) else { return }
             // Without preceding entries, the snapshot came from the leader.

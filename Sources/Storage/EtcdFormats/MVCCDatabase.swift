@@ -34,6 +34,13 @@ package struct MVCCDatabase {
         self.leases = leases
     }
 
+    /// Returns true if the database lists the ID as that of a current or a removed member.
+    package func hasSeenMember(_ id: UInt64) throws(EtcdFormatError) -> Bool {
+        let key = String(id, radix: 16)
+        if try file.value(of: key, in: "members") != nil { return true }
+        return try file.value(of: key, in: "members_removed") != nil
+    }
+
     /// Returns true if the file is in bbolt format.
     package static func isDatabaseFile(_ path: String) -> Bool { BoltFile.isBoltFile(path) }
 

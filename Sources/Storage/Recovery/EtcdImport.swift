@@ -12,17 +12,19 @@ import V2Store
 ///
 /// The members of one cluster can have different hashes of the same v3 password: up to etcd 3.4, each chose its own salt.
 struct EtcdImport {
-    private let database: MVCCDatabase?
-    private let snapshot: LatestSnapshot?
-    private let log: EtcdWAL?
+    let database: MVCCDatabase?
+    let snapshot: LatestSnapshot?
+    let log: EtcdWAL?
+    /// Set if a majority has elected this log (`ImportVote`), which commits all its entries: the term in which to continue.
+    var electedTerm: Term?
 
     /// Returns true if `path` is an etcd data directory or snapshot.
     static func isEtcdData(_ path: String) -> Bool {
-        FileOperations.isDirectory(path) ? FileOperations.exists(path + "/member/snap") : MVCCDatabase.isDatabaseFile(path)
+        FileOperations.isDirectory(path) ? FileOperations.isDirectory(path + "/member/snap") : MVCCDatabase.isDatabaseFile(path)
     }
 
     /// - Parameter skipsDigest: Accepts a snapshot without verifying its SHA-256 digest.
-    init(_ path: String, skipsDigest: Bool) throws(StorageError) {
+    init(_ path: String, skipsDigest: Bool, walDirectory: String? = nil) throws(StorageError) {
         (database, snapshot, log) = try mappingFormatErrors { () throws(EtcdFormatError) in
             guard FileOperations.isDirectory(path) else {
                 if !skipsDigest { try SnapshotDigest.verify(path) }
@@ -32,7 +34,7 @@ struct EtcdImport {
             let snapshot = try LatestSnapshot(snapshots)
             let database = try Self.database(in: snapshots, for: snapshot)
             let start = Self.membershipSource(database, snapshot)?.applied ?? snapshot.index
-            return (database, snapshot, try EtcdWAL(path + "/member/wal", after: start))
+            return (database, snapshot, try EtcdWAL(walDirectory ?? path + "/member/wal", after: start))
         }
     }
 
@@ -42,6 +44,18 @@ struct EtcdImport {
             return nil
         }
         return database
+    }
+
+    /// The index and term of the entry that precedes those of `log`.
+    var logStart: (index: UInt64, term: UInt64) {
+        Self.membershipSource(database, snapshot).map { ($0.applied, $0.term) } ?? (snapshot?.index ?? 0, snapshot?.term ?? 0)
+    }
+
+    func addMembersOfDatabase(to systemKeys: inout V2SystemKeys) throws(StorageError) {
+        guard let database = Self.membershipSource(database, snapshot) else { return }
+        for member in try mappingFormatErrors({ () throws(EtcdFormatError) in try database.members() }) {
+            systemKeys.addMember(id: member.id, json: member.json)
+        }
     }
 
     /// Opens the v3 database. Returns nil if the etcd member never served the v3 API.
@@ -76,7 +90,7 @@ struct EtcdImport {
         var systemKeys = V2SystemKeys()
         var applied = LogPosition(
             index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)),
-            term: Term(max(snapshot?.term ?? 0, database?.term ?? 0)))
+            term: electedTerm ?? Term(max(snapshot?.term ?? 0, database?.term ?? 0)))
         var notices: [String] = []
         _ = try BackupFile.make(to: file, identity: identity) { (new: StateImport) throws(StorageError) in
             let keys = TreePath("/1")
@@ -87,11 +101,7 @@ struct EtcdImport {
                     systemKeys.add(node, at: path)
                 }
             }
-            if let database = Self.membershipSource(database, snapshot) {
-                for member in try mappingFormatErrors({ () throws(EtcdFormatError) in try database.members() }) {
-                    systemKeys.addMember(id: member.id, json: member.json)
-                }
-            }
+            try addMembersOfDatabase(to: &systemKeys)
             new.advance(toIndex: snapshot?.store?.index ?? 0)
             if let database {
                 for lease in database.leases { new.grant(lease: lease.id, seconds: lease.seconds) }
@@ -127,7 +137,7 @@ struct EtcdImport {
         _ log: EtcdWAL, to new: StateImport, _ systemKeys: inout V2SystemKeys, _ replay: inout EtcdLogReplay?,
         _ applied: inout LogPosition
     ) throws(StorageError) {
-        let committed = max(log.commit, applied.index.value)
+        let committed = electedTerm == nil ? max(log.commit, applied.index.value) : .max
         for offset in 0..<log.count {
             let position = log.position(of: offset)
             // A single voter commits an entry by persisting it.
@@ -143,6 +153,9 @@ struct EtcdImport {
                 try new.apply(command, at: time)
             case .v2System(let commands):
                 for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
+            case .membership(let change):
+                let commands = try commands(for: change, systemKeys)
+                for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
             case .mvcc(let command):
                 guard let database, index > database.applied else { continue }
                 let requester = try mappingFormatErrors { () throws(EtcdFormatError) in try log.requester(of: offset) }
@@ -156,6 +169,17 @@ struct EtcdImport {
         }
     }
 
+    /// Returns the commands that make a membership change; none if etcd rejects it.
+    func commands(for change: MemberChange, _ systemKeys: V2SystemKeys) throws(StorageError) -> [Command] {
+        // The limit on learners is a flag, so only the database shows whether a second one was accepted.
+        if change.kind == .addLearner, let database, systemKeys.members.contains(where: \.isLearner),
+            try !mappingFormatErrors({ () throws(EtcdFormatError) in try database.hasSeenMember(change.id) })
+        {
+            return []
+        }
+        return systemKeys.commands(for: change)
+    }
+
     /// Refuses to omit an entry that may have enabled authentication or revoked a permission.
     private func requireNoAuthChange(in log: EtcdWAL, from start: Int) throws(StorageError) {
         for offset in start..<log.count {
@@ -163,7 +187,7 @@ struct EtcdImport {
             switch effect {
             case .auth: break
             case .v2System(let commands) where commands.contains { $0.path.isBelow(TreePath("/2")) }: break
-            case .v2, .v2System, .mvcc, .nothing: continue
+            case .v2, .v2System, .membership, .mvcc, .nothing: continue
             }
             throw .rejected(
                 "entry \(index) of etcd's WAL changes users or roles, and this member does not know whether it was committed: "

@@ -1,5 +1,8 @@
 import Auth
+import Codec
+import EtcdFormats
 import FoundationEssentials
+import Raft
 import Storage
 import V2Store
 
@@ -95,9 +98,56 @@ struct V2SystemKeys {
         memberPaths.filter { attributes($0 + "/raftAttributes")?.isLearner != true } == ["/0/members/\(String(id, radix: 16))"]
     }
 
+    /// The voters and learners, without their client URLs.
+    var members: [Member] {
+        ids(in: "/0/members").map { id in
+            let raft = attributes("/0/members/\(id)/raftAttributes")
+            return Member(
+                id: id, name: member(id.value).name ?? raft?.name ?? "", peerURLs: raft?.peerURLs ?? [],
+                isLearner: raft?.isLearner == true)
+        }
+    }
+
+    var voters: [UInt64] { members.filter { !$0.isLearner }.map(\.id.value) }
+
+    var removedMembers: [Member] { ids(in: "/0/removed_members").map { Member(id: $0, peerURLs: [], isRemoved: true) } }
+
+    /// Returns the commands that make a membership change; none if etcd rejects it.
+    func commands(for change: MemberChange) -> [Command] {
+        let (id, members) = (MemberID(change.id), members)
+        let old = members.first { $0.id == id }
+        let isURLTaken = members.contains { $0.id != id && $0.peerURLs.contains(where: change.peerURLs.contains) }
+        let new: Attributes
+        switch (change.kind, old) {
+        case (.add, nil), (.addLearner, nil):
+            guard !isURLTaken, !ids(in: "/0/removed_members").contains(id) else { return [] }
+            new = Attributes(name: change.name, peerURLs: change.peerURLs, isLearner: change.kind == .addLearner)
+        case (.promote, let old?):
+            guard old.isLearner else { return [] }
+            new = Attributes(name: old.name, peerURLs: old.peerURLs, isLearner: false)
+        case (.update, let old?):
+            guard !isURLTaken else { return [] }
+            new = Attributes(name: old.name, peerURLs: change.peerURLs, isLearner: old.isLearner)
+        case (.remove, _?):
+            var removal = Command(.delete, TreePath("/0/members/\(id)"))
+            (removal.isDirectory, removal.isRecursive) = (true, true)
+            return [removal, Command(.create, TreePath("/0/removed_members/\(id)"))]
+        case (.add, _?), (.addLearner, _?), (.promote, nil), (.update, nil), (.remove, nil):
+            return []
+        }
+        var command = Command(.set, TreePath("/0/members/\(id)/raftAttributes"))
+        command.value = Array((try? JSONEncoder().encode(new)) ?? Data())
+        return [command]
+    }
+
+    private func ids(in directory: String) -> [MemberID] {
+        tree.table.children(of: TreePath(directory)).compactMap { MemberID(hex: String(decoding: $0.path.name, as: UTF8.self)) }
+            .sorted()
+    }
+
     private var memberPaths: [String] { tree.table.children(of: TreePath("/0/members")).map(\.path.text) }
 
-    private struct Attributes: Decodable {
+    private struct Attributes: Codable {
         let name: String?
         let peerURLs: [String]?
         let isLearner: Bool?

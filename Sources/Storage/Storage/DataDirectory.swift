@@ -5,6 +5,7 @@ import SQLite
 ///
 ///     <data-dir>/                 mode 0700 if created here; an existing mode is kept, as it may grant read access
 ///     ├── member.partial/         an offline command's work directory, until `member` is complete (`DirectoryBuilder`)
+///     ├── etcd-original/          etcd's files from before --import-etcd, which also adds member/import and member/snap
 ///     └── member/
 ///         ├── lock                held while a server runs; contains the pid
 ///         ├── log.db  (-wal)      the Raft log: identity, hard state, entries, compaction point
@@ -36,6 +37,9 @@ package final class DataDirectory {
 
     package var member: String { path + "/member" }
     package var partialMember: String { path + "/member.partial" }
+    package var etcdOriginal: String { path + "/etcd-original" }
+    package var importingMember: String { path + "/member.import" }
+    package var importRecord: String { member + "/import" }
     package var log: String { logDirectory + "/log.db" }
     package var stateDatabase: String { member + "/tree.db" }
     package var history: String { member + "/history" }
@@ -58,14 +62,14 @@ package final class DataDirectory {
         let wal = walDirectory.map(WALDirectory.init)
         if let wal, !isInitialised, FileOperations.kind(walLinkFile) == nil {
             try wal.requireVacant(for: self)
-            try wal.requireNoEtcdWAL(for: self)
+            if !FileOperations.exists(importRecord) { try wal.requireNoEtcdWAL(for: self) }
         }
         try FileOperations.makeDirectories(path)
         if FileOperations.exists(path + "/proxy"), FileOperations.exists(member) {
             throw .rejected("invalid datadir. Both member and proxy directories exist.")
         }
         let isWALOurs = [wal?.path ?? member, logDirectory].contains { FileOperations.isSame($0, member + "/wal") }
-        if FileOperations.exists(member + "/wal") && !isWALOurs || FileOperations.exists(member + "/snap") {
+        if FileOperations.exists(member + "/wal") && !isWALOurs || FileOperations.isDirectory(member + "/snap") {
             throw .rejected(
                 "\(path) belongs to etcd (member/wal or member/snap exists); give etclite its own directory with --data-dir")
         }
@@ -95,7 +99,9 @@ package final class DataDirectory {
         placement = try LogPlacement(self, in: walDirectory)
         try FileOperations.makeDirectories(transfer)
         for name in FileOperations.names(in: transfer) { try FileOperations.remove(transfer + "/" + name) }
-        return FileOperations.names(in: path).filter { !["member", "proxy", "fixtures", "lost+found"].contains($0) }
+        return FileOperations.names(in: path).filter {
+            !["member", "proxy", "fixtures", "lost+found", "etcd-original"].contains($0)
+        }
     }
 
     /// Moves the log of a stopped member to a WAL directory.

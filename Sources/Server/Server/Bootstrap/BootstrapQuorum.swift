@@ -44,6 +44,12 @@ struct BootstrapQuorum: Sendable {
                         + "to join its cluster, add this member there and use --initial-cluster-state existing")
             }
             try requireUnpublished(in: cluster, at: url)
+            // With its first entries, this member could win the vote of one that still waits for the imported state.
+            guard !cluster.isImported else {
+                throw .fatal(
+                    "the member at \(url) was imported from etcd, but this data directory is empty; start with etcd's --data-dir "
+                        + "and --import-etcd. If that data is lost, start with --initial-cluster-state existing")
+            }
             matching += 1
         }
         if isFirst, matching < requiredResponses {
@@ -78,7 +84,9 @@ struct BootstrapQuorum: Sendable {
 
     private func query(of member: BootstrapCluster.Member) async -> (url: String, cluster: RunningCluster)? {
         for url in member.peerURLs {
-            if let cluster = try? await client.cluster(at: url, seconds: 1) { return (url, cluster) }
+            guard var cluster = try? await client.cluster(at: url, seconds: 1) else { continue }
+            do { cluster.isImported = try await client.importVote(at: url, seconds: 1) != nil } catch { continue }
+            return (url, cluster)
         }
         return nil
     }

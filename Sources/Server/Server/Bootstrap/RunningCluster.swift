@@ -20,6 +20,8 @@ struct RunningCluster: Equatable, Sendable {
     let members: [Member]
     /// For example `3.4.0`; nil when it was not requested or is not decided yet.
     var version: String?
+    /// Whether the reporting member was imported from etcd; false when that was not requested.
+    var isImported = false
 
     /// Whether the cluster has had a leader. False while its initial members still wait for each other.
     var isBootstrapped: Bool { members.contains(where: \.isPublished) }

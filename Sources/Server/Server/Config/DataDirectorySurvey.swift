@@ -10,9 +10,11 @@ struct DataDirectorySurvey {
     let notices: [StartupLogEvent]
 
     /// - Throws: `.fatal` if this version cannot use the directory.
-    init(_ directory: String, walDirectory: String? = nil, hostEnvironment: HostEnvironment) throws(StartupError) {
+    init(_ directory: String, walDirectory: String? = nil, importsEtcd: Bool = false, hostEnvironment: HostEnvironment)
+        throws(StartupError)
+    {
         let names = try Self.names(in: directory, hostEnvironment)
-        let unexpected = names.filter { !["member", "proxy", "fixtures"].contains($0) }.sorted()
+        let unexpected = names.filter { !["member", "proxy", "fixtures", "etcd-original", "member.import"].contains($0) }.sorted()
         notices =
             Self.permissionWarnings(of: [directory, directory + "/member"], hostEnvironment)
             + unexpected.map {
@@ -31,15 +33,15 @@ struct DataDirectorySurvey {
             holdsMember = false
             return
         }
-        holdsMember = files.contains("log.db") || files.contains("wal-dir") && files.contains("tree.db")
+        let isImporting = files.contains("import") || names.contains("member.import") && !names.contains("member")
+        let holdsOurs = files.contains("log.db") || files.contains("wal-dir") && files.contains("tree.db") || isImporting
         let isWALOurs = walDirectory.map { FileOperations.isSame($0, directory + "/member/wal") } ?? false
-        if !holdsMember, files.contains("wal") && !isWALOurs || files.contains("snap") {
+        let holdsEtcd = files.contains("wal") && !isWALOurs || files.contains("snap")
+        holdsMember = holdsOurs || holdsEtcd
+        if holdsEtcd, !holdsOurs, !importsEtcd {
             throw .fatal(
-                "data dir \(directory) holds files of etcd (member/wal, member/snap). Choose another --data-dir, or import its "
-                    + "keys. For a cluster, copy one "
-                    + "member's directory to all members and run on each: ETCDCTL_API=3 etclitectl snapshot restore COPY "
-                    + "--data-dir NEW --name NAME --initial-advertise-peer-urls URL --initial-cluster NAME=URL,... "
-                    + "For an etcd of one member, run: etcliteutl restore \(NextStep.quoted(directory)) --data-dir NEW")
+                "data dir \(directory) holds files of etcd (member/wal, member/snap); to convert them and keep the original, stop "
+                    + "etcd on all members and start each with --import-etcd, or else choose another --data-dir")
         }
     }
 

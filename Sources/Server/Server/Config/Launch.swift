@@ -68,7 +68,8 @@ private struct LaunchAttempt {
             settings, own: configuration.initialAdvertisePeerURLs, hostEnvironment: hostEnvironment)
         notices += identityLines(configuration, settings)
         let survey = try DataDirectorySurvey(
-            configuration.dataDirectory, walDirectory: configuration.walDirectory, hostEnvironment: hostEnvironment)
+            configuration.dataDirectory, walDirectory: configuration.walDirectory, importsEtcd: configuration.importsEtcd,
+            hostEnvironment: hostEnvironment)
         notices += survey.notices
         configuration.proxy.isStored = survey.holdsProxy
         // An existing member stays a member. etcd ignores `--proxy` silently here.

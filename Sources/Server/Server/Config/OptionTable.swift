@@ -54,6 +54,10 @@ enum OptionTable {
             "history-events", .unsigned(.uint), "1000", in: .member,
             "Number of past v2 events to retain for watches with waitIndex."),
         Option(
+            "import-etcd", .boolean, "false", in: .member,
+            "Convert a data directory of etcd, keep the original in it, and join the members that do the same. Has no effect on any other directory."
+        ),
+        Option(
             "auto-heal", .boolean, "true", in: .member,
             "Replace a corrupt, missing or diverged state database from another member, or from the history and the log."),
         Option(

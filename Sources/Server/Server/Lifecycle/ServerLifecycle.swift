@@ -12,6 +12,7 @@ import NIOPosix
 import PeerTransport
 import Proxy
 import Raft
+import Recovery
 import ReplicaCore
 import ReplicaRuntime
 import Storage
@@ -78,7 +79,8 @@ final class ServerLifecycle: @unchecked Sendable {
             certificates.startPolling()
             reloader.hooks.append { certificates.reload() }
             if configuration.isProxy { return try becomeProxy(handlers, of: proxyPeerURLs()) }
-            if !directory.isInitialised {
+            let imported = try configuration.openImport(in: directory)
+            if !directory.isInitialised, imported == nil {
                 // Discover before writing anything: a process that falls back to a proxy must not leave a member directory
                 // behind.
                 do {
@@ -97,7 +99,7 @@ final class ServerLifecycle: @unchecked Sendable {
             if let old = directory.previousLogDirectory {
                 embed.notice("moved the Raft log from \(old) to \(directory.logDirectory)")
             }
-            try openReplica(handlers)
+            try openReplica(handlers, imported)
         } catch let failure as StartupError {
             ServerLifecycle.die(
                 failure.reason, further: discovered?.wasRegistered == true ? configuration.alreadyRegisteredEvents : [])
@@ -261,10 +263,17 @@ final class ServerLifecycle: @unchecked Sendable {
 
     // MARK: Replica
 
-    private func openReplica(_ handlers: NIOLoopBound<PortHandlers>) throws {
+    private func openReplica(_ handlers: NIOLoopBound<PortHandlers>, _ imported: InPlaceImport?) throws {
         var settings = ReplicaConfiguration(
             name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: .none)
+        if let imported {
+            let election = ImportElection(files: imported, client: peerClient, configuration: configuration) { vote in
+                try self.loop.submit { handlers.value.peers.open(ImportVoteHandler(vote, next: BootstrapHandler())) }.wait()
+            }
+            settings.joinPeers = try election.run()
+        }
+        let importVote = imported?.vote
         let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             try LogStore.hasIdentity(directory.log)
         }
@@ -326,7 +335,7 @@ final class ServerLifecycle: @unchecked Sendable {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
             let peers = PeerHandler(replica: service, configuration: self.api)
             peers.snapshots = HealingSnapshotEndpoint(service)
-            handlers.value.peers.open(peers)
+            handlers.value.peers.open(importVote.map { ImportVoteHandler($0, next: peers) } ?? peers)
             handlers.value.clients.attach(service)
         }.wait()
     }

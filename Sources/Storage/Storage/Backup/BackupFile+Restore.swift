@@ -72,6 +72,8 @@ extension BackupFile {
         buffer.timeline = Timeline.unassigned
         try store.write(buffer)
         try store.close()
+        // In a directory that is in use, the log's identity is what marks the state database as complete.
+        for path in [directory.stateDatabase, directory.member] { try FileOperations.synchronize(path) }
         try LogStore.create(
             directory.log, identity: options.identity, hardState: HardState(term: old.applied.term, commit: old.applied.index),
             start: old.applied == .origin ? .origin : ChainLink(position: old.applied, checksum: 0))

@@ -71,7 +71,7 @@ package enum FileOperations {
 
     /// Gives a replacement file the owner and mode of the original, so that read access carries over. If that is not permitted,
     /// the new file stays private to the server.
-    static func copyPermissions(from old: String, to new: String) {
+    package static func copyPermissions(from old: String, to new: String) {
         var status = stat()
         guard FileSystem.simulated == nil, stat(old, &status) == 0 else { return }
         // Change the owner first, because `chown` clears mode bits.

@@ -31,7 +31,7 @@ struct DirectoryLink: Equatable {
 
 extension FileOperations {
     /// The absolute path without symbolic links; `path` itself if it does not exist.
-    static func resolved(_ path: String) -> String {
+    package static func resolved(_ path: String) -> String {
         guard let resolved = realpath(path, nil) else { return path }
         defer { free(resolved) }
         return String(cString: resolved)
@@ -44,7 +44,7 @@ extension FileOperations {
     }
 
     /// True unless the paths are known to be on different file systems.
-    static func sharesDisk(_ first: String, _ second: String) -> Bool {
+    package static func sharesDisk(_ first: String, _ second: String) -> Bool {
         var (one, other) = (stat(), stat())
         return first == second || stat(first, &one) != 0 || stat(second, &other) != 0 || one.st_dev == other.st_dev
     }

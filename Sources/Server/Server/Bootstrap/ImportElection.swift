@@ -1,0 +1,209 @@
+import Codec
+import FoundationEssentials
+import HTTPTransport
+import Logging
+import NIOCore
+import Raft
+import Recovery
+import Storage
+
+/// Runs an unfinished `--import-etcd`: exchanges votes with the other members until the source is known, and then creates this
+/// member's databases. Runs on the main thread.
+///
+/// See docs/architecture/import.md.
+struct ImportElection {
+    let files: InPlaceImport
+    let client: PeerClient
+    let configuration: ServerConfiguration
+    /// Makes a stored vote visible on the peer port.
+    let publish: (ImportVote) throws -> Void
+
+    private let log = Logger(label: "import")
+    private var isForced: Bool { configuration.forceNewCluster }
+
+    /// - Returns: The members to connect to, if this member begins with an empty log.
+    /// - Throws: `StartupError`, `StorageError`, or `CancellationError` when a shutdown signal arrives.
+    func run() throws -> [Member] {
+        try files.resume()
+        if isForced, files.vote.source != nil, files.lacksState {
+            throw StartupError.fatal(
+                "--force-new-cluster would start an empty cluster, because this member has not received the imported data yet. "
+                    + "Start without it. If the member with the data is lost: \(files.wayBack), and import again without it")
+        }
+        if files.isFinished { return [] }
+        let own = files.vote
+        log.notice(
+            """
+            importing etcd member \(MemberID(own.member)) of cluster \(MemberID(own.cluster)), whose log ends at index \
+            \(own.log.lastIndex) in term \(own.log.lastTerm)
+            """)
+        let source = try elect()
+        log.notice(
+            source.member == own.member
+                ? "converting this member's data; the cluster continues from its index \(source.index)"
+                : "the cluster continues from index \(source.index) of \(Self.name(source.member, source.members)), and sends that state to this member"
+        )
+        do throws(StorageError) {
+            for notice in try files.finish(from: source) { log.warning("\(notice)") }
+        } catch {
+            if case .diskFull = error { throw error }
+            throw StartupError.fatal("cannot convert etcd's data: \(error). If that cannot be fixed here: \(files.wayBack)")
+        }
+        if source.member == own.member { return [] }
+        return source.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
+    }
+
+    private func elect() throws -> ImportVote.Source {
+        var urls = Self.urls(of: files.vote.log.peers, besides: files.vote)
+        // A member that joined recently may not have received the membership yet.
+        if !files.vote.memberIDs.contains(files.vote.member) {
+            urls.formUnion((try? configuration.parseInitialCluster())?.members.flatMap(\.peerURLs).map(\.text) ?? [])
+        }
+        var others: [ImportVote] = []
+        var (reported, reportedAt) = ("", ContinuousClock.now)
+        try publish(files.vote)
+        var round = 0
+        while true {
+            defer { round += 1 }
+            var vote = files.vote
+            if isForced { vote.force() } else { vote.update(with: others) }
+            if vote != files.vote {
+                if let source = vote.source { try requireAdmission(by: source, asking: urls) }
+                try files.store(vote)
+                try publish(vote)
+            }
+            if let source = vote.source { return source }
+            if round > 0 {
+                let status = status(of: vote, others)
+                if status != reported || reportedAt.duration(to: .now) > .seconds(30) {
+                    log.notice("\(status)")
+                    (reported, reportedAt) = (status, .now)
+                }
+                // Poll fast at first, because members usually start together and clients are waiting; then back off.
+                try client.pause(milliseconds: round < 200 ? 20 : 250)
+            }
+            others = try client.wait { [client, urls, vote] in await client.votes(at: urls, besides: vote) }
+            // A log that lags may lack members and addresses.
+            let known = Self.urls(of: others.flatMap(\.log.peers), besides: vote)
+            urls.formUnion(known.subtracting(urls).prefix(max(0, Self.maxURLs - urls.count)))
+        }
+    }
+
+    /// Bounds the addresses that other members can make this one poll.
+    private static let maxURLs = 256
+
+    private static func urls(of peers: [ImportVote.Peer], besides own: ImportVote) -> Set<String> {
+        Set(peers.filter { $0.id != own.member }.flatMap(\.peerURLs))
+    }
+
+    /// Rejects a result that would lose data of this member, or that it has acted on before.
+    private func requireAdmission(by source: ImportVote.Source, asking urls: Set<String>) throws {
+        let own = files.vote
+        let id = MemberID(own.member)
+        guard own.log.committed <= source.index else {
+            throw StartupError.fatal(
+                "etcd had committed index \(own.log.committed) on this member, but the others imported only up to index "
+                    + "\(source.index), so some members ran etcd again after they began the import. Keep the data that you "
+                    + "need; \(files.wayBack)")
+        }
+        guard source.members.contains(where: { $0.id == own.member }) else {
+            throw StartupError.fatal(
+                "member \(id) does not belong to the imported cluster; add a new member there, and start it with an empty "
+                    + "data directory and --initial-cluster-state existing")
+        }
+        if isForced || source.members.count == 1 { return }
+        let clusters = try client.wait { [client] in
+            await Self.responses(of: urls) { url -> RunningCluster? in
+                // A member that still runs etcd lists client URLs for everybody.
+                guard try await client.importVote(at: url, seconds: 1) != nil else { return nil }
+                return try await client.cluster(at: url, seconds: 1)
+            }
+        }
+        // An imported member has no client URLs until it runs. One that has run has lost its votes and entries.
+        let members = clusters.filter { $0.clusterID == own.cluster }.flatMap(\.members)
+        guard members.contains(where: { $0.id == own.member && $0.isPublished }) else { return }
+        throw StartupError.fatal(
+            NextStep.removeMember(id.description).appended(
+                to: "member \(id) was imported before and has run since, so this copy of etcd's data is outdated. Start it on "
+                    + "its imported data directory, or replace it with a new member"))
+    }
+
+    private func status(of vote: ImportVote, _ others: [ImportVote]) -> String {
+        let silent = vote.log.peers.filter { peer in peer.id != vote.member && !others.contains { $0.member == peer.id } }
+        guard !silent.isEmpty else { return "waiting for the members to agree on the most recent log" }
+        if silent.contains(where: { $0.id == vote.candidate }) {
+            return "waiting for \(Self.name(vote.candidate, silent)), which has this member's vote and no longer responds. Start "
+                + "it again. If it is lost: \(files.wayBack), and import again without it"
+        }
+        let names = silent.map { Self.name($0.id, silent) }.joined(separator: ", ")
+        return "waiting for a majority of the members to begin the import; no response from \(names). Stop etcd there, and start "
+            + "etclite with --import-etcd. If a majority is lost for good, start one member with --force-new-cluster as well"
+    }
+
+    private static func name(_ id: UInt64, _ peers: [ImportVote.Peer]) -> String {
+        let peer = peers.first { $0.id == id }
+        let details = ([peer?.name ?? ""] + (peer?.peerURLs ?? [])).filter { !$0.isEmpty }.joined(separator: " at ")
+        return "member \(MemberID(id)) (\(details))"
+    }
+
+    /// Sends a request to all URLs at once, and returns the successful responses.
+    fileprivate static func responses<Value: Sendable>(
+        of urls: Set<String>, _ request: @escaping @Sendable (String) async throws -> Value?
+    ) async -> [Value] {
+        await withTaskGroup(of: Value?.self) { group in
+            for url in urls { group.addTask { try? await request(url) } }
+            var values: [Value] = []
+            for await value in group { if let value { values.append(value) } }
+            return values
+        }
+    }
+}
+
+extension ServerConfiguration {
+    /// Takes over a directory of etcd, or opens one that was taken over earlier. Returns nil for any other directory.
+    func openImport(in directory: DataDirectory) throws -> InPlaceImport? {
+        do throws(StorageError) {
+            return try InPlaceImport.open(directory, isRequested: importsEtcd, walDirectory: walDirectory)
+        } catch {
+            let advice =
+                error.isCorruption ? ". Import the other members, and replace this one if they are a majority" : ""
+            throw StartupError.fatal("cannot import \(directory.path): \(error)\(advice)")
+        }
+    }
+}
+
+extension PeerClient {
+    /// The vote of the member at a peer URL; nil if it was not imported from etcd.
+    func importVote(at url: String, seconds: Int) async throws -> ImportVote? {
+        let response = try await get(ImportVoteHandler.path, at: url, seconds)
+        return response.status == 200 ? try? JSONDecoder().decode(ImportVote.self, from: Data(response.body)) : nil
+    }
+
+    /// One vote of each other member of the same cluster that responds.
+    fileprivate func votes(at urls: Set<String>, besides own: ImportVote) async -> [ImportVote] {
+        var seen = Set([own.member])
+        return await ImportElection.responses(of: urls) { try await importVote(at: $0, seconds: 1) }.filter {
+            $0.cluster == own.cluster && seen.insert($0.member).inserted
+        }
+    }
+}
+
+/// Serves an imported member's vote on the peer port, to anybody who may read the member list there. It does so for good, because
+/// another member may be imported much later.
+final class ImportVoteHandler: HTTPResponder {
+    static let path = "/etcd-import"
+
+    private let body: ByteBuffer
+    private let next: any HTTPResponder
+
+    /// - Parameter next: Serves all other requests.
+    init(_ vote: ImportVote, next: any HTTPResponder) {
+        body = ByteBuffer(bytes: (try? JSONEncoder().encode(vote)) ?? Data())
+        self.next = next
+    }
+
+    func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
+        guard request.verb == .get, request.target == Self.path else { return next.respond(to: request, on: exchange) }
+        exchange.respond(.ok, .json, body: body)
+    }
+}

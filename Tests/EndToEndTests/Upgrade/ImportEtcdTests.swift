@@ -1,0 +1,256 @@
+import Foundation
+import Testing
+
+/// `--import-etcd` on the directories of real etcd members, with their flags unchanged.
+@Suite("Importing etcd in place", .blocking, .enabled(if: Program.isInstalled("etcd"), "needs etcd"))
+struct ImportEtcdTests {
+    /// A member that runs etcd or etclite with the same flags.
+    private final class Node {
+        let member: ManualMember
+        var flags: [String] = []
+
+        init(_ name: String, in testDir: TestDirectory) throws { member = try ManualMember(name, in: testDir) }
+
+        var directory: String { member.directory }
+        var v3: V3JSONClient { V3JSONClient(port: member.port) }
+
+        func spawnEtcd() throws { try member.spawn(bootstrapFlags: flags, program: "etcd") }
+
+        func spawnImport(_ extra: [String] = [], environment: [String: String] = [:]) throws {
+            try member.spawn(bootstrapFlags: flags + ["--import-etcd"] + extra, environment: environment)
+        }
+
+        func stop(_ signal: Int32 = SIGTERM) throws {
+            member.child?.send(signal)
+            _ = try member.awaitTermination()
+        }
+
+        func expectRefusal(_ text: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
+            let termination = try member.awaitTermination()
+            #expect(termination == .exit(1) && member.log.contains(text), "\(member.log)", sourceLocation: sourceLocation)
+        }
+
+        /// Retries a call, which may fail during an election.
+        @discardableResult
+        func call(_ name: String, _ body: [String: Any] = [:]) throws -> [String: Any] {
+            var response: [String: Any]?
+            _ = eventually(within: 90) {
+                response = try? v3.call(name, body)
+                return response != nil
+            }
+            guard let response else { throw Failure("\(name) failed: \(member.log)") }
+            return response
+        }
+
+        func put(_ keys: Range<Int>) throws {
+            for key in keys { try call("kv/put", ["key": V3JSONClient.base64("/k/\(key)"), "value": V3JSONClient.base64("v")]) }
+        }
+
+        func keys() throws -> [V3JSONClient.KeyState] {
+            let response = try call("kv/range", ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")])
+            return (response["kvs"] as? [[String: Any]] ?? []).map { V3JSONClient.KeyState($0) }
+        }
+
+        /// The cluster ID, and each member's ID, name, peer URLs and role.
+        func membership() throws -> [String] {
+            let response = try call("cluster/member/list")
+            let members = (response["members"] as? [[String: Any]] ?? []).map { member in
+                ["ID", "name", "peerURLs", "isLearner"].map { "\(member[$0] ?? "")" }.joined(separator: " ")
+            }
+            return ["\((response["header"] as? [String: Any])?["cluster_id"] ?? "")"] + members.sorted()
+        }
+
+        func isLeader() throws -> Bool {
+            let status = try call("maintenance/status")
+            return status["leader"] as? String == (status["header"] as? [String: Any])?["member_id"] as? String
+        }
+    }
+
+    /// Starts an etcd cluster with twenty keys.
+    private static func etcd(_ names: [String], in testDir: TestDirectory, flags: [String] = []) throws -> [Node] {
+        let nodes = try names.map { try Node($0, in: testDir) }
+        for node in nodes {
+            node.flags = flags + ["--snapshot-count", "15", "--initial-cluster", initialCluster(nodes)]
+            try node.spawnEtcd()
+        }
+        for node in nodes { try node.member.awaitReady() }
+        try nodes[0].put(0..<20)
+        return nodes
+    }
+
+    private static func initialCluster(_ nodes: [Node]) -> String {
+        nodes.map { "\($0.member.name)=\($0.member.peerURL)" }.joined(separator: ",")
+    }
+
+    /// The digest of each file, by its relative path.
+    private static func digests(_ directory: String) throws -> String {
+        try Run("sh", ["-c", "cd \"$0\" && find . -type f | sort | xargs cksum", directory]).text
+    }
+
+    @Test("One member keeps its IDs, its keys and etcd's files; etcd then fails to start until those are put back")
+    func singleMemberIsImportedAndCanGoBack() throws {
+        let testDir = try TestDirectory()
+        let node = try Self.etcd(["a"], in: testDir)[0]
+        let (keys, membership) = (try node.keys(), try node.membership())
+
+        let intruder = try ManualMember("a", in: testDir)
+        let run = try Run(
+            Program.server,
+            [
+                "--import-etcd", "--data-dir", node.directory, "--listen-peer-urls", intruder.peerURL, "--listen-client-urls",
+                intruder.clientURL, "--advertise-client-urls", intruder.clientURL,
+            ])
+        #expect(!run.succeeded && run.text.contains("etcd is running on"), "\(run.text)")
+        try node.stop()
+        let files = try Self.digests(node.directory + "/member")
+        try node.member.spawn(bootstrapFlags: node.flags)
+        try node.expectRefusal("--import-etcd")
+        #expect(Files.names(node.directory) == ["member"])
+
+        for _ in 0..<2 {
+            try node.spawnImport()
+            try node.member.awaitReady()
+            #expect(try node.keys() == keys && node.membership() == membership)
+            try node.stop()
+        }
+        #expect(try Program.etcliteutl("check", node.directory).succeeded)
+        try node.spawnEtcd()
+        try node.expectRefusal("member/snap")
+
+        // A lost log is not replaced with etcd's outdated data.
+        for name in Files.names(node.directory + "/member") where name.hasPrefix("log.db") {
+            Files.remove(node.directory + "/member/" + name)
+        }
+        try node.spawnImport()
+        try node.expectRefusal("log.db")
+
+        #expect(try Self.digests(node.directory + "/etcd-original/member") == files)
+        Files.remove(node.directory + "/member")
+        try FileManager.default.moveItem(atPath: node.directory + "/etcd-original/member", toPath: node.directory + "/member")
+        try node.spawnEtcd()
+        #expect(try node.keys() == keys)
+    }
+
+    @Test("A kill at each step of an import with --wal-dir is harmless")
+    func killedImportContinues() throws {
+        let testDir = try TestDirectory()
+        let node = try Self.etcd(["a"], in: testDir, flags: ["--wal-dir", testDir("wal")])[0]
+        let keys = try node.keys()
+        try node.stop(SIGKILL)
+        for step in ["import.prepared", "import.set-aside", "import.voted", "backup.copied", "restore.copied", "import.logged"] {
+            try node.spawnImport(environment: ["ETCLITE_FAILPOINT": step])
+            #expect(try node.member.awaitTermination() == .signal(SIGKILL), "\(step): \(node.member.log)")
+        }
+        try node.spawnImport()
+        #expect(try node.keys() == keys && Files.exists(testDir("wal/log.db")))
+    }
+
+    @Test("A mount point is imported, but not while it has too little space", .enabled(if: geteuid() == 0))
+    func mountPointNeedsEnoughSpace() throws {
+        let testDir = try TestDirectory()
+        guard let disk = try SmallDisk(testDir("a"), megabytes: 200) else { return }
+        let node = try Self.etcd(["a"], in: testDir)[0]
+        let keys = try node.keys()
+        try node.stop()
+        try disk.fill("filler", blocks: [1 << 20])
+        try node.spawnImport()
+        try node.expectRefusal("MiB of free space")
+        #expect(Files.names(node.directory).sorted() == ["filler", "member"])
+        Files.remove(disk.path + "/filler")
+        try node.spawnImport()
+        #expect(try node.keys() == keys)
+    }
+
+    @Test(
+        "Two members at different indexes keep every acknowledged write, and the third, which was ahead, joins later",
+        arguments: [SIGTERM, SIGKILL])
+    func laggingMajorityKeepsAcknowledgedWrites(signal: Int32) throws {
+        let testDir = try TestDirectory()
+        let nodes = try Self.etcd(["a", "b", "c"], in: testDir)
+        let membership = try nodes[0].membership()
+        let first = try #require(try nodes.first { try !$0.isLeader() })
+        try first.stop(signal)
+        let rest = nodes.filter { $0 !== first }
+        try rest[0].put(20..<40)
+        let keys = try rest[0].keys()
+        let (second, last) = try rest[0].isLeader() ? (rest[1], rest[0]) : (rest[0], rest[1])
+        try second.stop(signal)
+        // This entry reaches only one log.
+        _ = try? V3JSONClient(port: last.member.port, timeoutSeconds: 1).put("/k/never", "v")
+
+        // One member waits while another still runs etcd.
+        try first.spawnImport()
+        try first.member.awaitLog("waiting for a majority")
+        try last.stop(SIGKILL)
+        try second.spawnImport()
+        #expect(try first.keys() == keys && second.keys() == keys)
+        try first.put(40..<45)
+        try first.stop()
+        try first.spawnImport()
+
+        // Its data directory was not mounted.
+        try FileManager.default.moveItem(atPath: last.directory, toPath: testDir("copy"))
+        try last.spawnImport()
+        try last.expectRefusal("was imported from etcd, but this data directory is empty")
+        Files.remove(last.directory)
+
+        try Files.copy(testDir("copy"), to: last.directory)
+        try last.spawnImport()
+        try last.member.awaitReady()
+        #expect(try last.keys().count == 45 && last.keys() == first.keys() && last.keys() == second.keys())
+        #expect(try last.membership() == membership)
+
+        // A second import would make the member forget its votes and entries.
+        try last.stop()
+        Files.remove(last.directory)
+        try Files.copy(testDir("copy"), to: last.directory)
+        try last.spawnImport()
+        try last.expectRefusal("was imported before")
+    }
+
+    @Test("A cluster that grew as with kubeadm keeps its voters and its learner, whatever --initial-cluster says")
+    func grownClusterKeepsItsMembership() throws {
+        let testDir = try TestDirectory()
+        // Without the check, etcd accepts a new member without waiting for five seconds.
+        let lenient = ["--strict-reconfig-check=false"]
+        var nodes = try Self.etcd(["a"], in: testDir, flags: lenient)
+        for name in ["b", "c"] {
+            let node = try Node(name, in: testDir)
+            let added = try nodes[0].call("cluster/member/add", ["peerURLs": [node.member.peerURL], "isLearner": true])
+            // etcd logs the addition of a second learner, and rejects it only when it applies the entry.
+            #expect(try nodes[0].v3.call("cluster/member/add", ["peerURLs": ["http://127.0.0.1:1"], "isLearner": true]) == nil)
+            nodes.append(node)
+            node.flags = lenient + ["--initial-cluster", Self.initialCluster(nodes), "--initial-cluster-state", "existing"]
+            try node.spawnEtcd()
+            try node.member.awaitReady()
+            if name == "b" { try nodes[0].call("cluster/member/promote", ["ID": (added["member"] as? [String: Any])?["ID"] ?? ""]) }
+        }
+        try nodes[0].put(20..<22)
+        let (keys, membership) = (try nodes[0].keys(), try nodes[0].membership())
+        for node in nodes.reversed() { try node.stop(SIGKILL) }
+        for node in nodes { try node.spawnImport() }
+        for node in nodes { try node.member.awaitReady() }
+        #expect(try nodes[0].keys() == keys && nodes[1].keys() == keys)
+        #expect(try nodes[1].membership() == membership && membership.count == 4)
+    }
+
+    @Test("The only member that is left continues alone with --force-new-cluster")
+    func lastMemberIsForced() throws {
+        let testDir = try TestDirectory()
+        let nodes = try Self.etcd(["a", "b"], in: testDir)
+        let keys = try nodes[0].keys()
+        for node in nodes { try node.stop(SIGKILL) }
+        try nodes[0].spawnImport(["--force-new-cluster"])
+        #expect(try nodes[0].keys() == keys && nodes[0].membership().count == 2)
+        try nodes[1].spawnImport()
+        try nodes[1].expectRefusal("does not belong to the imported cluster")
+    }
+
+    @Test("The flag has no effect on an empty directory")
+    func emptyDirectoryBootstraps() throws {
+        let testDir = try TestDirectory()
+        let node = try Node("a", in: testDir)
+        try node.spawnImport()
+        #expect(try node.keys().isEmpty && Files.names(node.directory) == ["member"])
+    }
+}
