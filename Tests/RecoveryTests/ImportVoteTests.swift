@@ -1,7 +1,6 @@
 import Raft
+import Recovery
 import Testing
-
-@testable import Recovery
 
 @Suite("The election of the source of an import")
 struct ImportVoteTests {

@@ -48,7 +48,8 @@ struct KubeadmTests {
         let restore = try Run(
             "etcdctl",
             [
-                "snapshot", "restore", testDir("saved.db"), "--data-dir", node.dataDirectory, "--name", "node", "--initial-cluster",
+                "snapshot", "restore", testDir("saved.db"), "--data-dir", node.dataDirectory, "--name", "node",
+                "--initial-cluster",
                 "node=\(node.peerURL)", "--initial-advertise-peer-urls", node.peerURL,
             ], environment: ["ETCDCTL_API": "3"])
         try #require(restore.succeeded, "\(restore.text)")

@@ -94,7 +94,8 @@ final class KubeadmNode {
         let run = try Run(
             Self.binDirectory + "kubectl",
             [
-                "--kubeconfig", directory + "/super-admin.conf", "--server", "https://127.0.0.1:\(ports.api)", "--tls-server-name",
+                "--kubeconfig", directory + "/super-admin.conf", "--server", "https://127.0.0.1:\(ports.api)",
+                "--tls-server-name",
                 "kubernetes", "--cache-dir", directory + "/cache", "--request-timeout=60s",
             ] + line.split(separator: " ").map(String.init), seconds: 120)
         guard run.succeeded else { throw Failure("kubectl \(line): \(run.text)\n\(log)") }

@@ -34,9 +34,9 @@ final class ManualMember {
     }
 
     /// Starts the member with the given bootstrap flags, such as `--discovery`, without waiting.
-    func spawn(bootstrapFlags flags: [String], program: String = Program.server) throws {
+    func spawn(bootstrapFlags flags: [String], program: String = Program.server, environment: [String: String] = [:]) throws {
         try spawn(
-            program: program,
+            program: program, environment: environment,
             flags: [
                 "--name", name, "--data-dir", directory, "--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
                 "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
@@ -55,9 +55,9 @@ final class ManualMember {
         try spawn(flags: flags)
     }
 
-    private func spawn(program: String = Program.server, flags: [String]) throws {
+    private func spawn(program: String = Program.server, environment: [String: String] = [:], flags: [String]) throws {
         if let child, child.termination == nil { throw Failure("\(name) is still running") }
-        child = try Child(program, flags, output: directory + ".log")
+        child = try Child(program, flags, environment: environment, output: directory + ".log")
     }
 
     func awaitReady() throws {

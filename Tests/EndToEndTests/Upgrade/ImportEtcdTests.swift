@@ -223,7 +223,9 @@ struct ImportEtcdTests {
             node.flags = lenient + ["--initial-cluster", Self.initialCluster(nodes), "--initial-cluster-state", "existing"]
             try node.spawnEtcd()
             try node.member.awaitReady()
-            if name == "b" { try nodes[0].call("cluster/member/promote", ["ID": (added["member"] as? [String: Any])?["ID"] ?? ""]) }
+            if name == "b" {
+                try nodes[0].call("cluster/member/promote", ["ID": (added["member"] as? [String: Any])?["ID"] ?? ""])
+            }
         }
         try nodes[0].put(20..<22)
         let (keys, membership) = (try nodes[0].keys(), try nodes[0].membership())
