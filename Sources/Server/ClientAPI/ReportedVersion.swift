@@ -2,7 +2,7 @@ import ReplicaCore
 
 /// The etcd versions that clients are told, derived from `--etcd-version` and the version that the members have agreed on.
 struct ReportedVersion {
-    /// For example `3.7.1`.
+    /// For example `3.7.1` or `3.6.0-rc.1`.
     let server: String
     /// For example `3.7.0`; nil until the members have agreed. As in etcd, it is never newer than the server.
     let cluster: String?
@@ -10,7 +10,7 @@ struct ReportedVersion {
 
     /// - Parameter agreed: The cluster version; empty if there is none yet.
     init(server: String, agreed: String = "") {
-        let release = ClusterVersion(server) ?? .minimum
+        let release = ClusterVersion(String(server.prefix { $0 != "-" && $0 != "+" })) ?? .minimum
         self.server = server
         self.release = release
         cluster = ClusterVersion(agreed).map { min($0, release).text }

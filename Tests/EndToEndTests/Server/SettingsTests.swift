@@ -4,15 +4,27 @@ import Testing
 @Suite("Settings take effect", .blocking)
 struct SettingsTests {
     @Test(arguments: [
-        "--no-such-flag", "--feature-gates=Other=true", "--max-learners=many", "--election-timeout=1", "--cert-file=/missing",
+        "--no-such-flag", "--feature-gates=Other=true", "--max-learners=many", "--election-timeout=1",
+        "--peer-trusted-ca-file=/missing",
         "--initial-cluster=other=http://127.0.0.1:1", "--auth-token=jwt,priv-key=/missing,sign-method=RS256",
-        "--auto-compaction-retention=soon", "--config-file=/missing", "--cipher-suites=NONE",
+        "--auto-compaction-retention=soon", "--config-file=/missing", "--cipher-suites=NONE", "--archive-dir=/proc/archive",
     ])
     func badSettingChangesNothingOnDisk(flag: String) throws {
         let testDir = try TestDirectory()
-        let flags = ["--data-dir", testDir("data"), "--wal-dir", testDir("wal"), "--peer-auto-tls", flag]
+        let isTLS = flag.hasPrefix("--peer-")
+        let flags =
+            ["--data-dir", testDir("data"), "--wal-dir", testDir("wal"), flag]
+            + ["--listen-peer-urls=\(isTLS ? "https" : "http")://127.0.0.1:0", "--peer-auto-tls=\(isTLS)"]
+            + ["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:1"]
         #expect(try !Run(Program.server, flags).succeeded)
         #expect(Files.names(testDir.path) == [])
+    }
+
+    @Test func preReleaseVersionIsReported() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--etcd-version=3.6.0-rc.1"])
+        let expected = #"{"etcdserver":"3.6.0-rc.1","etcdcluster":"3.6.0"}"#
+        #expect(try eventually { try server.client().request("GET", "/version").text == expected })
     }
 
     @Test(arguments: [1, 3])

@@ -74,6 +74,9 @@ package final class ReplicaService: @unchecked Sendable {
         return service
     }
 
+    /// Creates the archive directory ahead of `open`, so that an unusable one is found before the data directory is changed.
+    package static func prepareArchive(at path: String) throws(StorageError) { try ArchiveWorker.prepare(archive: path) }
+
     /// Transfers the leadership if possible, fails all pending requests, then lets the threads write their remaining work and
     /// joins them. `done` is called on the loop.
     package func stop(_ done: @escaping @Sendable () -> Void) {

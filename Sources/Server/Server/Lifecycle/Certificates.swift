@@ -26,6 +26,11 @@ final class Certificates: Sendable {
     init(_ configuration: ServerConfiguration) throws(StartupError) {
         do throws(TLSError) {
             var (clients, peers) = (configuration.clientTLS, configuration.peerTLS)
+            if configuration.clientAutoTLS || configuration.peerAutoTLS {
+                // A bad file must stop the start before a certificate is written.
+                if !clients.isEmpty, configuration.usesClientTLSFiles { _ = try TLSPolicy(clients) }
+                if !peers.isEmpty { _ = try TLSPolicy(peers) }
+            }
             if configuration.clientAutoTLS {
                 (clients.certificateFile, clients.keyFile) = try Self.ensureAutoCertificate(
                     "client", for: configuration.listenClientURLs + configuration.listenMetricsURLs, configuration)

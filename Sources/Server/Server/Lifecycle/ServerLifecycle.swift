@@ -91,6 +91,9 @@ final class ServerLifecycle: @unchecked Sendable {
                     return try becomeProxy(handlers, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
                 }
             }
+            if let archive = configuration.history.archiveDirectory, !archive.hasPrefix(configuration.dataDirectory + "/") {
+                try ReplicaService.prepareArchive(at: archive)
+            }
             for stray in try directory.openForServing(walDirectory: configuration.walDirectory) {
                 Logger(label: "etcdserver").warning(
                     "found invalid file/dir \(stray) under data dir \(configuration.dataDirectory) (Ignore this if you are upgrading etcd)"
