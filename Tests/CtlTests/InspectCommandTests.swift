@@ -15,8 +15,8 @@ struct InspectCommandTests {
 
     @Test func globalOptionsOfAPI2AreTranslatedUpToTheOperands() {
         let words = ["--no-sync", "-u", "a:b", "--ca-file=f", "history", "--json", "--", "-o"]
-        #expect(InspectCommands.translated(words) == ["--user", "a:b", "--cacert=f", "history", "--write-out=json", "--", "-o"])
-        let environment = InspectCommands.translated(["ETCDCTL_USERNAME": "a", "ETCDCTL_PEERS": "p", "ETCDCTL_ENDPOINTS": "e"])
+        #expect(V2Spelling.translated(words) == ["--user", "a:b", "--cacert=f", "history", "--write-out=json", "--", "-o"])
+        let environment = V2Spelling.translated(["ETCDCTL_USERNAME": "a", "ETCDCTL_PEERS": "p", "ETCDCTL_ENDPOINTS": "e"])
         #expect(environment["ETCDCTL_USER"] == "a" && environment["ETCDCTL_ENDPOINTS"] == "e")
     }
 

@@ -205,7 +205,9 @@ struct GatewayTests {
 
     @Test("A NOSPACE alarm blocks puts and lease grants, but not deletions")
     func noSpaceAlarmBlocksPutsButNotDeletes() throws {
-        let server = try APIServer()
+        var configuration = ClientAPIConfiguration()
+        configuration.serverVersion = "3.5.30"
+        let server = try APIServer(configuration)
         _ = try post(server, "/v3/lease/grant", #"{"ID":7,"TTL":600}"#)
         _ = try post(server, "/v3/kv/put", #"{"key":"YQ=="}"#)
         #expect(try post(server, "/v3/maintenance/alarm", #"{"action":"ACTIVATE","alarm":"NOSPACE"}"#).status == 200)

@@ -21,13 +21,13 @@ final class HealthProbe {
     private static let timeout = TimeAmount.seconds(1)
 
     private let healthy: ByteBuffer
-    /// Whether a failed quorum read has a `reason`, as since etcd 3.5.
-    private let explainsQuorum: Bool
+    /// Whether a failure has a `reason`, as since etcd 3.5.
+    private let hasReasons: Bool
 
     init(configuration: ClientAPIConfiguration) {
-        explainsQuorum = ReportedVersion(server: configuration.serverVersion).isAtLeast(.etcd35)
+        hasReasons = ReportedVersion(server: configuration.serverVersion).isAtLeast(.etcd35)
         // Scripts that were written for the v2 API compare the whole text.
-        let hasEmptyReason = explainsQuorum && !configuration.isV2Enabled
+        let hasEmptyReason = hasReasons && !configuration.isV2Enabled
         healthy = ByteBuffer(string: hasEmptyReason ? #"{"health":"true","reason":""}"# : #"{"health":"true"}"#)
     }
 
@@ -36,11 +36,11 @@ final class HealthProbe {
         if let reason = localProblem(excluding: query.excluded) { return fail(reason, on: exchange) }
         if query.isSerializable { return succeed(on: exchange) }
         guard let replica else { return fail(isHealing ? "NOT READY, HEALING" : "NOT READY, STARTING", on: exchange) }
-        if replica.status.leader == 0 { return fail(explainsQuorum ? "RAFT NO LEADER" : nil, on: exchange) }
+        if replica.status.leader == 0 { return fail("RAFT NO LEADER", on: exchange) }
         guard isReady else { return fail("NOT READY, STARTING", on: exchange) }
         confirmQuorum(on: exchange) { [self] problem in
             guard let problem else { return succeed(on: exchange) }
-            fail(explainsQuorum ? "RANGE ERROR:\(problem)" : nil, on: exchange)
+            fail("RANGE ERROR:\(problem)", on: exchange)
         }
     }
 
@@ -95,11 +95,11 @@ final class HealthProbe {
         exchange.respond(.ok, .text, body: healthy)
     }
 
-    private func fail(_ reason: String?, on exchange: HTTPExchange) {
+    private func fail(_ reason: String, on exchange: HTTPExchange) {
         guard exchange.isOpen else { return }
         failures &+= 1
         var body = ByteBuffer(string: #"{"health":"false""#)
-        if let reason {
+        if hasReasons {
             body.writeStaticString(#","reason":"#)
             body.writeJSONString(reason)
         }
