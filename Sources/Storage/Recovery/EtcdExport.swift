@@ -91,9 +91,9 @@ package enum EtcdExport {
 
     private static func passwordAdvice(for users: [V3User]) -> String {
         let names = users.prefix(20).map { String(decoding: $0.name, as: UTF8.self).debugDescription }
-        return names.joined(separator: ", ") + (users.count > names.count ? " and \(users.count - names.count) more" : "")
-            + " have scrypt hashes, which etcd cannot verify. Set each password again with `ETCDCTL_API=3 etclitectl user passwd NAME` "
-            + "(the same one will do, up to 72 bytes)"
+        let others = users.count > names.count ? " and \(users.count - names.count) more" : ""
+        return "it cannot verify the scrypt hashes of \(names.joined(separator: ", "))\(others). With all members upgraded, "
+            + "set each password again with `etclitectl user passwd NAME` (the same one will do, up to 72 bytes)"
     }
 
     private static func write(_ revisions: BackupRevisions, to path: String, _ progress: ProgressReport?) throws(StorageError) {
