@@ -43,6 +43,7 @@ struct WALDirectoryTests {
         try shell("mkdir -p wal/lost+found")
         try run(data, wal, writing: "/a")
         #expect(Set(Files.names(wal)).isSuperset(of: ["log.db", "log.db-wal", "log.db.end", "lost+found"]))
+        try shell("test -z \"$(find wal/log.db wal/log.db-wal -perm /077)\"")
         #expect(Files.names(data + "/member").filter { $0.hasPrefix("log.db") } == ["log.db"])
         #expect(try Program.sqlite3(data + "/member/log.db", "SELECT count(*) FROM log WHERE path = '/a'").text == "1\n")
         for words in [["check"], ["status"], ["log"]] {

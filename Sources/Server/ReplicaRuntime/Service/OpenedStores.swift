@@ -35,6 +35,7 @@ struct OpenedStores: @unchecked Sendable {
             }
             // The flag has nothing to act on now, and must not split the cluster at the next start.
             if configuration.forcesNewCluster { try ForceMarker.create(in: directory) }
+            try directory.prepareNewLog()
             let origin = configuration.isJoining ? "joined" : "new cluster"
             let identity = Identity(member: configuration.member, cluster: configuration.cluster, origin: origin)
             if configuration.isJoining {

@@ -94,7 +94,7 @@ final class LogPlacement {
         do throws(StorageError) {
             for (old, new) in companions + [(source.log, target.incomingLog)] where FileOperations.exists(old) {
                 try FileOperations.copy(old, to: new)
-                FileOperations.copyPermissions(from: old, to: new)
+                directory.shareAsMember(new)
                 try FileOperations.synchronize(new)
             }
             try FileOperations.synchronize(target.path)
@@ -155,6 +155,22 @@ extension DataDirectory {
         throw .rejected(
             "\(path) has two logs, in \(member) and in WAL directory \(logDirectory); remove \(member)/log.db to use the latter, "
                 + "or \(walLinkFile) if all files in \(member) were replaced")
+    }
+
+    /// Creates an empty log in the WAL directory, so that it is never more readable than `member/` would make it. SQLite gives the
+    /// WAL the mode of its database.
+    package func prepareNewLog() throws(StorageError) {
+        guard walLink != nil, !FileOperations.exists(log) else { return }
+        try FileOperations.createPrivateFile(log)
+        shareAsMember(log)
+    }
+
+    /// Gives a file the owner and the readers of `member/`. A WAL directory is often a mount point that everyone can enter.
+    fileprivate func shareAsMember(_ file: String) {
+        var status = stat()
+        guard stat(member, &status) == 0 else { return }
+        _ = chown(file, status.st_uid, status.st_gid)
+        chmod(file, status.st_mode & 0o044 | 0o600)
     }
 
     /// Makes `member/log.db` a symbolic link to the log in the WAL directory. Only `sqlite3` uses it, so a failure is ignored.
