@@ -26,7 +26,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     var hasSettings = false
     /// Bytes received since the last WINDOW_UPDATE for the connection.
     var receivedBytes = 0
-    /// What remains of `GRPCLimits.inflateBytesPerTurn`, and the calls that wait for the next turn.
+    /// The rest of `GRPCLimits.inflateBytesPerTurn`, and the calls that wait for the next turn.
     var inflateAllowance = GRPCLimits.inflateBytesPerTurn
     var inflatingCalls = CircularBuffer<GRPCCall>()
     private var isReading = false

@@ -22,7 +22,7 @@ final class ReadinessHandler {
         var checks: [Check] { self == .livez ? [.serializableRead] : Check.allCases }
     }
 
-    /// What a path asks for: all checks of an endpoint, or a single one.
+    /// The meaning of a path: all checks of an endpoint, or a single one.
     struct Probe: Hashable {
         let endpoint: Endpoint
         let check: Check?
