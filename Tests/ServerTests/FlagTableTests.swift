@@ -38,7 +38,7 @@ struct FlagTableTests {
 
     /// The cells of the table rows under a heading of the document, without backticks.
     private func rows(under heading: String) throws -> [[String]] {
-        let path = URL(fileURLWithPath: #filePath + "/../../../docs/flags.md").standardized
+        let path = URL(fileURLWithPath: #filePath + "/../../../" + "docs/flags.md").standardized
         let sections = try String(contentsOf: path, encoding: .utf8).components(separatedBy: "\n## ")
         let section = try #require(sections.first { $0.hasPrefix(heading + "\n") })
         return section.split(separator: "\n").filter { $0.hasPrefix("| `") }.map { line in
