@@ -288,32 +288,7 @@ final class ServerLifecycle: @unchecked Sendable {
             let members = bootstrap.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
             if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }
         }
-        settings.snapshotCount = configuration.snapshotCount
-        settings.slowApplyNanoseconds = configuration.slowRequests.applyNanoseconds
-        settings.historyEvents = configuration.historyEvents
-        // In etcd, 0 selects the default.
-        if configuration.tokenSeconds > 0 { settings.tokenSeconds = configuration.tokenSeconds }
-        settings.maxPendingProposals = configuration.limits.maxPendingProposals
-        settings.heartbeatMilliseconds = UInt64(clamping: configuration.heartbeatMilliseconds)
-        settings.electionMilliseconds = UInt64(clamping: configuration.electionMilliseconds)
-        settings.serverVersion = BuildVersion.etcdCompatibility
-        settings.makeMemberID = { urls, time in
-            MemberID(MemberIdentity.member(peerURLs: urls, clusterName: "", time: time))
-        }
-        settings.accessPolicy = configuration.accessPolicy
-        settings.isStrict = configuration.strictReconfigCheck
-        settings.quotaBytes = configuration.quotaBytes
-        settings.checksStateAtStart = configuration.initialCorruptCheck
-        settings.hasStrictAlarms = configuration.strictAlarms
-        settings.watchProgressNanoseconds = configuration.watchProgressNanoseconds
-        settings.checkpointsLeases = configuration.checkpointsLeases
-        settings.forcesNewCluster = configuration.forceNewCluster
-        settings.maxLearners = configuration.maxLearners
-        settings.campaignsEarlyAtStart = configuration.campaignsEarlyAtStart
-        settings.startupVacuumBytes = configuration.startupVacuumBytes
-        settings.forbidsV2Keys = configuration.forbidsV2Keys
-        settings.retainedEntries = UInt64(
-            clamping: Failpoint.limit("ETCLITE_RETAINED_ENTRIES", otherwise: Int(clamping: configuration.retainedEntries)))
+        configuration.configure(&settings)
         let log = ReplicaLog()
         func open() throws(StorageError) -> ReplicaService {
             try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
