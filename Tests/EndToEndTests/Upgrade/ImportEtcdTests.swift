@@ -184,6 +184,8 @@ struct ImportEtcdTests {
         try last.stop(SIGKILL)
         try second.spawnImport()
         #expect(try first.keys() == keys && second.keys() == keys)
+        // The missing member does not lower the cluster version.
+        #expect(try first.member.client().request("GET", "/version").text.contains(#""etcdcluster":"3.7."#))
         try first.put(40..<45)
         try first.stop()
         try first.spawnImport()
@@ -214,6 +216,8 @@ struct ImportEtcdTests {
         // Without the check, etcd accepts a new member without waiting for five seconds.
         let lenient = ["--strict-reconfig-check=false"]
         var nodes = try Self.etcd(["a"], in: testDir, flags: lenient)
+        let gone = try nodes[0].call("cluster/member/add", ["peerURLs": ["http://127.0.0.1:2"], "isLearner": true])
+        try nodes[0].call("cluster/member/remove", ["ID": (gone["member"] as? [String: Any])?["ID"] ?? ""])
         for name in ["b", "c"] {
             let node = try Node(name, in: testDir)
             let added = try nodes[0].call("cluster/member/add", ["peerURLs": [node.member.peerURL], "isLearner": true])

@@ -128,6 +128,8 @@ struct OpenedStores: @unchecked Sendable {
                 .restarting(
                     log.identity.member, cluster: log.identity.cluster, commit: log.tail.position.index,
                     version: stateMachine.clusterVersion))
+        } else if !isNew {
+            logEvent(.joining(log.identity.member, cluster: log.identity.cluster))
         }
         BallastFile.create(in: directory)
         if !history.isRecording { ArchiveWorker.removeHistory(at: directory.history, logEvent: logEvent) }

@@ -2,9 +2,11 @@ import Codec
 import FoundationEssentials
 import HTTPTransport
 import Logging
+import Manual
 import NIOCore
 import Raft
 import Recovery
+import ReplicaCore
 import Storage
 
 /// Runs an unfinished `--import-etcd`: exchanges votes with the other members until the source is known, and then creates this
@@ -44,7 +46,8 @@ struct ImportElection {
                 : "the cluster continues from index \(source.index) of \(Self.name(source.member, source.members)), and sends that state to this member"
         )
         do throws(StorageError) {
-            for notice in try files.finish(from: source) { log.warning("\(notice)") }
+            let version = ClusterVersion(BuildVersion.etcdCompatibility)?.text
+            for notice in try files.finish(from: source, clusterVersion: version) { log.warning("\(notice)") }
         } catch {
             if case .diskFull = error { throw error }
             throw StartupError.fatal("cannot convert etcd's data: \(error). If that cannot be fixed here: \(files.wayBack)")

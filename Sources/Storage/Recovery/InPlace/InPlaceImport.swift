@@ -149,13 +149,15 @@ package final class InPlaceImport {
     /// Creates the member's databases. The source converts etcd's data. Any other member gets an empty log, so that it receives
     /// the source's state as a Raft snapshot.
     ///
+    /// - Parameter clusterVersion: The initial cluster version. Without one, it would be the lowest until all members run, and some
+    ///   clients choose their API by it.
     /// - Returns: Warnings for the operator.
-    package func finish(from source: ImportVote.Source) throws(StorageError) -> [String] {
+    package func finish(from source: ImportVote.Source, clusterVersion: String?) throws(StorageError) -> [String] {
         let identity = Identity(
             member: MemberID(vote.member), cluster: MemberID(vote.cluster), origin: "imported from etcd at index \(source.index)")
         var notices: [String] = []
         if source.member == vote.member {
-            notices = try convert(as: identity, source)
+            notices = try convert(as: identity, source, clusterVersion)
         } else {
             try LogStore.join(directory.log, identity: identity)
         }
@@ -164,7 +166,9 @@ package final class InPlaceImport {
         return notices
     }
 
-    private func convert(as identity: Identity, _ source: ImportVote.Source) throws(StorageError) -> [String] {
+    private func convert(as identity: Identity, _ source: ImportVote.Source, _ clusterVersion: String?) throws(StorageError)
+        -> [String]
+    {
         guard var etcd else { preconditionFailure("the import was not resumed") }
         for suffix in ["", "-wal", "-shm", "-journal", "-checkpoint"] {
             try FileOperations.remove(directory.stateDatabase + suffix)
@@ -179,7 +183,9 @@ package final class InPlaceImport {
             if !isKept { members[position].isRemoved = true }
             if members[position].id == identity.member { members[position].isLearner = false }
         }
-        _ = try BackupFile.restore(backup, into: directory, as: BackupFile.RestoreOptions(identity: identity, members: members))
+        var options = BackupFile.RestoreOptions(identity: identity, members: members)
+        options.clusterVersion = clusterVersion
+        _ = try BackupFile.restore(backup, into: directory, as: options)
         return notices
     }
 

@@ -12,6 +12,8 @@ extension BackupFile {
         package var indexesSkipped: UInt64
         /// Compacts the v3 history up to the new revision.
         package var marksCompacted = false
+        /// Replaces the cluster version of the backup.
+        package var clusterVersion: String?
 
         package init(identity: Identity, members: [Member], indexesSkipped: UInt64 = 0) {
             self.identity = identity
@@ -69,6 +71,7 @@ extension BackupFile {
         buffer.state = store.state
         buffer.state.revisions.skip(Int64(options.indexesSkipped))
         if options.marksCompacted { buffer.state.revisions.compacted = buffer.state.revisions.current }
+        if let version = options.clusterVersion { buffer.state.clusterVersion = version }
         buffer.timeline = Timeline.unassigned
         try store.write(buffer)
         try store.close()
