@@ -18,7 +18,8 @@ package enum ReadOnlyOpen {
                 )
             }
         }
-        guard FileOperations.kind(directory.log) != nil || FileOperations.kind(directory.stateDatabase) != nil else {
+        guard [directory.log, directory.stateDatabase, directory.walLinkFile].contains(where: { FileOperations.kind($0) != nil })
+        else {
             guard Archive(path) == nil else {
                 throw .rejected("\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
             }

@@ -156,6 +156,7 @@ package final class InPlaceImport {
         let identity = Identity(
             member: MemberID(vote.member), cluster: MemberID(vote.cluster), origin: "imported from etcd at index \(source.index)")
         var notices: [String] = []
+        try directory.prepareNewLog()
         if source.member == vote.member {
             notices = try convert(as: identity, source, clusterVersion)
         } else {
