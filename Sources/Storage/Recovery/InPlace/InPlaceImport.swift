@@ -100,8 +100,8 @@ package final class InPlaceImport {
         let text = FileOperations.readSystemFile(directory.importRecord) ?? ""
         guard let record = try? JSONDecoder().decode(Record.self, from: Data(text.utf8)) else {
             throw .rejected(
-                "\(directory.importRecord) is unreadable; check its owner. If it is damaged and all members have been imported, "
-                    + "empty this member's data directory and replace the member, or remove the file")
+                "\(directory.importRecord) is unreadable or damaged; check its owner. It may be removed if this member has served "
+                    + "clients since the import; otherwise replace the member")
         }
         self.record = record
     }
