@@ -68,4 +68,16 @@ struct SlowRequestTests {
         }
         #expect(log.total == 1000 && lines >= 100 && lines <= 101 + (WallClock.monotonic - start) / 100_000_000)
     }
+
+    @Test("A very large response is logged even if it was fast, unless the time limit was raised", arguments: [false, true])
+    func largeResponseIsLogged(isRaised: Bool) {
+        var thresholds = SlowRequestThresholds()
+        if isRaised { thresholds.unaryNanoseconds *= 2 }
+        let log = SlowRequestLog(thresholds) { _ in }
+        // A start in the future makes the request fast on any machine.
+        var trace = RequestTrace(start: WallClock.monotonic + 3_600_000_000_000)
+        trace.responseBytes = 36_000_000
+        RequestReport(method: "m", trace, ready: trace.start, address: [], user: nil, log: log).finish()
+        #expect(log.total == (isRaised ? 0 : 1))
+    }
 }

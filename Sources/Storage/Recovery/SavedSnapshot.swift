@@ -6,7 +6,7 @@ import Storage
 
 /// The file that one of etcdutl's commands names: an etclite backup, or a database in etcd's format.
 package struct SavedSnapshot {
-    /// What `snapshot status` prints.
+    /// The output of `snapshot status`.
     package struct Status: Sendable {
         package let hash: UInt32
         package let revision: Int64
@@ -14,7 +14,7 @@ package struct SavedSnapshot {
         package let bytes: Int
     }
 
-    /// What `hashkv` prints.
+    /// The output of `hashkv`.
     package struct Hash: Equatable, Sendable {
         package let hash: UInt32
         package let revision: Int64

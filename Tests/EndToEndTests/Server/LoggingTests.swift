@@ -142,7 +142,7 @@ struct LoggingTests {
 
     @Test("A write that fails without a quorum is logged, and a follower logs a slow apply")
     func abandonedWriteAndFollowerApplyAreLogged() throws {
-        let flags = ["--logger=zap", "--warning-apply-duration=1ns"]
+        let flags = ["--logger=zap", "--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"]
         let cluster = try LocalCluster(["a", "b"], in: TestDirectory(), flags: flags)
         try cluster.start()
         let (a, b) = (cluster.members[0], cluster.members[1])

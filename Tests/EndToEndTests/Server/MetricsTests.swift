@@ -153,7 +153,7 @@ struct MetricsTests {
         }
         #expect(try counts().allSatisfy { $0 >= 1 })
         for _ in 1...3 {
-            let (leader, before) = (try cluster.leader(), try counts())
+            let (before, leader) = (try counts(), try cluster.leader())
             let target = try #require(UInt64(try cluster.followers(of: leader)[0].id(), radix: 16))
             #expect(
                 try eventually(within: 60) {

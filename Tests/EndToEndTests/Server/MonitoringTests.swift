@@ -105,8 +105,10 @@ struct MonitoringTests {
         let cluster = try Self.cluster(in: testDir)
         try Files.write(Array(try MetricsPage(port: cluster.ports[0]).text.utf8), to: testDir("page"))
         let lint = try Run("sh", ["-c", #""$0" check metrics <"$1""#, try #require(Self.promtool), testDir("page")])
-        // Some of etcd's names break the naming conventions.
-        let complaints = lint.text.split(separator: "\n").filter { !($0.hasPrefix("etcd_") && $0.contains(" suffix")) }
+        // Some of etcd's names break the naming conventions, as does the unit of one name that is already released.
+        let complaints = lint.text.split(separator: "\n").filter {
+            !($0.hasPrefix("etcd_") && $0.contains(" suffix")) && !$0.hasPrefix("etclite_tls_days_until_expiry use base unit")
+        }
         #expect(complaints == [])
 
         let configuration = """

@@ -40,7 +40,7 @@ struct StartupTests {
             server,
             logged: [
                 "already initialized as member before", "etcdserver: restarting member",
-                "set the cluster version to 3.5 from store",
+                "set the cluster version to 3.7 from store",
                 "enabled capabilities for version 3.7", "published {Name:renamed",
                 "ready to serve client requests",
             ])

@@ -7,7 +7,7 @@ import X509
 /// swift-certificates builds every path from the leaf to a trust anchor and checks its signatures, and `ChainRules` judges each path.
 /// BoringSSL's verifier tries only one path, and accepts only self-signed anchors.
 struct ChainVerifier: Sendable {
-    /// What the leaf certificate must be valid for.
+    /// The purpose for which the leaf certificate must be valid.
     enum Purpose: Sendable {
         case client
         case server(host: String)

@@ -11,7 +11,7 @@ struct TrustRoots: Sendable {
     private(set) var certificates: [NIOSSLCertificate] = []
     /// The CA certificate that expires first; nil with the system's trust store.
     private(set) var nextToExpire: CertificateInfo?
-    /// Why certificates of the file are not trusted. One unsupported certificate does not make a whole bundle unusable.
+    /// The reasons that certificates of the file are not trusted. One unsupported certificate does not make a whole bundle unusable.
     private(set) var skipped: [TLSError] = []
 
     static let system = TrustRoots()

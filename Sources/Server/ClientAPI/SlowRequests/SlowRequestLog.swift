@@ -10,6 +10,10 @@ package struct SlowRequestThresholds: Equatable, Sendable {
     package var unaryNanoseconds: Int64 = 300_000_000
 
     package init() {}
+
+    /// A larger response is logged however fast it was, since it delays other requests. An operator who raises the time limit
+    /// wants fewer lines, so that turns this off.
+    var responseBytes: Int { unaryNanoseconds > Self().unaryNanoseconds ? .max : 16 << 20 }
 }
 
 /// Logs slow requests with etcd's messages and fields, and adds the user and where the time went. Confined to the replica's event
@@ -38,7 +42,8 @@ final class SlowRequestLog {
     func finish(_ report: RequestReport) {
         let (trace, end) = (report.trace, WallClock.monotonic)
         let took = trace.applyDuration(ready: report.ready)
-        let (isSlowApply, isSlowCall) = (took > thresholds.applyNanoseconds, end - trace.start > thresholds.unaryNanoseconds)
+        let isSlowApply = took > thresholds.applyNanoseconds
+        let isSlowCall = end - trace.start > thresholds.unaryNanoseconds || trace.responseBytes > thresholds.responseBytes
         guard isSlowApply || isSlowCall else { return }
         total += 1
         if isSlowApply, trace.isReadOnly { slowReads += 1 }
