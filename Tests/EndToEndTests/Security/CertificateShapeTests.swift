@@ -43,9 +43,10 @@ struct CertificateShapeTests {
         }
         for member in members { try member.awaitReady() }
         let url = "http://127.0.0.1:\(try Ports.free())"
+        let dialFlags = members[0].flags.filter { $0 != "--client-cert-auth" }
         let proxyFlags = ["--proxy=on", "--data-dir", testDir("proxy"), "--listen-client-urls", url]
         let proxy = try Child(
-            Program.server, proxyFlags + ["--initial-cluster", members[0].initialCluster] + members[0].flags,
+            Program.server, proxyFlags + ["--initial-cluster", members[0].initialCluster] + dialFlags,
             output: testDir("proxy.log"))
         let isWritten = try eventually(within: 60) {
             try Run("curl", ["-sSf", "-m", "20", "-X", "PUT", url + "/v2/keys/k", "-d", "value=v"]).succeeded

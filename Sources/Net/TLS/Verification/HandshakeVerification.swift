@@ -59,8 +59,8 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
         if isVerifying { isReadDeferred = true } else { context.read() }
     }
 
-    /// NIOSSL's own error does not say why the certificate was rejected.
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.fireErrorCaught(rejection ?? error) }
+    /// NIOSSL's own error does not say why the certificate was rejected. The close that follows causes a second error, which is kept.
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.fireErrorCaught(rejection.take() ?? error) }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         context.fireUserInboundEventTriggered(event)
