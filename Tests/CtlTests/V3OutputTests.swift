@@ -27,10 +27,12 @@ struct V3OutputTests {
     }
 
     @Test
-    func jsonStatusOmitsFieldsNewerThanEtcdctl34() async throws {
+    func jsonStatusHasTheFieldsOfEtcd36() async throws {
         let response = #"{"dbSize":"1","storageVersion":"3.6.0","dbSizeQuota":"2","downgradeInfo":{}}"#
         let outcome = try await run(["endpoint", "status", "-w", "json"], response: response)
-        #expect(outcome.out.hasSuffix(#","Status":{"dbSize":1}}]\#n"#), "\(outcome)")
+        #expect(
+            outcome.out.hasSuffix(#","Status":{"dbSize":1,"storageVersion":"3.6.0","dbSizeQuota":2,"downgradeInfo":{}}}]\#n"#),
+            "\(outcome)")
     }
 
     @Test
