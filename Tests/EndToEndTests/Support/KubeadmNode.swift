@@ -37,10 +37,12 @@ final class KubeadmNode {
         etcd: {local: {dataDir: \(dataDirectory), serverCertSANs: [127.0.0.2], peerCertSANs: [127.0.0.2]}}
 
         """.write(toFile: directory + "/kubeadm.yml", atomically: true, encoding: .utf8)
-        _ = try kubeadm("certs", "all")
-        _ = try kubeadm("kubeconfig", "super-admin", "--kubeconfig-dir", directory)
-        storeFlags = try flags(in: kubeadm("etcd", "local", "--dry-run"))
-        serverFlags = try flags(in: kubeadm("control-plane", "apiserver", "--dry-run")) + ["--bind-address=127.0.0.1"]
+        try kubeadm("certs", "all")
+        try kubeadm("kubeconfig", "super-admin", "--kubeconfig-dir", directory)
+        try kubeadm("etcd", "local", "--dry-run")
+        try kubeadm("control-plane", "apiserver", "--dry-run")
+        storeFlags = try flags(ofPod: "etcd")
+        serverFlags = try flags(ofPod: "kube-apiserver") + ["--bind-address=127.0.0.1"]
     }
 
     deinit {
@@ -48,16 +50,16 @@ final class KubeadmNode {
         store?.kill()
     }
 
-    private func kubeadm(_ phase: String...) throws -> String {
+    private func kubeadm(_ phase: String...) throws {
         let run = try Run(
             Self.binDirectory + "kubeadm", ["init", "phase"] + phase + ["--config", directory + "/kubeadm.yml"],
             environment: ["KUBEADM_INIT_DRYRUN_DIR": directory])
         guard run.succeeded else { throw Failure("kubeadm \(phase): \(run.text)") }
-        return run.text
     }
 
-    private func flags(in manifest: String) -> [String] {
-        manifest.split(separator: "\n").filter { $0.hasPrefix("    - --") }.map { line in
+    private func flags(ofPod name: String) throws -> [String] {
+        let manifest = try String(contentsOfFile: "\(directory)/\(name).yaml", encoding: .utf8)
+        return manifest.split(separator: "\n").filter { $0.hasPrefix("    - --") }.map { line in
             String(line.dropFirst(6)).replacing("//192.0.2.1", with: "//127.0.0.2").replacing(/:23(79|80|81)\b/) {
                 ":\($0.1 == "79" ? ports.client : $0.1 == "80" ? ports.peer : ports.metrics)"
             }
@@ -82,7 +84,8 @@ final class KubeadmNode {
 
     func startServer() throws {
         server = try Child(Self.binDirectory + "kube-apiserver", serverFlags, output: directory + "/server.log")
-        guard eventually(within: 240, { (try? kubectl("get --raw /readyz")) == "ok" }) else {
+        let isReady = eventually(within: 240) { (try? kubectl("get --raw /readyz")) == "ok" || server?.termination != nil }
+        guard isReady, server?.termination == nil else {
             throw Failure("kube-apiserver is not ready: \(log)")
         }
     }
