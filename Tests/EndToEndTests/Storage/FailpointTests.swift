@@ -35,6 +35,8 @@ struct FailpointTests {
         "log.truncate.deleted", "snapshot.copied", "install.staged", "install.before-commit", "install.log-reset",
         "install.old-removed", "install.swapped", "install.finished",
     ]
+    /// `ImportEtcdTests` covers these.
+    private static let importFailpoints = ["import.prepared", "import.set-aside", "import.voted", "import.logged"]
     private static let backupFailpoints = ["backup.copied", "backup.before-rename"]
     private static let restoreFailpoints = ["restore.copied", "restore.before-rename"]
     private static let replayFailpoints = ["replay.tree-made", "replay.before-rename"]
@@ -55,7 +57,7 @@ struct FailpointTests {
         }
         let others =
             PointInTimeRestoreTests.failpoints + Self.clusterFailpoints + ForceNewClusterTests.failpoints
-            + SpaceReclamationTests.failpoints
+            + SpaceReclamationTests.failpoints + Self.importFailpoints
             + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints + ArchiverTests.failpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
