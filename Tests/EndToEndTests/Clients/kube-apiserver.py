@@ -299,8 +299,8 @@ check([3], 'a quiet watch hears of progress by itself, also when it began in the
 early = Watch(one).create(b'/registry/w/', end(b'/registry/w/'), -1).create(b'/registry/w/', end(b'/registry/w/'), first)
 early.hear(4)
 time.sleep(1)
-seen = [event.kv.mod_revision for answer in early.answers if answer.watch_id == 1 for event in answer.events]
-check([14], 'a watch from before all time does not turn in circles, and takes nothing from others', len(early.answers) < 10 and seen[:3] == [first, second, third]
+seen = [event.kv.mod_revision for answer in early.answers if answer.watch_id == 0 for event in answer.events]
+check([14], 'a watch from before all time is cancelled, and takes nothing from others', early.answers[0].canceled and len(early.answers) < 10 and seen[:3] == [first, second, third]
     and len(seen) == 4, (len(early.answers), seen))
 past = Watch(one).create(b'/registry/x/', end(b'/registry/x/'), 1)
 past.progress()
