@@ -64,6 +64,24 @@ struct InputTests {
         #expect(client.server.bufferedBytes == 0)
     }
 
+    @Test("Connections share one allowance for decompression, and take turns")
+    func connectionsShareAllowance() throws {
+        let client = try TestClient()
+        let other = EmbeddedChannel(loop: client.channel.embeddedEventLoop)
+        defer { other.close(promise: nil) }
+        try other.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+        try client.server.adopt(other, AcceptedSocket(isEncrypted: false, commonName: [], listener: nil) {})
+        try hold(client, Self.letters(1 << 20))
+        let headers = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold", Self.gzipField))
+        try other.writeInbound(
+            ByteBuffer(bytes: TestClient.frame(4, 0, 0, []) + headers + TestClient.frame(0, 1, 1, Self.letters(1))))
+        #expect(client.responder.events == ["/t/Hold", "/t/Hold"])
+        client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(3))
+        #expect(client.responder.events.dropFirst(2).map(\.utf8.count) == [1, 9])
+        runTurns(client)
+        #expect(client.responder.events.dropFirst(4).map(\.utf8.count) == [1 << 20, 9])
+    }
+
     @Test("The size limit applies to the decompressed message", arguments: [(300_000, true), (300_001, false), (8 << 20, false)])
     func limitAppliesAfterDecompression(bytes: Int, isServed: Bool) throws {
         var limits = GRPCLimits()

@@ -52,6 +52,11 @@ struct PrecedenceTests {
         #expect(!outcome.notices.contains { $0.contains("ETCDCTL") || $0.contains("ETCD_NAME") })
     }
 
+    @Test func passwordInUnknownVariableIsNotLogged() {
+        let outcome = LaunchResult([], environment: ["ETCD_ROOT_PASSWORD": "hunter2"])
+        #expect(outcome.notices.first == "W | pkg/flags: unrecognized environment variable ETCD_ROOT_PASSWORD=***")
+    }
+
     @Test(
         "An invalid variable exits with 1",
         arguments: [

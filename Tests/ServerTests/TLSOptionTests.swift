@@ -91,6 +91,9 @@ struct TLSOptionTests {
                 "W | embed: The scheme of client url http://localhost:2379 is HTTP while peer key/cert files are presented. Ignored key/cert files."
             ))
         #expect(clear.notices.contains { $0.contains("is HTTP while client cert auth (--client-cert-auth) is enabled") })
+        let split = LaunchResult(
+            ["--client-cert-auth", "--listen-client-http-urls=http://127.0.0.1:9"] + Self.encrypted + Self.pair)
+        #expect(split.notices.contains { $0.contains("http://127.0.0.1:9 is HTTP while client cert auth") })
         let restrictions = [
             "--client-crl-file=/r", "--client-cert-allowed-hostname=h", "--peer-crl-file=/r", "--peer-cert-allowed-cn=n",
         ]

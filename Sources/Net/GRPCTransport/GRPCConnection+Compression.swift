@@ -3,8 +3,8 @@ import NIOCore
 
 /// Decompression of request messages. Responses are never compressed, which gRPC allows.
 ///
-/// A kilobyte of gzip can stand for a megabyte. A connection therefore decompresses `GRPCLimits.inflateBytesPerTurn` and then
-/// yields the event loop, and the output is charged to the memory budget as it grows.
+/// A kilobyte of gzip can stand for a megabyte. The server therefore decompresses `GRPCLimits.inflateBytesPerTurn` and then
+/// yields the event loop, and the output is charged to the memory budget as it grows. Connections take turns.
 extension GRPCConnection {
     /// grpc-go's status for a message whose prefix has this flag; nil if the message can be read.
     func rejection(ofMessageFlag flag: UInt8, for call: GRPCCall) -> (status: Int, text: String)? {
@@ -22,20 +22,22 @@ extension GRPCConnection {
     /// - Returns: Nil if the call was aborted or has to wait. In the latter case its input is resumed in the next turn.
     func decompress(_ message: ByteBuffer, for call: GRPCCall) -> ByteBuffer? {
         if call.isWaitingToInflate { return nil }
-        guard inflateAllowance > 0 else {
+        guard server.inflateAllowance > 0 else {
             call.isWaitingToInflate = true
             inflatingCalls.append(call)
+            awaitInflateTurn()
             return nil
         }
         let maxBytes = server.limits.maxMessageBytes
         let inflater = call.inflater ?? GzipInflater(maxBytes: maxBytes)
         call.inflater = nil
-        defer { if inflateAllowance <= 0 { scheduleInflateTurn() } }
+        defer { if server.inflateAllowance <= 0 { server.scheduleInflateTurn() } }
         do {
-            guard let inflated = try inflater.decompress(message, allowance: &inflateAllowance) else {
+            guard let inflated = try inflater.decompress(message, allowance: &server.inflateAllowance) else {
                 // It stays first in the queue, so that the connection holds one partial message instead of many.
                 (call.inflater, call.isWaitingToInflate) = (inflater, true)
                 inflatingCalls.prepend(call)
+                awaitInflateTurn()
                 return nil
             }
             if account.mayBuffer(inflated.readableBytes) { return inflated }
@@ -49,17 +51,32 @@ extension GRPCConnection {
         return nil
     }
 
-    /// Uses a delay, because the event loop runs all immediate tasks before it polls its sockets.
-    private func scheduleInflateTurn() {
-        let connection = NIOLoopBound(self, eventLoop: server.loop)
-        server.loop.scheduleTask(in: .milliseconds(1)) { connection.value.runInflateTurn() }
+    private func awaitInflateTurn() {
+        guard !isWaitingToInflate else { return }
+        isWaitingToInflate = true
+        server.inflatingConnections.append(self)
+    }
+
+    fileprivate func takeInflateTurn() {
+        isWaitingToInflate = false
+        while !isClosing, server.inflateAllowance > 0, let call = inflatingCalls.popFirst() {
+            call.isWaitingToInflate = false
+            if !call.isClosed { resumeInput(of: call) }
+        }
+        if !isClosing, !inflatingCalls.isEmpty { awaitInflateTurn() }
+    }
+}
+
+extension GRPCServer {
+    /// The event loop polls its sockets only when no task is due. That needs a delay, and one timer for all connections: with
+    /// several, one would always be due. The delay starts after the current task, which may still have a message to handle.
+    fileprivate func scheduleInflateTurn() {
+        let server = NIOLoopBound(self, eventLoop: loop)
+        loop.execute { _ = server.value.loop.scheduleTask(in: .milliseconds(1)) { server.value.runInflateTurn() } }
     }
 
     private func runInflateTurn() {
         inflateAllowance = GRPCLimits.inflateBytesPerTurn
-        while !isClosing, inflateAllowance > 0, let call = inflatingCalls.popFirst() {
-            call.isWaitingToInflate = false
-            if !call.isClosed { resumeInput(of: call) }
-        }
+        while inflateAllowance > 0, let connection = inflatingConnections.popFirst() { connection.takeInflateTurn() }
     }
 }

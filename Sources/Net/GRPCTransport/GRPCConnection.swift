@@ -26,9 +26,9 @@ final class GRPCConnection: ChannelDuplexHandler {
     var hasSettings = false
     /// Bytes received since the last WINDOW_UPDATE for the connection.
     var receivedBytes = 0
-    /// The rest of `GRPCLimits.inflateBytesPerTurn`, and the calls that wait for the next turn.
-    var inflateAllowance = GRPCLimits.inflateBytesPerTurn
+    /// The calls that wait to decompress a message, and whether this connection is in the server's `inflatingConnections`.
     var inflatingCalls = CircularBuffer<GRPCCall>()
+    var isWaitingToInflate = false
     private var isReading = false
     private var isReadDeferred = false
 

@@ -38,7 +38,7 @@ package struct GRPCLimits: Sendable {
     static let headerBytesPerOverheadFrame = 4 << 10
     /// Further plain HTTP requests that arrive together wait for their turn, as pipelined ones do.
     static let maxBurstRequests = 16
-    /// The bytes that a connection's decompression may read and write before it yields the event loop.
+    /// The bytes that all connections together may read and write in decompression before they yield the event loop.
     static let inflateBytesPerTurn = 128 << 10
     /// After this many bytes a connection yields the event loop to others.
     static let maxBytesPerTick = 1 << 20

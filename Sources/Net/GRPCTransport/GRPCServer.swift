@@ -19,6 +19,9 @@ package final class GRPCServer {
     package private(set) var isServing: Bool
 
     private(set) var second = 0
+    /// The rest of `GRPCLimits.inflateBytesPerTurn`, and the connections that wait for a later turn.
+    var inflateAllowance = GRPCLimits.inflateBytesPerTurn
+    var inflatingConnections = CircularBuffer<GRPCConnection>()
     private var connections: [ObjectIdentifier: GRPCConnection] = [:]
     private var isDraining = false
     private var timer: RepeatedTask?

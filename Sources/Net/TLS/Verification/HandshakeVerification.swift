@@ -40,14 +40,15 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
             result.succeed(self.rejection == nil ? .certificateVerified : .failed)
             if self.isReadDeferred { self.context?.read() }
         }
-        let isQueued = queue.submit { [verifier, purpose] in
+        queue.submit(from: context.remoteAddress?.ipAddress ?? "") { [verifier, purpose] in
             do {
                 verified.succeed(try await verifier.verify(presented, for: purpose))
             } catch {
                 verified.fail(error)
             }
+        } reject: {
+            verified.fail(TLSError("tls: too many certificates are waiting to be verified"))
         }
-        if !isQueued { verified.fail(TLSError("tls: too many certificates are waiting to be verified")) }
     }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }

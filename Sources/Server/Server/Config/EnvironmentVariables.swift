@@ -30,7 +30,9 @@ struct EnvironmentVariables {
         }
         for (name, value) in environment.sorted(by: { $0.key < $1.key })
         where name.hasPrefix("ETCD_") && !known.contains(name) {
-            notices.append(StartupLogEvent(.warning, "pkg/flags", "unrecognized environment variable \(name)=\(value)"))
+            // Container images have variables of their own, such as Bitnami's ETCD_ROOT_PASSWORD.
+            let shown = name.contains("PASS") ? "***" : value
+            notices.append(StartupLogEvent(.warning, "pkg/flags", "unrecognized environment variable \(name)=\(shown)"))
         }
     }
 

@@ -149,7 +149,8 @@ enum TLSOptions {
             StartupLogEvent(.warning, "embed", "--cipher-suites: \($0.name) is too weak and is not offered")
         }
         for (prefix, kind, urls) in [
-            ("", "client", settings.urls("listen-client-urls")), ("peer-", "peer", settings.urls("listen-peer-urls")),
+            ("", "client", settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls")),
+            ("peer-", "peer", settings.urls("listen-peer-urls")),
         ] {
             if settings.boolean(prefix + "auto-tls"), settings.isGiven(prefix + "cert-file") {
                 notices.append(StartupLogEvent(.warning, "embed", "ignoring \(kind) auto TLS since certs given"))

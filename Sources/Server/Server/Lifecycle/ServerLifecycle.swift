@@ -224,7 +224,9 @@ final class ServerLifecycle: @unchecked Sendable {
             let listener = Listener(responder: responder(), limits: limits, loop: loop, budget: self.listeners.first?.budget)
             configure(listener)
             let log = Logger(label: "embed")
-            listener.onHandshakeRejected = { address, reason, others in
+            listener.onHandshakeRejected = { address, fullReason, others in
+                // The reason quotes the certificate's names, which can have any length.
+                let reason = String(decoding: fullReason.utf8.prefix(2048), as: UTF8.self)
                 let more = others > 0 ? "; \(others) more since the last message" : ""
                 let entry = ZapEntry(
                     "rejected connection on \(isPeerPort ? "peer" : "client") endpoint",
