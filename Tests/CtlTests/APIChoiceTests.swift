@@ -32,6 +32,13 @@ struct APIChoiceTests {
         #expect(try choice(line, ["ETCDCTL_API": "3"]) == .v3(isExplicit: true))
     }
 
+    @Test(arguments: ["--data-dir backup snapshot restore f", "snapshot --name n restore f", "--debug snapshot restore f"])
+    func valuesOfACommandsFlagsAreNotCommands(line: String) throws {
+        let words = line.split(separator: " ").map(String.init)
+        #expect(V3.Runner.operands(of: words).map(\.word) == ["snapshot", "restore", "f"])
+        #expect(try choice(line) == .v3(isExplicit: false))
+    }
+
     @Test func translationLeavesValuesAndProgramsAlone() {
         #expect(
             V2Spelling.translated(["-C", "a", "--no-sync", "--password", "-u", "-ca-file=c", "lock", "l", "--", "ls", "-o"])

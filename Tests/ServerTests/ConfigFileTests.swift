@@ -55,6 +55,11 @@ struct ConfigFileTests {
         #expect(outcome("grpc-keepalive-timeout: 0x77359400").configuration.keepAliveTimeoutSeconds == 2)
     }
 
+    @Test func durationMayHaveAUnitAndLogOutputMayBeAList() {
+        let configuration = outcome("grpc-keepalive-timeout: 5s\nlog-output: [stdout]").configuration
+        #expect(configuration.keepAliveTimeoutSeconds == 5 && configuration.logOutputs == [.standardOutput])
+    }
+
     @Test("An empty file keeps the defaults", arguments: ["", "---\n", "# only words\n", "~\n"])
     func emptyFileKeepsDefaults(text: String) {
         #expect(outcome(text).configuration == LaunchResult([]).configuration)
@@ -125,7 +130,7 @@ struct ConfigFileTests {
             ("enable-v2: \"true\"", "string", "configYAML.enable-v2 of type bool"),
             ("listen-client-urls: [foo]", "array", "configYAML.listen-client-urls of type string"),
             ("log-outputs: stderr", "string", "configYAML.log-outputs of type []string"),
-            ("grpc-keepalive-timeout: 5s", "string", "configYAML.grpc-keepalive-timeout of type time.Duration"),
+            ("grpc-keepalive-timeout: soon", "string", "configYAML.grpc-keepalive-timeout of type time.Duration"),
             (
                 "client-transport-security: 5", "number",
                 "configYAML.client-transport-security of type embed.securityConfig"

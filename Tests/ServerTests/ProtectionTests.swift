@@ -36,6 +36,17 @@ struct ProtectionTests {
         #expect(hosts.clientTLS.allowedHostnames == ["a"] && hosts.peerTLS.allowedHostnames == ["b", "c"])
     }
 
+    @Test func flagNameInASecurityBlockTakesEffect() {
+        let outcome = start(Self.encrypted + "peer-transport-security: {peer-client-cert-auth: true}")
+        #expect(outcome.code == nil && outcome.configuration.peerTLS.requiresCertificate)
+    }
+
+    @Test(arguments: ["''", "null", "false"])
+    func unknownSecurityKeyThatAsksForNothingCausesAWarning(value: String) {
+        let outcome = start(Self.encrypted + "client-transport-security: {crl-file: \(value)}")
+        #expect(outcome.code == nil && outcome.notices.contains { $0.contains("client-transport-security.crl-file") })
+    }
+
     @Test func separateClientCertificatesOfSecurityBlocksReachBothPorts() {
         let configuration = start(
             Self.encrypted + """

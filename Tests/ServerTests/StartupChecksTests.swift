@@ -9,6 +9,17 @@ import Testing
 
 @Suite("Startup checks")
 struct StartupChecksTests {
+    @Test func durationInRevisionModeStartsWithAWarning() {
+        let outcome = LaunchResult(["--auto-compaction-mode=revision", "--auto-compaction-retention=5m"])
+        #expect(outcome.code == nil && outcome.configuration.compactionRetention == .all)
+        #expect(outcome.notices.contains { $0.contains("compacts nothing in revision mode") })
+    }
+
+    @Test func skipCheckStageTurnsV2OffAndToleratesItsKeys() {
+        let outcome = LaunchResult(["--v2-deprecation=write-only-skip-check"])
+        #expect(outcome.code == nil && !outcome.configuration.enableV2 && !outcome.configuration.forbidsV2Keys)
+    }
+
     @Test(
         "Inconsistent flags are rejected",
         arguments: [
@@ -159,7 +170,7 @@ struct StartupChecksTests {
             (["--auto-compaction-retention=0x10"], #"error parsing CompactionRetention: time: invalid duration "0x10""#),
             (
                 ["--auto-compaction-mode=revision", "--auto-compaction-retention=0x10"],
-                #"error parsing CompactionRetention: strconv.ParseInt: parsing "0x10": invalid syntax"#
+                #"error parsing CompactionRetention: time: invalid duration "0x10""#
             ),
         ])
     func laterChecksFailWithCriticalLine(arguments: [String], text: String) {

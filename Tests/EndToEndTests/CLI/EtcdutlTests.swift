@@ -79,6 +79,8 @@ struct EtcdutlTests {
         let refused = try utl("snapshot", "restore", file, "--data-dir", testDir("new"))
         #expect(refused.text.contains("snapshot missing hash") && !Files.exists(testDir("new")), "\(refused.text)")
         #expect(try utl("snapshot", "restore", file, "--data-dir", testDir("new"), "--skip-hash-check").succeeded)
+        // The order of words in Kubernetes' documentation.
+        #expect(try utl("--data-dir", testDir("first"), "snapshot", "restore", file, "--skip-hash-check").succeeded)
         try expectRestored("new")
     }
 

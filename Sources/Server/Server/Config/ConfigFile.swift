@@ -113,12 +113,17 @@ enum ConfigFile {
         }
         for pair in mapping {
             let (key, value) = (pair.name, pair.value)
-            guard let name = keys[key] else {
+            // Many published files have a flag's name in the block, above all `peer-client-cert-auth`. etcd overlooks it.
+            guard let name = keys[key] ?? keys.values.first(where: { $0 == key }) else {
                 // etcd has this key in both blocks, but checks only the addresses of peers.
                 if key == "skip-client-san-verification" { continue }
-                throw .verification(
-                    "unknown key \(GoFormat.quoted("\(block).\(key)")) in the config file. Use one of \(keys.keys.sorted().joined(separator: ", "))"
-                )
+                let problem = "unknown key \(GoFormat.quoted("\(block).\(key)")) in the config file"
+                // An empty or false value asks for no protection, so none is lost.
+                guard value.isNull || value.bool == false || value.scalar?.string == "" else {
+                    throw .verification("\(problem). Use one of \(keys.keys.sorted().joined(separator: ", "))")
+                }
+                notices.append(StartupLogEvent(.warning, "etcdmain", problem))
+                continue
             }
             try mergeValue(
                 value, key: "\(block).\(key)", optionName: name, structName: "securityConfig", into: &settings,
@@ -159,8 +164,9 @@ enum ConfigFile {
     /// Converts a node to its command-line form. As in etcd, the YAML type must match the option's.
     private static func value(_ node: YAMLNode, of option: Option, field: String) throws(StartupError) -> String {
         let target = "Go struct field \(field) of type \(goType(option.kind))"
-        // In the file, host-whitelist is a single string, as is log-output (the etcd 3.3 name of log-outputs).
-        let isList = option.kind == .list && option.name != "host-whitelist" && !field.hasSuffix(".log-output")
+        // In the file, host-whitelist is a single string, as was log-output (the etcd 3.3 name of log-outputs).
+        let isOldLogOutput = field.hasSuffix(".log-output") && node.sequence == nil
+        let isList = option.kind == .list && option.name != "host-whitelist" && !isOldLogOutput
         if isList {
             // The allowed certificate names were a single string before etcd 3.5.13.
             let isNames = option.name.contains("-allowed-")
@@ -188,9 +194,8 @@ enum ConfigFile {
             guard OptionValue.validationError(text, option.kind) == nil else { throw wrongType(node, target, showing: text) }
             return text
         case .duration:
-            // etclite's own durations may have a unit, as on the command line.
-            let isOwn = option.group == .history || option.name == "scrub-interval"
-            if isOwn, jsonType(node) == "string", GoLiteral.duration(text) != nil { return text }
+            // A file that etcd accepts may have a unit, under a key that its release does not know.
+            if jsonType(node) == "string", GoLiteral.duration(text) != nil { return text }
             // The file has integer nanoseconds, whereas a flag needs a unit.
             guard jsonType(node) == "number", let nanoseconds = OptionValue.signed(text) else {
                 throw wrongType(node, target)

@@ -150,7 +150,8 @@ enum OptionTable {
             "Unit of --auto-compaction-retention: periodic (hours, or a duration such as 30m) or revision (a number of revisions)."
         ),
         Option(
-            "v2-deprecation", .choice(["not-yet", "write-only", "write-only-drop-data", "gone"]), "not-yet",
+            "v2-deprecation", .choice(["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
+            "not-yet",
             in: .clustering,
             "Any stage after not-yet turns the v2 API off. With write-only and gone, a member that has v2 keys does not start."),
     ]

@@ -192,7 +192,7 @@ enum StartupChecks {
             notices.append(
                 StartupLogEvent(.warning, "etcdmain", "--\(name) is lowered to \(highest), the most that members can replicate"))
         }
-        try verifyCompaction(settings)
+        notices += try verifyCompaction(settings)
         _ = try TokenOptions(settings.text("auth-token"))
         try TLSOptions.verify(settings)
         notices += TLSOptions.notices(settings)
@@ -214,18 +214,20 @@ enum StartupChecks {
                 + "Valid log found at \(GoFormat.quoted(memberDirectory))")
     }
 
-    private static func verifyCompaction(_ settings: Settings) throws(StartupError) {
+    private static func verifyCompaction(_ settings: Settings) throws(StartupError) -> [StartupLogEvent] {
         let retention = settings.text("auto-compaction-retention")
         // As in etcd, this number is decimal, unlike those of integer flags.
         let isNumber = Int64(retention) != nil
-        if settings.text("auto-compaction-mode") == "revision" {
-            guard isNumber || retention.isEmpty else {
-                throw .fatal(
-                    "error parsing CompactionRetention: strconv.ParseInt: parsing \(GoFormat.quoted(retention)): invalid syntax"
-                )
-            }
-        } else if !isNumber, !retention.isEmpty, GoLiteral.duration(retention) == nil {
+        if isNumber || retention.isEmpty { return [] }
+        guard GoLiteral.duration(retention) != nil else {
             throw .fatal("error parsing CompactionRetention: time: invalid duration \(GoFormat.quoted(retention))")
         }
+        guard settings.text("auto-compaction-mode") == "revision" else { return [] }
+        // etcd takes the nanoseconds as a number of revisions, which is never reached.
+        return [
+            StartupLogEvent(
+                .warning, "etcdmain",
+                "--auto-compaction-retention=\(retention) compacts nothing in revision mode. Use --auto-compaction-mode=periodic")
+        ]
     }
 }

@@ -16,7 +16,6 @@ enum V2Spelling {
 
     /// Replaces the global flags of API 2, and `--json`, with their equivalents. The values of flags stay as they are.
     static func translated(_ words: [String]) -> [String] {
-        let known = V3.Options.flags + GlobalOptions.flags + allFlags(of: V3.CommandTable.commands)
         var (result, rest) = ([String](), words[...])
         while let word = rest.first, word != "--" {
             rest.removeFirst()
@@ -24,7 +23,7 @@ enum V2Spelling {
             let name = word.hasPrefix("-") ? String(flag.drop { $0 == "-" }) : ""
             guard name != "no-sync" else { continue }
             result.append(flags[name].map { $0 + word.dropFirst(flag.count) } ?? word)
-            if flag == word, known.first(where: { $0.names.contains(name) })?.isBool == false, let value = rest.popFirst() {
+            if flag == word, V3.Runner.takesValue(name), let value = rest.popFirst() {
                 result.append(value)
             }
         }
@@ -37,12 +36,5 @@ enum V2Spelling {
             translated["ETCDCTL_" + new] = environment["ETCDCTL_" + old]
         }
         return translated
-    }
-
-    private static func allFlags(of commands: [Command]) -> [Flag] {
-        commands.flatMap { command in
-            guard case .group(let members) = command.action else { return command.flags }
-            return command.flags + allFlags(of: members)
-        }
     }
 }

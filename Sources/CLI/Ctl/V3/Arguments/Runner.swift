@@ -104,7 +104,7 @@ extension V3 {
             return candidates.count == 1 ? candidates.first : nil
         }
 
-        /// Returns the words that are neither flags nor values of global flags.
+        /// Returns the words that are neither flags nor their values. A command's flags may precede its name.
         static func operands(of words: [String]) -> [(position: Int, word: String)] {
             var operands: [(position: Int, word: String)] = []
             var position = 0
@@ -113,13 +113,24 @@ extension V3 {
                 if !word.hasPrefix("-") || word.utf8.count < 2 {
                     operands.append((position, word))
                 } else if !word.contains("=") {
-                    let name = word.drop { $0 == "-" }
-                    let flag = (Options.flags + GlobalOptions.flags).first { $0.names.contains(String(name)) }
-                    if flag?.isBool == false { position += 1 }
+                    if takesValue(String(word.drop { $0 == "-" })) { position += 1 }
                 }
                 position += 1
             }
             return operands
+        }
+
+        /// Whether the global flag of this name, or else the first command's that has one, is followed by a value.
+        static func takesValue(_ name: String) -> Bool {
+            let known = Options.flags + GlobalOptions.flags + allFlags(of: CommandTable.commands)
+            return known.first { $0.names.contains(name) }?.isBool == false
+        }
+
+        private static func allFlags(of commands: [Command]) -> [Flag] {
+            commands.flatMap { command in
+                guard case .group(let members) = command.action else { return command.flags }
+                return command.flags + allFlags(of: members)
+            }
         }
 
         /// Returns true if `word` is a prefix of `name` or within an edit distance of 2.
