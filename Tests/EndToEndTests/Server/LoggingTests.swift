@@ -68,6 +68,20 @@ struct LoggingTests {
         #expect(try Self.awaitLine(established, in: a.log)["remote-peer-id"] as? String == other)
     }
 
+    @Test("A member that dials its own port does not log the line that makes Bitnami's image delete its data")
+    func selfConnectionIsNotReportedAsAReplacedMember() throws {
+        let cluster = try LocalCluster(["a"], in: TestDirectory(), flags: ["--log-level=info"])
+        try cluster.start()
+        let member = cluster.members[0]
+        let (client, url) = (V3JSONClient(port: member.port), "http://localhost:\(member.listenPeerPort)")
+        try #require(
+            try eventually(within: 60) {
+                try client.call("cluster/member/add", ["peerURLs": [url], "isLearner": true])?["member"] != nil
+            })
+        try member.awaitLog("streaming request ignored (ID mismatch")
+        #expect(!member.log.contains("ignored streaming request; ID mismatch"))
+    }
+
     @Test("Scripts that wait for a line of etcd 3.5 also find it in the text format")
     func textFormatHasAwaitedLines() throws {
         let cluster = try LocalCluster(["a", "b"], in: TestDirectory())

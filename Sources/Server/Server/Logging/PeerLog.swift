@@ -36,7 +36,9 @@ struct PeerLog {
                     "local-member-id": local, "local-member-cluster-id": identity.cluster,
                     "remote-peer-server-name": handshake.from, "remote-peer-cluster-id": handshake.cluster,
                 ])
-        case .rejected(let handshake, let rejection, let identity) where rejection.reason == .toMismatch:
+        // A member dials itself while it replays the entries of a predecessor with its URL. Bitnami would delete its data for this line.
+        case .rejected(let handshake, let rejection, let identity)
+        where rejection.reason == .toMismatch && handshake.from != identity.member:
             write(
                 "ignored streaming request; ID mismatch",
                 [
