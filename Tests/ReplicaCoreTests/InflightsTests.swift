@@ -126,6 +126,17 @@ struct InflightsTests {
         }
     }
 
+    @Test("A large entry that was lost in a probe is sent again", arguments: [6000, 15_000])
+    func entryLostInProbeIsSentAgain(bytes: Int) {
+        var leader = Leader()
+        leader.handle(.linkLost(Self.peer))
+        leader.propose(1, bytes: bytes)
+        #expect(leader.sent.map(\.end) == [2])
+        // The peer was down. It returns, and accepts a repeated probe, which has no entries.
+        leader.acknowledge(1)
+        #expect(leader.sent.map(\.end) == [2, 2])
+    }
+
     @Test("Uncached entries are fetched one request at a time and count as in flight, and a failed fetch restarts probing")
     func uncachedEntriesAreFetchedOneRequestAtATime() throws {
         var leader = Leader()

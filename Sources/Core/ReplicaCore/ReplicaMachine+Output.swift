@@ -87,6 +87,7 @@ extension ReplicaMachine {
         }
         // An append that follows held entries would only be rejected.
         guard held[message.to] == nil else { return }
+        inflights.prepareToSend(from: first, to: message.to)
         guard !fetching.contains(message.to), inflights.hasCapacity(for: message.to) else {
             held[message.to] = first
             return

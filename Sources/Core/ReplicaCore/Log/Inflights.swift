@@ -9,6 +9,8 @@ struct Inflights: Sendable {
         /// The last index and the payload size of each message in flight.
         var messages = Queue<(end: Index, bytes: Int)>()
         var bytes = 0
+        /// The last index of the latest message.
+        var lastSent: Index = 0
     }
 
     private var peers: [MemberID: Peer] = [:]
@@ -38,6 +40,13 @@ struct Inflights: Sendable {
         let bytes = payloads.reduce(0) { $0 + $1.size }
         peers[raft.to, default: Peer()].messages.append((last.position.index, bytes))
         peers[raft.to, default: Peer()].bytes += bytes
+        peers[raft.to, default: Peer()].lastSent = last.position.index
+    }
+
+    /// Forgets the messages in flight if the core goes back to an entry that was sent before. A lost probe is neither
+    /// acknowledged nor rejected, and its bytes would block the retransmission forever.
+    mutating func prepareToSend(from first: Index, to member: MemberID) {
+        if let lastSent = peers[member]?.lastSent, first <= lastSent { reset(member) }
     }
 
     mutating func acknowledge(upTo matched: Index, by member: MemberID) {
