@@ -204,6 +204,33 @@ void etclite_wal_free(vfs_file *file) {
 
 /* --- Checkpoints --- */
 
+enum { INDEX_REGION_BYTES = 32768, INDEX_HEADER_BYTES = 48, INDEX_IS_INIT = 12, INDEX_FRAMES = 16, INDEX_SALTS = 32, INDEX_COPIED = 96 };
+
+static vfs_file *open_wal(sqlite3 *db) {
+    vfs_file *wal = etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER);
+    return wal != NULL && wal->is_wal ? wal : NULL;
+}
+
+/* Uses the connection's own mapping: closing another descriptor of the index would release this process's locks on it. */
+int etclite_wal_read_index(sqlite3 *db, struct etclite_wal_index *index) {
+    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    void volatile *region = NULL;
+    if (database == NULL || open_wal(db) == NULL) return 0;
+    if (database->real->pMethods->xShmMap(database->real, 0, INDEX_REGION_BYTES, 0, &region) != SQLITE_OK || region == NULL) return 0;
+    unsigned char header[INDEX_COPIED + 4];
+    memcpy(header, (const void *)region, sizeof header);
+    if (!header[INDEX_IS_INIT] || memcmp(header, header + INDEX_HEADER_BYTES, INDEX_HEADER_BYTES) != 0) return 0;
+    index->salts = (uint64_t)big_endian_32(header + INDEX_SALTS) << 32 | big_endian_32(header + INDEX_SALTS + 4);
+    memcpy(&index->frames, header + INDEX_FRAMES, 4);
+    memcpy(&index->copied, header + INDEX_COPIED, 4);
+    return 1;
+}
+
+int etclite_wal_sync(sqlite3 *db) {
+    sqlite3_file *wal = (sqlite3_file *)open_wal(db);
+    return wal == NULL ? SQLITE_OK : wal->pMethods->xSync(wal, SQLITE_SYNC_NORMAL);
+}
+
 /* After a complete checkpoint SQLite truncates and syncs the file, which flushes the buffer and reports errors. After a partial
  * one it does neither, so coalescing is safe only if no reader blocks. SQLite probes each reader's lock before copying
  * (sqlite.org/walformat.html#wal_locks). A later reader cannot block: with a single writer, it sees the latest commit. */

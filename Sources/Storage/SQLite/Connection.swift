@@ -174,6 +174,8 @@ package final class Connection {
     package enum CheckpointMode: Sendable {
         /// Copies the frames that no reader blocks, without waiting.
         case passive
+        /// Waits for the readers that keep frames from being copied.
+        case full
         /// Waits for readers, so that the next commit restarts the WAL from its beginning.
         case restart
         /// Like `restart`, and also truncates the WAL to zero bytes.
@@ -182,6 +184,7 @@ package final class Connection {
         var constant: Int32 {
             switch self {
             case .passive: SQLITE_CHECKPOINT_PASSIVE
+            case .full: SQLITE_CHECKPOINT_FULL
             case .restart: SQLITE_CHECKPOINT_RESTART
             case .truncate: SQLITE_CHECKPOINT_TRUNCATE
             }

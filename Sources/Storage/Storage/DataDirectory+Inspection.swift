@@ -66,7 +66,9 @@ extension DataDirectory {
             )
         }
         try Schema.require(connection, catalogue)
-        if file == stateDatabase, lockHolder == .unlocked, CheckpointMarker(of: file).needsVerification(connection) {
+        if file == stateDatabase, lockHolder == .unlocked,
+            CheckpointMarker(of: file).inspect(connection, wal: WALFile.committedEnd(wal)) == .mayBeMixed
+        {
             let reader = try StateReader(connection)
             try StateSummary(reader).require(reader.state(), file: file)
         }

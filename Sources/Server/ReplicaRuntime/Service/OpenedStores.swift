@@ -65,16 +65,13 @@ struct OpenedStores: @unchecked Sendable {
                     "it is missing, and the log no longer reaches back to its first entry"
             )
         }
-        // An invalid frame followed by valid ones may be a flipped bit, or the normal result of a power loss, because this WAL is
-        // not synced at each commit. Only verifying the contents can tell them apart.
         let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
-        let hasCommits = if case .intact(frames: 1...) = wal { true } else { false }
-        if hadStateDatabase, directory.endedUncleanly, !hasCommits { try StateWriter.requireSealable(directory.stateDatabase) }
-        if wal.isCorrupted {
-            logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
-            try StateWriter.verify(directory.stateDatabase)
+        if hadStateDatabase, directory.endedUncleanly, !wal.hasOnlyCommits {
+            try StateWriter.requireSealable(directory.stateDatabase)
         }
-        let stateWriter = try StateWriter(directory.stateDatabase, historyEvents: configuration.historyEvents, wal: wal)
+        let stateWriter = try StateWriter(directory.stateDatabase, historyEvents: configuration.historyEvents, wal: wal) { _ in
+            logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
+        }
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         if !hadStateDatabase, !isNew, log.tail.position.index > 0 { logEvent(.treeRebuilt(from: 1)) }
         if configuration.startupVacuumBytes > 0 { try stateWriter.vacuum(ifFreeBytesReach: configuration.startupVacuumBytes) }

@@ -50,7 +50,7 @@ final class ReplicaLog: Sendable {
             writeCapabilities(version)
         case .treeRebuilt(let index): storage.warning("tree.db was missing; rebuilding it from the log, from index \(index)")
         case .verifyingStateDatabase(let file):
-            storage.warning("the WAL of \(file) is corrupt; the file's contents are checked against the state hash")
+            storage.warning("the WAL of \(file) is corrupt or lost; the file's contents are checked against the state hash")
         case .tornTail(let file, let frames):
             storage.warning("\(file) ends in \(frames) frames of a transaction that was never acknowledged; truncating them")
         case .electionStarted(let member, let term): raft.info("\(member) is starting a new election at term \(term)")

@@ -4,6 +4,8 @@
 /* A SQLite VFS named "etclite", layered on the default VFS (the system's, or a simulated one that was made the default earlier).
  * Programs without this VFS can read the files as usual. */
 
+#include <stdint.h>
+
 struct sqlite3;
 
 /* Reads a file's inode number without its timestamps. Returns 0 or an errno. Since Linux 6.13 a query of the timestamps makes the
@@ -58,6 +60,20 @@ void etclite_wal_keep_locks(struct sqlite3 *db, int on);
 /* Buffers all frames of a transaction and writes them at once, at the following sync. For a connection that syncs at each
  * commit. A write error is then reported by the sync. */
 void etclite_wal_gather(struct sqlite3 *db);
+
+/* Fields of the WAL index header (sqlite.org/walformat.html#the_wal_index_header). */
+struct etclite_wal_index {
+    /* The eight bytes of the WAL's two salts, as a big-endian number. */
+    uint64_t salts;
+    /* The committed frames, and how many of them a checkpoint has copied. */
+    uint32_t frames, copied;
+};
+
+/* Returns 0 if the database has no open WAL or no valid index. */
+int etclite_wal_read_index(struct sqlite3 *db, struct etclite_wal_index *index);
+
+/* Syncs the WAL, if it is open. Returns a SQLite result code. */
+int etclite_wal_sync(struct sqlite3 *db);
 
 /* Makes the next checkpoint coalesce writes of adjacent pages, unless a reader blocks it. */
 void etclite_wal_gather_pages(struct sqlite3 *db);

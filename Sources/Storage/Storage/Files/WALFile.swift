@@ -33,6 +33,11 @@ package enum WALFile {
         package var isCorrupted: Bool {
             if case .corrupted = self { true } else { false }
         }
+
+        /// Whether the WAL has committed transactions and nothing after them.
+        package var hasOnlyCommits: Bool {
+            if case .intact(frames: 1...) = self { true } else { false }
+        }
     }
 
     private static let headerBytes = 32
@@ -51,6 +56,21 @@ package enum WALFile {
         }
         let index = file.isSimulated ? nil : String(path.dropLast("wal".count)) + "shm"
         return inspect(afterPowerLoss: afterPowerLoss ?? !file.wasWrittenSinceBoot, index: index, file.read)
+    }
+
+    /// The end of the frames that SQLite accepts; nil without a valid header.
+    ///
+    /// - Parameter verdict: The result of `inspect`, which may save reading the frames again.
+    static func committedEnd(_ path: String, _ verdict: Verdict? = nil) -> WALPosition? {
+        guard let wal = OpenFile(path), case .success(let header?) = Header.parse(wal.read(0, headerBytes)) else { return nil }
+        let bytes = frameHeaderBytes + header.pageBytes
+        func frame(_ number: Int) -> Frame? { wal.read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) } }
+        let frames =
+            switch verdict {
+            case .intact(let frames), .torn(let frames, _): frames
+            case .corrupted, nil: scanValidPrefix(header, frame).committed
+            }
+        return WALPosition(generation: UInt64(header.salts.0) << 32 | UInt64(header.salts.1), frames: frames)
     }
 
     /// Makes the last commit durable. A killed process may not have synced it, and after a failed fsync the kernel considers the

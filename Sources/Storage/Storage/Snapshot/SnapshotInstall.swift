@@ -32,7 +32,7 @@ package enum SnapshotInstall {
     package static func swap(in directory: DataDirectory) throws(StorageError) {
         // Without a staged file the swap is already done, and the existing WAL belongs to the new file.
         guard FileOperations.kind(directory.incomingStateDatabase) != nil else { return }
-        for suffix in ["-wal", "-shm", "-journal"] { try FileOperations.remove(directory.stateDatabase + suffix) }
+        for suffix in ["-wal", "-shm", "-journal", "-checkpoint"] { try FileOperations.remove(directory.stateDatabase + suffix) }
         // The removal must be durable before the rename: SQLite would apply the old WAL to the new file.
         try FileOperations.synchronize(directory.member)
         Failpoint.hit("install.old-removed")

@@ -30,6 +30,7 @@ extension StateWriter {
         connection.close()
         try FileOperations.remove(path + "-wal")
         try FileOperations.remove(path + "-shm")
+        try CheckpointMarker(of: path).remove()
     }
 }
 

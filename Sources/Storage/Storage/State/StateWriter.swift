@@ -49,19 +49,18 @@ package final class StateWriter {
 
     /// Opens the file, creating or migrating it as needed.
     ///
-    /// - Parameter wal: The result of `WALFile.inspect`, if the caller has one. An intact WAL is checkpointed only by
-    ///   `checkpointIfDue`, so that start-up need not wait.
-    package convenience init(_ path: String, historyEvents: Int, wal: WALFile.Verdict? = nil) throws(StorageError) {
-        let isWALIntact = if case .intact(frames: 1...) = wal { true } else { false }
-        let hasWAL = (FileOperations.size(path + "-wal") ?? 0) > 0
-        // Run before opening any connection: closing a descriptor releases all of the process's POSIX locks on that file,
-        // including SQLite's.
-        let hasLostFrames = hasWAL && !isWALIntact && WALFile.hasCheckpointedDroppedFrames(path)
-        let marker = CheckpointMarker(of: path)
-        // The first connection reads the whole WAL. Keeping it open lets the next one reuse the WAL index.
-        let probe = hasWAL || marker.exists ? try? Connection(path, as: .reader) : nil
+    /// - Parameters:
+    ///   - wal: The result of `WALFile.inspect`, if the caller has one. An intact WAL is then checkpointed only by
+    ///     `checkpointIfDue`, so that start-up need not wait.
+    ///   - willVerify: Called before the whole file is read.
+    package convenience init(
+        _ path: String, historyEvents: Int, wal: WALFile.Verdict? = nil, willVerify: (Doubt) -> Void = { _ in }
+    ) throws(StorageError) {
+        let verdict = if let wal { wal } else { try WALFile.inspect(path + "-wal", afterPowerLoss: false) }
+        var probe: Connection?
         defer { probe?.close() }
-        if let probe, hasLostFrames || marker.needsVerification(probe) || (hasWAL && StateWriter.isAheadOfItsWAL(probe)) {
+        if let doubt = StateWriter.findDoubt(about: path, wal: verdict, probe: &probe) {
+            willVerify(doubt)
             try StateWriter.verify(path)
         }
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
@@ -89,7 +88,9 @@ package final class StateWriter {
         } catch {
             throw .failed("\(error)")
         }
-        try self.init(connection, historyEvents: historyEvents, defersCheckpoint: isWALIntact)
+        try self.init(connection, historyEvents: historyEvents, defersCheckpoint: wal?.hasOnlyCommits == true)
+        // New frames must not be followed by the valid ones that came after the damage.
+        if verdict.isCorrupted { _ = try reclaimSpace() }
     }
 
     init(_ connection: Connection, historyEvents: Int, defersCheckpoint: Bool) throws(StorageError) {
@@ -141,60 +142,6 @@ package final class StateWriter {
             .checkpoint(connection, mode, applied: state.applied.index, timeoutMilliseconds: timeoutMilliseconds)
     }
 
-    /// Whether the database file contains a later state than its WAL now shows.
-    ///
-    /// A WAL is synced before a checkpoint and unchanged afterwards, so a power loss cannot cause this. A bit flip in its last
-    /// transaction can, because it looks like a torn write. SQLite drops that transaction, and then mixes older pages from the
-    /// WAL with newer ones from the file.
-    private static func isAheadOfItsWAL(_ connection: Connection) -> Bool {
-        func applied(_ connection: Connection) -> Int64? { try? connection.integer("SELECT applied_index FROM state") }
-        // If the file is unreadable, opening it for writing reports that.
-        guard let withWAL = applied(connection) else { return false }
-        // The file may be unreadable without its WAL. That is inconclusive, and a normal open skips the pages that the WAL
-        // covers, so verify.
-        guard let file = try? Connection(connection.path, as: .immutable) else { return true }
-        defer { file.close() }
-        guard let inFile = applied(file) else { return true }
-        return inFile > withWAL
-    }
-
-    /// Verifies a file whose WAL is corrupt or lost, and truncates the WAL. Nothing is repaired.
-    ///
-    /// Every page must have a valid checksum; the state hash and `StateChecksum` show that the pages belong to the same
-    /// transaction.
-    package static func verify(_ path: String) throws(StorageError) {
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
-        defer { connection.close() }
-        guard try mapErrors({ () throws(SQLiteError) in try Migrator.version(of: connection) }) > 0 else { return }
-        let result = try mapErrors { () throws(SQLiteError) in try connection.text("PRAGMA integrity_check(1)") ?? "" }
-        guard result == "ok" else { throw .corrupted(file: path, location: "PRAGMA integrity_check", reason: result) }
-        let reader = try StateReader(connection)
-        let state = try reader.state()
-        let found = try StateSummary(reader).hash
-        guard state.hash == found else {
-            throw .corrupted(
-                file: path, location: "table nodes",
-                reason:
-                    "the computed state hash is \(found.hex), but \(state.hash.hex) is stored; \(StorageError.corruptionRemedy)")
-        }
-        if let problem = try ValueLog.findProblem(reader) {
-            throw .corrupted(file: path, location: "table change_values", reason: "\(problem); \(StorageError.corruptionRemedy)")
-        }
-        if let problem = try reader.findMVCCProblem(state) {
-            throw .corrupted(
-                file: path, location: "tables newest, deleted and revisions",
-                reason: "\(problem); \(StorageError.corruptionRemedy)")
-        }
-        if let problem = try reader.findEventProblem(state) {
-            throw .corrupted(file: path, location: "table events", reason: "\(problem); \(StorageError.corruptionRemedy)")
-        }
-        // On a full disk the WAL stays, and the next start verifies the file again.
-        guard FileOperations.hasSpaceToCheckpoint(at: path) else { return }
-        do {
-            _ = try CheckpointMarker(of: path).checkpoint(connection, .truncate, applied: state.applied.index)
-        } catch .diskFull {} catch { throw error }
-    }
-
     /// Flushes a write buffer and its applied position in one transaction.
     ///
     /// - Returns: The hash of the nodes that were subtracted from the buffer's hash (`WriteBuffer.deferredRemovals`).
@@ -212,6 +159,7 @@ package final class StateWriter {
         let isFirstTime = buffer.state.applied.index > state.applied.index
         let changes = isFirstTime ? buffer.revisions : nil
         try requireSpaceForBlockedCheckpoint()
+        try CheckpointMarker(of: connection.path).createIfMissing(connection)
         if isFirstTime, buffer.recording.entries.first?.entry.index == state.applied.index.next {
             history?.record(buffer, from: StateMark(state), to: StateMark(newState), stored: stored)
         }
@@ -315,7 +263,8 @@ package final class StateWriter {
     /// Checkpoints and closes the database. On a full disk, the data stays in the WAL.
     package func close() throws(StorageError) {
         do {
-            _ = try checkpoint(.truncate, timeoutMilliseconds: 200)
+            let result = try checkpoint(.truncate, timeoutMilliseconds: 200)
+            if result.isComplete, result.frames == 0 { try CheckpointMarker(of: connection.path).remove() }
         } catch .diskFull {} catch { throw error }
         connection.close()
     }

@@ -11,6 +11,10 @@ struct OpenedMember {
     let stateReader: StateReader
     let stateMachine: StateMachine
     let termRuns: TermRuns
+    /// Whether the WAL of the state database had valid transactions after an invalid frame.
+    let hasLostFrames: Bool
+    /// Whether the whole state database was read, although a checkpoint marker was there. A full disk can leave none.
+    let wasVerifiedDespiteMarker: Bool
 
     init(_ directory: DataDirectory) throws(StorageError) {
         self.directory = directory
@@ -25,10 +29,10 @@ struct OpenedMember {
                 file: directory.stateDatabase, location: "the file", reason: "it is missing, and the log has been compacted")
         }
         let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
-        if wal.isCorrupted {
-            try StateWriter.verify(directory.stateDatabase)
-        }
-        stateWriter = try StateWriter(directory.stateDatabase, historyEvents: World.historyEvents, wal: wal)
+        var doubt: StateWriter.Doubt?
+        let hadMarker = FileOperations.size(directory.stateDatabase + "-checkpoint") ?? 0 > 0
+        stateWriter = try StateWriter(directory.stateDatabase, historyEvents: World.historyEvents, wal: wal) { doubt = $0 }
+        (hasLostFrames, wasVerifiedDespiteMarker) = (wal.isCorrupted, doubt != nil && hadMarker)
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
         stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents)

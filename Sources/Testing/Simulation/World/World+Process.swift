@@ -73,7 +73,11 @@ extension World {
         let process = MemberProcess(member: id, incarnation: hosts[slot].incarnation)
         do {
             let stores = try OpenedMember(hosts[slot].directory)
-            if hosts[slot].isSuspect { try compareWithHash(stores) }
+            if hosts[slot].isSuspect || stores.hasLostFrames { try compareWithHash(stores) }
+            if !hosts[slot].isSuspect {
+                if stores.hasLostFrames { count("starts with a gap in the WAL") }
+                if stores.wasVerifiedDespiteMarker { checks.report("start", "\(id) read its whole state without any corruption") }
+            }
             let member = try SimulatedMember(stores, on: SimulatedLoop(process, world: self, random: random.fork()))
             hosts[slot].member = member
             count("starts")
@@ -86,7 +90,7 @@ extension World {
         }
     }
 
-    /// Checks a disk with flipped bits: corruption that the startup checks missed must not have affected the state.
+    /// Checks a disk with flipped bits or lost frames: damage that the startup checks missed must not have affected the state.
     private func compareWithHash(_ stores: OpenedMember) throws(StorageError) {
         let reader = try StateReader(path: stores.directory.stateDatabase, as: .reader)
         defer { reader.close() }

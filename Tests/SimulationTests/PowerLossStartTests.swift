@@ -1,0 +1,107 @@
+import Codec
+import Raft
+import Simulation
+import Storage
+import Testing
+import V2Store
+
+@Suite("The start of a state database whose WAL has lost frames")
+struct PowerLossStartTests {
+    private static let path = "/sim/m/tree.db"
+    private static let frameBytes = 24 + 4096
+
+    private final class Member {
+        let store: StateWriter
+        private let machine: StateMachine
+
+        init() throws {
+            try StateWriter(path, historyEvents: 1000).close()
+            store = try StateWriter(path, historyEvents: 1000)
+            machine = try StateMachine(reader: StateReader(path: path, as: .reader), historyEvents: 1000)
+        }
+
+        func commit(transactions: Int) throws {
+            for _ in 0..<transactions {
+                for _ in 0..<10 {
+                    let index = machine.applied.index.next
+                    var command = Command(.set, TreePath("/key/\(index.value * 7 % 50)"))
+                    command.value = [UInt8](repeating: 0x76, count: 500)
+                    let payload = CommandCodec.encode(command, time: 1, client: [], request: index.value)
+                    _ = try machine.apply(LogEntry(index: index, term: 1, payload: payload))
+                }
+                try machine.flush(to: store)
+            }
+        }
+    }
+
+    /// Opens the file as a server does, and checks its contents.
+    private func start() throws -> (doubt: StateWriter.Doubt?, applied: Index, hadGap: Bool) {
+        var doubt: StateWriter.Doubt?
+        let wal = try WALFile.inspect(Self.path + "-wal", afterPowerLoss: false)
+        let store = try StateWriter(Self.path, historyEvents: 1000, wal: wal) { doubt = $0 }
+        try store.close()
+        try StateWriter.verify(Self.path)
+        return (doubt, store.state.applied.index, wal.isCorrupted)
+    }
+
+    @Test func powerLossAtAnyCallLeavesConsistentFileThatNeedsNoVerification() throws {
+        var gaps = 0
+        for seed: UInt64 in 1...120 {
+            try FileSystem.$simulated.withValue(SimulatedDisk.files) {
+                let disk = SimulatedDisk(seed: seed)
+                var durable = Index(0)
+                do {
+                    let member = try Member()
+                    disk.crash("/sim/m", afterCalls: seed, seed: seed, keep: seed % 3 == 0 ? .any : .subset)
+                    #expect(throws: StorageError.self) {
+                        for round in 0..<100 {
+                            try member.commit(transactions: 5)
+                            _ = try round % 2 == 0 ? member.store.checkpointIfDue(force: true) : member.store.truncateWAL()
+                            durable = member.store.durable.index
+                        }
+                    }
+                }
+                let found = try start()
+                #expect(found.doubt == nil && found.applied >= durable, "seed \(seed)")
+                if found.hadGap { gaps += 1 }
+            }
+        }
+        #expect(gaps > 0)
+    }
+
+    @Test("A bit flip costs a verification exactly if a checkpoint had reached its frame", arguments: [false, true])
+    func bitFlipIsVerifiedOnlyInCheckpointedFrame(isCheckpointed: Bool) throws {
+        try FileSystem.$simulated.withValue(SimulatedDisk.files) {
+            let disk = SimulatedDisk(seed: 1)
+            let member = try Member()
+            try member.commit(transactions: 2)
+            let end = try #require(FileOperations.size(Self.path + "-wal"))
+            // This reader keeps the WAL from restarting after the checkpoint.
+            let reader = try StateReader(path: Self.path, as: .reader)
+            try reader.beginRead()
+            _ = try reader.members()
+            #expect(try member.store.checkpointIfDue(force: true))
+            try member.commit(transactions: 3)
+            disk.kill("/sim/m")
+            #expect(disk.flip(Self.path + "-wal", at: end + 1000 - (isCheckpointed ? Self.frameBytes : 0), bit: 0))
+            var doubt: StateWriter.Doubt?
+            let store = try? StateWriter(Self.path, historyEvents: 1000) { doubt = $0 }
+            #expect(doubt == (isCheckpointed ? .lostCheckpointedFrames : nil))
+            if !isCheckpointed { #expect(store?.state.applied.index == 20) }
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func gapIsVerifiedWithoutValidMarker(isRemoved: Bool) throws {
+        try FileSystem.$simulated.withValue(SimulatedDisk.files) {
+            let disk = SimulatedDisk(seed: 1)
+            let member = try Member()
+            try member.commit(transactions: 4)
+            disk.kill("/sim/m")
+            #expect(disk.flip(Self.path + "-wal", at: 1000, bit: 0))
+            let marker = Self.path + "-checkpoint"
+            if isRemoved { try FileOperations.remove(marker) } else { #expect(disk.flip(marker, at: 0, bit: 0)) }
+            #expect(try start().doubt == .unrecordedCheckpoint)
+        }
+    }
+}
