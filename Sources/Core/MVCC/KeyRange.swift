@@ -45,4 +45,34 @@ package struct KeyRange: Hashable, Sendable {
     package var isEmpty: Bool {
         if case .before(let end) = end { start.compareBytes(to: end) >= 0 } else { false }
     }
+
+    /// The first key after the range; nil if there is none.
+    private var upperBound: [UInt8]? {
+        switch end {
+        case .single: start + [0]
+        case .open: nil
+        case .before(let end): end
+        }
+    }
+
+    /// The keys that both ranges contain; nil if there are none.
+    package func intersection(_ other: KeyRange) -> KeyRange? {
+        let end = [upperBound, other.upperBound].compactMap { $0 }.min { $0.compareBytes(to: $1) < 0 }
+        let common = KeyRange(start.compareBytes(to: other.start) < 0 ? other.start : start, end.map { .before($0) } ?? .open)
+        return common.isEmpty ? nil : common
+    }
+
+    /// The smallest range that contains both.
+    package func spanning(_ other: KeyRange) -> KeyRange {
+        let first = start.compareBytes(to: other.start) < 0 ? start : other.start
+        guard let end = upperBound, let otherEnd = other.upperBound else { return KeyRange(first, .open) }
+        return KeyRange(first, .before(end.compareBytes(to: otherEnd) < 0 ? otherEnd : end))
+    }
+
+    /// The parts of this range outside `other`, in key order.
+    package func subtracting(_ other: KeyRange) -> [KeyRange] {
+        guard intersection(other) != nil else { return [self] }
+        let outside = [KeyRange([], .before(other.start)), other.upperBound.map { KeyRange($0, .open) }]
+        return outside.compactMap { $0.flatMap(intersection) }
+    }
 }

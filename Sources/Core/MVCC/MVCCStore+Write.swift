@@ -53,6 +53,9 @@ extension MVCCStore {
         case .delete(let request):
             guard !request.range.isEmpty else { return .deleted(count: 0, previous: []) }
             let previous = request.wantsPrevious ? try previousStates(in: request.range, &changes) : nil
+            if let count = try deleteIfLarge(.range(request.range), &changes) {
+                return .deleted(count: count, previous: previous ?? [])
+            }
             let old: [KeyValue]
             if let previous { old = previous } else { old = try states(in: request.range, withValues: changes.wantsPrevious) }
             for state in old { try delete(state, &changes) }
@@ -89,6 +92,15 @@ extension MVCCStore {
         guard reportsPrevious, let old else { return nil }
         changes.allowance.spend(on: old)
         return old
+    }
+
+    /// - Returns: The number of deleted keys; nil if they are few and have not been deleted.
+    mutating func deleteIfLarge(_ target: LargeDeletion.Target, _ changes: inout Changes) throws(Table.Failure) -> Int64? {
+        guard let deletion = try table.deleteIfLarge(target, at: changes.revision, withValues: changes.wantsPrevious) else {
+            return nil
+        }
+        changes.largeDeletions.append(deletion)
+        return deletion.count
     }
 
     mutating func delete(_ old: KeyValue, _ changes: inout Changes) throws(Table.Failure) {

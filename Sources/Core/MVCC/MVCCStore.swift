@@ -23,6 +23,8 @@ package struct MVCCStore<Table: MVCCTable> {
         package var outcome: Result<MVCCOutcome, MVCCError>
         /// The changes in the order in which they were applied. Each event carries its revision.
         package var events: [MVCCEvent] = []
+        /// The deletions that `events` lacks.
+        package var largeDeletions: [LargeDeletion] = []
     }
 
     /// Applies one command. A rejected command changes nothing. A command that changes keys advances the revision by one,
@@ -41,9 +43,10 @@ package struct MVCCStore<Table: MVCCTable> {
         case .operation(let operation):
             changes.allowance = ResponseAllowance(bytes: maxResponseBytes ?? operation.maxResponseBytes)
             let result = try apply(operation, &changes)
-            if !changes.events.isEmpty { current = changes.revision }
-            if changes.allowance.isExceeded { return Applied(outcome: .success(.responseTooLarge), events: changes.events) }
-            return Applied(outcome: result.map { .operation($0) }, events: changes.events)
+            if changes.hasUsedRevision { current = changes.revision }
+            return Applied(
+                outcome: changes.allowance.isExceeded ? .success(.responseTooLarge) : result.map { .operation($0) },
+                events: changes.events, largeDeletions: changes.largeDeletions)
         case .compact(let revision):
             if revision <= compacted || revision <= 0 { return Applied(outcome: .failure(.compacted)) }
             if revision > current { return Applied(outcome: .failure(.futureRevision)) }
@@ -61,7 +64,8 @@ package struct MVCCStore<Table: MVCCTable> {
                 revoked.append(lease)
             }
             return Applied(
-                outcome: revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked)), events: changes.events)
+                outcome: revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked)), events: changes.events,
+                largeDeletions: changes.largeDeletions)
         case .checkpoint(var change):
             change.deadlines = change.deadlines.filter { table.grantedTTL(ofLease: $0.key) != nil }
             table.recordCheckpoint(change)
@@ -71,13 +75,13 @@ package struct MVCCStore<Table: MVCCTable> {
 
     /// Deletes all keys of a lease at one revision. A lease without keys does not advance the revision.
     private mutating func revokeLease(_ lease: Int64, _ changes: inout Changes) throws(Table.Failure) {
-        let keys = try table.keys(ofLease: lease)
+        let keys = try deleteIfLarge(.lease(lease), &changes) == nil ? table.keys(ofLease: lease) : []
         for key in keys {
             guard let old = try table.state(of: key, at: nil, withValue: changes.wantsPrevious) else { continue }
             try delete(old, &changes)
         }
         table.remove(lease: lease)
-        if changes.events.last?.state.modified == changes.revision {
+        if changes.hasUsedRevision {
             current = changes.revision
             changes.revision += 1
         }
@@ -94,4 +98,8 @@ struct Changes {
     let wantsRanges: Bool
     var allowance = ResponseAllowance(bytes: .max)
     var events: [MVCCEvent] = []
+    var largeDeletions: [LargeDeletion] = []
+
+    /// Whether a key has changed at `revision`.
+    var hasUsedRevision: Bool { events.last?.state.modified == revision || largeDeletions.last?.revision == revision }
 }

@@ -21,6 +21,11 @@ package protocol MVCCTable {
     mutating func put(_ state: KeyValue, over old: KeyValue?) throws(Failure)
     /// - Parameter old: The key's current state as returned by `state(of:)`, possibly without its value.
     mutating func delete(_ old: KeyValue, at revision: Int64) throws(Failure)
+    /// Deletes all keys of `target` at once if they are many. Otherwise it changes nothing and returns nil.
+    ///
+    /// - Parameter withValues: Whether deleting them one by one would load their values.
+    mutating func deleteIfLarge(_ target: LargeDeletion.Target, at revision: Int64, withValues: Bool) throws(Failure)
+        -> LargeDeletion?
     /// Allows the table to discard what no read or watch at `revision` or later can see: states superseded by that revision, and
     /// tombstones before it.
     mutating func compact(to revision: Int64) throws(Failure)
@@ -38,6 +43,7 @@ package protocol MVCCTable {
 
 extension MVCCTable {
     package func knownCount(in _: KeyRange, at _: Int64?) -> Int64? { nil }
+    package func deleteIfLarge(_: LargeDeletion.Target, at _: Int64, withValues _: Bool) -> LargeDeletion? { nil }
 }
 
 /// A limit on a scan, counted from the start of the range.

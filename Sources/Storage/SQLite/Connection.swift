@@ -47,7 +47,7 @@ package final class Connection {
             if profile == .stateWriter {
                 // The first read of a new file creates its WAL.
                 try execute("SELECT 1 FROM sqlite_schema LIMIT 1")
-                etclite_vfs_sync_every(handle, Connection.bytesBetweenSyncs)
+                syncWhileWriting()
             }
         } catch {
             close()
@@ -56,6 +56,9 @@ package final class Connection {
     }
 
     deinit { close() }
+
+    /// Also syncs the files after every `bytesBetweenSyncs` written.
+    package func syncWhileWriting() { etclite_vfs_sync_every(handle, Connection.bytesBetweenSyncs) }
 
     /// A few milliseconds of disk time, which bounds how long a Raft log commit waits for these writes.
     private static let bytesBetweenSyncs: Int32 = 1 << 20

@@ -75,8 +75,11 @@ package final class SafetyChecks {
         addToDigest(2, member.value, entry.index.value, hash.low)
     }
 
-    func checkMVCCResult(_ entry: LogEntry, _ outcome: AppliedOutcome, withPrevious: Bool, by member: MemberID) {
-        check { () throws(Violation) in try revisions.applied(entry, outcome, withPrevious: withPrevious, by: member) }
+    func checkMVCCResult(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, by member: MemberID) {
+        check { () throws(Violation) in
+            try revisions.applied(
+                entry, outcome, largeDeletions: machine.largeDeletions, withPrevious: machine.wantsPrevious, by: member)
+        }
     }
 
     func checkWatchEvents(

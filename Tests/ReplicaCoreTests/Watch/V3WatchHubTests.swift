@@ -19,6 +19,10 @@ struct V3WatchHubTests {
             remainingBatches -= remainingBatches == .max ? 0 : 1
             calls.append("events \(watch): " + events.map { "\($0.event.state.modified)" }.joined(separator: " "))
         }
+        func hold(_ events: [SharedMVCCEvent], watch: Int64) { calls.append("hold \(watch): \(events.count)") }
+        func endHolding(watch: Int64, sendingAt revision: Int64?) {
+            calls.append("\(revision == nil ? "discard" : "send") \(watch)")
+        }
         func progress(watch: Int64?, revision: Int64) { calls.append("progress \(watch.map { "\($0)" } ?? "all")@\(revision)") }
         func cancelled(watch: Int64, compacted: Int64?, revision: Int64) { calls.append("cancelled \(watch) \(compacted ?? 0)") }
         func flush() {}

@@ -45,6 +45,8 @@ package struct AppliedRequest: Sendable {
     package let operation: Command.Operation?
     package let outcome: AppliedOutcome
     package var kind: ApplyKind?
+    /// The v3 deletions for which `outcome` has no events.
+    package var largeDeletions: [LargeDeletion] = []
     /// The time taken to apply the entry.
     package var nanoseconds: Int64 = 0
 

@@ -55,6 +55,10 @@ package protocol MVCCWatchSink: AnyObject {
     func created(watch: Int64, revision: Int64)
     /// Delivers the matching events of one or more revisions. A revision is never split.
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64)
+    /// Delivers one piece of a large revision, which the client must not see before `endHolding`.
+    func hold(_ events: [SharedMVCCEvent], watch: Int64)
+    /// Sends the held events as `events` would at `revision`, or discards them if that is nil.
+    func endHolding(watch: Int64, sendingAt revision: Int64?)
     /// All events up to `revision` have been sent to `watch`, or to every watch of the stream if it is nil.
     func progress(watch: Int64?, revision: Int64)
     /// `compacted` is the compaction revision if the watch needed events that have been compacted.

@@ -14,8 +14,9 @@ package enum LoopMessage: Sendable {
     case applied(AppliedBatch)
     case read(number: UInt64, ReadResult)
     case v3Read(number: UInt64, MVCCResult<OperationResult>)
-    /// The events found by a history query, and the first revision that was not scanned.
-    case changes(HistoryQuery, [MVCCEvent], next: Int64)
+    /// The events found by a history query, and the first revision that is not complete, with the position in it if it is
+    /// read in pieces.
+    case changes(HistoryQuery, [MVCCEvent], next: Int64, rest: HistoryCursor?)
     case leaseKeys(lease: Int64, [[UInt8]])
     case watch(WatchToken, TreePath, HistoryLookup, index: UInt64)
     /// The history lookup of a v2 watch was rejected because too many are queued.

@@ -9,6 +9,8 @@ package struct HistoryQuery: Sendable {
     package var from: Int64
     package var ranges: [KeyRange]
     package var wantsPrevious: Bool
+    /// Set to read one piece of a large revision instead.
+    package var cursor: HistoryCursor?
 }
 
 /// A read of the v2 tree for the apply thread.

@@ -33,7 +33,7 @@ struct RangeCache {
         for event in events { removeEntries(where: { $0.request.range.contains(event.state.key) }) }
     }
 
-    /// Removes all responses. Called when a snapshot replaces the state.
+    /// Removes all responses. Called when a snapshot replaces the state, and after a large deletion.
     mutating func clear() { (entries, bytes) = ([], 0) }
 
     private mutating func removeEntries(where isStale: (Entry) -> Bool) {

@@ -311,7 +311,9 @@ package final class Reads: ReplicaComponent {
             switch batch.results[index].outcome {
             case .event(let event): v2Cache.apply(event)
             case .expired(let events): for event in events { v2Cache.apply(event) }
-            case .revisions(_, let events, _): rangeCache.invalidate(events)
+            case .revisions(_, let events, _):
+                rangeCache.invalidate(events)
+                if !batch.results[index].largeDeletions.isEmpty { rangeCache.clear() }
             case .nothing, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .denied: break
             }
         }

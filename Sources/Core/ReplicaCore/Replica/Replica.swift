@@ -187,7 +187,7 @@ package final class Replica: ReplicaComponent {
         case .applied(let batch): handleApplied(batch)
         case .read(let number, let result): reads.complete(number, result)
         case .v3Read(let number, let result): reads.complete(number, result)
-        case .changes(let query, let events, let next): v3Watches.handleHistory(query, events, next: next)
+        case .changes(let query, let events, let next, let rest): v3Watches.handleHistory(query, events, next: next, rest: rest)
         case .leaseKeys(let lease, let keys): leases.handleKeys(of: lease, keys)
         case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)
         case .watchRefused(let token, let path): v2Watches.handleRejectedLookup(token, path)

@@ -27,6 +27,10 @@ struct V3WatchHub {
     /// `MVCCStore.skipped`.
     var skippedRevisions: Range<Int64> = 0..<0
     private let progressInterval: Int64
+    /// The queries of the streams that need a large revision, in order. Only the first is in flight.
+    var largeReads: [HistoryQuery] = []
+    /// The limit for the events of one large revision. That is enough for a million deletions of keys of 100 bytes.
+    var maxHeldBytes = 128 << 20
 
     struct WatcherKey: Comparable {
         var stream: UInt64
@@ -89,7 +93,7 @@ struct V3WatchHub {
         sendProgress(of: stream, into: &callbacks)
     }
 
-    private mutating func end(_ watch: V3Watcher, compacted: Int64?, into callbacks: inout [DeferredCallback]) {
+    mutating func end(_ watch: V3Watcher, compacted: Int64?, into callbacks: inout [DeferredCallback]) {
         let stream = watch.stream
         stream.watches[watch.id] = nil
         unregister(watch)
@@ -155,6 +159,26 @@ struct V3WatchHub {
         watch.next = revision
     }
 
+    /// Makes the synced watchers that an entry's large deletions may concern read all changes of that entry from the history.
+    /// Call it before dispatching the entry's `events`.
+    ///
+    /// - Returns: The streams that need a history query.
+    mutating func markUnsynced(by deletions: [LargeDeletion], beside events: [MVCCEvent]) -> [MVCCWatchStream] {
+        guard let deletion = deletions.first else { return [] }
+        let first = min(deletion.revision, events.first?.state.modified ?? .max)
+        var affected: [MVCCWatchStream] = []
+        for stream in streams.values.sorted(by: { $0.number < $1.number }) {
+            let watches = stream.watches.values.filter { watch in
+                watch.isSynced && !watch.options.withoutDeletions
+                    && deletions.contains { $0.range.intersection(watch.options.range) != nil }
+            }
+            // A watcher may be waiting for a revision in the future.
+            for watch in watches { markUnsynced(watch, at: max(watch.next, first)) }
+            if !watches.isEmpty { affected.append(stream) }
+        }
+        return affected
+    }
+
     /// Returns the query for the stream's unsynced watchers, or nil if there are none or a query is in flight. Cancels watchers
     /// whose next revision has been compacted.
     mutating func nextHistoryQuery(of number: UInt64, into callbacks: inout [DeferredCallback]) -> HistoryQuery? {
@@ -182,14 +206,18 @@ struct V3WatchHub {
             wantsPrevious: unsynced.contains { $0.options.wantsPrevious })
     }
 
-    /// Handles the apply thread's response to a history query.
+    /// Nil if the stream is closed, or the query was issued before a snapshot and has been superseded.
+    func stream(awaiting query: HistoryQuery) -> MVCCWatchStream? {
+        streams[query.stream].flatMap { $0.queryNumber == query.number ? $0 : nil }
+    }
+
+    /// Handles a response to a history query that consists of whole revisions.
     ///
     /// - Parameter next: The first revision that was not scanned.
     mutating func handleHistory(
         _ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, at now: Int64, into callbacks: inout [DeferredCallback]
     ) {
-        // Ignore a late response to a query that was issued before a snapshot and has been superseded.
-        guard let stream = streams[query.stream], stream.queryNumber == query.number else { return }
+        guard let stream = stream(awaiting: query) else { return }
         let shared = events.map { SharedMVCCEvent($0) }
         let queried = stream.queried
         (stream.queried, stream.queryNumber) = ([], nil)
@@ -288,6 +316,7 @@ struct V3WatchHub {
         synced = WatchRanges()
         touched = []
         awaitingStart = []
+        largeReads = []
         previousValueWatchers = 0
     }
 }
@@ -302,7 +331,7 @@ final class MVCCWatchStream {
     /// Start revisions, by watch, that were more than one above the member's revision when last checked.
     fileprivate var futureStarts: [Int64: Int64] = [:]
     /// The watchers covered by the history query in flight.
-    fileprivate var queried: [V3Watcher] = []
+    var queried: [V3Watcher] = []
     /// The number of that query.
     fileprivate var queryNumber: UInt64?
     /// Whether a progress request of the client is outstanding.
@@ -343,7 +372,9 @@ final class V3Watcher {
     fileprivate(set) var isClosed = false
     fileprivate var buffered: [SharedMVCCEvent] = []
     /// The time of the last event or progress notification, in monotonic nanoseconds.
-    fileprivate var lastNotifiedAt: Int64
+    var lastNotifiedAt: Int64
+    /// The approximate size of the events that the sink holds for it.
+    var heldBytes = 0
 
     fileprivate init(_ options: MVCCWatch, of stream: MVCCWatchStream, next: Int64, lastNotifiedAt: Int64) {
         self.options = options
@@ -364,7 +395,7 @@ final class V3Watcher {
     /// Whether `revision` is at least the start revision minus one, which the client has already seen.
     fileprivate func acceptsProgress(at revision: Int64) -> Bool { options.since <= 0 || options.since - 1 <= revision }
 
-    fileprivate func wants(_ event: MVCCEvent) -> Bool {
+    func wants(_ event: MVCCEvent) -> Bool {
         event.state.modified >= next && !(event.isDeletion ? options.withoutDeletions : options.withoutPuts)
             && options.range.contains(event.state.key)
     }

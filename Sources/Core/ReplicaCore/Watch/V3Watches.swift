@@ -45,22 +45,30 @@ package final class V3Watches: ReplicaComponent {
 
     func handleApplied(_ batch: AppliedBatch) {
         hub.update(current: batch.revisions.current, compacted: batch.revisions.compacted)
+        var unsynced: [MVCCWatchStream] = []
         for index in batch.results.indices {
-            if case .revisions(_, let events, _) = batch.results[index].outcome { hub.dispatch(events) }
+            guard case .revisions(_, let events, _) = batch.results[index].outcome else { continue }
+            unsynced += hub.markUnsynced(by: batch.results[index].largeDeletions, beside: events)
+            hub.dispatch(events)
         }
         let now = timers.monotonic
         hub.flush(at: now, into: &work.callbacks)
+        for stream in unsynced { work.callbacks.append(.catchUp(stream)) }
     }
 
-    func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64) {
+    func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, rest: HistoryCursor?) {
         let now = timers.monotonic
-        hub.handleHistory(query, events, next: next, at: now, into: &work.callbacks)
+        withWatchRemoval {
+            let following = hub.handleHistory(query, events, next: next, rest: rest, at: now, into: &work.callbacks)
+            if let following { stateQueue.readHistory(following) }
+        }
     }
 
     /// Makes all watchers read the events that a snapshot has skipped.
     func resync(_ state: AppliedState) {
         let revisions = state.revisions
         hub.skippedRevisions = state.skippedRevisions
+        hub.abandonLargeReads(into: &work.callbacks)
         for stream in hub.resync(current: revisions.current, compacted: revisions.compacted) { requestHistory(stream) }
     }
 

@@ -81,6 +81,7 @@ struct OpenedStores: @unchecked Sendable {
             reader: stateReader, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
+        stateMachine.largeDeletionLimit = ApplyWorker.largeDeletionLimit
         let archiveWorker =
             history.isRecording
             ? ArchiveWorker(

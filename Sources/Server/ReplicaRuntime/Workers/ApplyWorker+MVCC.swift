@@ -78,9 +78,10 @@ extension ApplyWorker {
     func readHistory(_ query: HistoryQuery, _ messages: inout [LoopMessage]) throws(StorageError) {
         try reader.beginRead()
         let found = try stateMachine.catchUp(
-            from: query.from, in: query.ranges, wantsPrevious: query.wantsPrevious, maxChanges: ApplyWorker.maxHistoryEvents,
-            maxBytes: ApplyWorker.maxHistoryBytes)
-        messages.append(.changes(query, found.events, next: found.next))
+            from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
+            maxChanges: ApplyWorker.maxHistoryEvents,
+            maxBytes: ApplyWorker.maxHistoryBytes, pieceLimit: ApplyWorker.historyPieceLimit)
+        messages.append(.changes(query, found.events, next: found.next, rest: found.rest))
         // Backpressure: thousands of streams may catch up at once, each with its own copy of the same large events.
         var bytes = 0
         for event in found.events { bytes += event.state.bytes + (event.previous?.bytes ?? 0) }
@@ -90,6 +91,12 @@ extension ApplyWorker {
     /// The limits for one history query, after which other work runs.
     private static let maxHistoryEvents = 4096
     private static let maxHistoryBytes = 1 << 20
+    /// A larger revision is read in pieces.
+    private static let historyPieceLimit = RangeLimit(keys: largeDeletionLimit.keys, bytes: 8 << 20)
+
+    /// A deletion of this size is left to the flush thread.
+    static let largeDeletionLimit = RangeLimit(
+        keys: Failpoint.limit("ETCLITE_LARGE_DELETION_KEYS", otherwise: 10_000), bytes: 8 << 20)
 }
 
 extension MVCCResult<OperationResult> {

@@ -319,7 +319,7 @@ final class ApplyWorker: @unchecked Sendable {
         (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localRequestPrefix) = (
             old.watched, old.wantsPrevious, old.localRequestPrefix
         )
-        stateMachine.isRecording = old.isRecording
+        (stateMachine.isRecording, stateMachine.largeDeletionLimit) = (old.isRecording, old.largeDeletionLimit)
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
         guard stateMachine.applied == manifest.position else {

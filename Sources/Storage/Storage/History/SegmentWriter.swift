@@ -21,6 +21,7 @@ final class SegmentWriter {
     private var allowance = 0
     private let hasLargePages: Bool
     private var smallFlushes = 0
+    private var hasKeyIndex = false
 
     /// A segment that starts with a flush of this size gets large pages. A value of 2 KB fills a default page alone. Updates of
     /// that size ran at 74 % of the rate without history, and run at 93 % with large pages.
@@ -60,7 +61,7 @@ final class SegmentWriter {
 
     /// Indexes a segment whose path is `:memory:`, and hands it over for reading.
     func finishInMemory(as file: HistoryFile) throws(StorageError) -> Segment? {
-        try mapErrors { () throws(SQLiteError) in try connection.execute(Segment.keyIndexSQL) }
+        if !hasKeyIndex { try mapErrors { () throws(SQLiteError) in try connection.execute(Segment.keyIndexSQL) } }
         return try Segment(connection, file)
     }
 
@@ -94,14 +95,40 @@ final class SegmentWriter {
     private func putEntries(of buffer: WriteBuffer, _ stored: StateReader) throws(StorageError) -> Int64 {
         let (recording, revisions) = (buffer.recording, buffer.revisions ?? MVCCWriteBuffer(first: 1))
         var (nodesStart, changesStart, maxTime) = (0, 0, Int64(0))
+        var nextTombstone = 0
+        /// Records the tombstones of `entry` that precede the change at `offset`.
+        func putTombstones(before offset: Int, of entry: Recording.Entry) throws(StorageError) {
+            while nextTombstone < revisions.tombstones.count {
+                let tombstone = revisions.tombstones[nextTombstone]
+                guard tombstone.offset <= offset, tombstone.deletion.revision <= entry.revision else { return }
+                try revisions.visitKeys(ofTombstone: nextTombstone, stored: stored) { (state, cached) throws(StorageError) in
+                    try put(tombstone.change(of: KeyBytes(state.key), previous: cached.change), of: entry, in: revisions, stored)
+                }
+                nextTombstone += 1
+            }
+        }
+        if !revisions.tombstones.isEmpty { try prepareForLargeDeletion() }
         for entry in recording.entries {
             for offset in nodesStart..<entry.nodesEnd { try put(recording.nodes[offset], of: entry, in: buffer, stored) }
-            for offset in changesStart..<entry.changesEnd { try put(revisions.changes[offset], of: entry, in: revisions, stored) }
+            for offset in changesStart..<entry.changesEnd {
+                try putTombstones(before: offset, of: entry)
+                try put(revisions.changes[offset], of: entry, in: revisions, stored)
+            }
+            try putTombstones(before: entry.changesEnd, of: entry)
             try spend(entry.entry.payload.size)
             try mapErrors { () throws(SQLiteError) in try put(entry) }
             (nodesStart, changesStart, maxTime) = (entry.nodesEnd, entry.changesEnd, max(maxTime, entry.entry.payload.time))
         }
         return maxTime
+    }
+
+    /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in order. The
+    /// rows may also be so many that syncing them at once would delay the Raft log.
+    private func prepareForLargeDeletion() throws(StorageError) {
+        guard !hasKeyIndex else { return }
+        try mapErrors { () throws(SQLiteError) in try connection.execute(Segment.keyIndexSQL) }
+        connection.syncWhileWriting()
+        hasKeyIndex = true
     }
 
     private func put(_ change: Recording.NodeChange, of entry: Recording.Entry, in buffer: WriteBuffer, _ stored: StateReader)

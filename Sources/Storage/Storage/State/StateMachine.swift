@@ -27,6 +27,14 @@ package final class StateMachine {
         get { tree.table.isRecording }
         set { tree.table.isRecording = newValue }
     }
+    /// A v3 deletion that reaches this limit is left to the flush, and its keys stay in `state.hash` until then. Nil keeps the
+    /// hash exact at all times.
+    package var largeDeletionLimit: RangeLimit? {
+        get { mvccStore.table.largeDeletionLimit }
+        set { mvccStore.table.largeDeletionLimit = newValue }
+    }
+    /// Those of the last entry. Its outcome has no events for them.
+    package private(set) var largeDeletions: [LargeDeletion] = []
     /// `Timeline.number`.
     package private(set) var timeline: UInt32
     private var mvccStore: MVCCStore<BufferedMVCCTable>
@@ -81,6 +89,7 @@ package final class StateMachine {
     package func apply(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         precondition(entry.index == applied.index.next, "apply: entries must be consecutive")
         tree.table.beginEntry(keysIndex: tree.index &+ 1)
+        largeDeletions = []
         let outcome: AppliedOutcome
         switch EntryKind(rawValue: entry.payload.kind) {
         case .empty:
@@ -160,6 +169,7 @@ package final class StateMachine {
         mvccStore.table.client = entry.payload.client
         let isLocal = localRequestPrefix.map { $0 == entry.payload.request >> 48 } ?? true
         let applied = try mvccStore.apply(command, wantsPrevious: wantsPrevious, wantsRanges: isLocal)
+        largeDeletions = applied.largeDeletions
         return .revisions(applied.outcome, events: applied.events, revision: mvccStore.current)
     }
 
@@ -229,8 +239,16 @@ package final class StateMachine {
     private func isAllowed(_ command: MVCCCommand, _ payload: EntryPayload) throws(StorageError) -> Bool {
         // An entry without a client is internal.
         guard access.v3.isEnabled, !payload.client.isEmpty else { return true }
-        return try access.v3.allows(Requester(payload.client).user, command) { (lease) throws(StorageError) in
-            try keys(ofLease: lease)
+        let user = Requester(payload.client).user
+        return try access.v3.allows(user, command) { (lease) throws(StorageError) in
+            // One key that is not permitted decides, and the lease may have too many to list.
+            var denied: [[UInt8]] = []
+            if access.v3.allows(user, .write, KeyRange([0], .open)) { return denied }
+            try mvccStore.table.visitKeys(ofLease: lease) { key in
+                if !access.v3.allows(user, .write, KeyRange(key)) { denied.append(key) }
+                return denied.isEmpty
+            }
+            return denied
         }
     }
 
@@ -247,8 +265,8 @@ package final class StateMachine {
 
     // MARK: Write buffers
 
-    /// Whether `state.hash` still includes removed nodes.
-    package var isHashStale: Bool { tree.table.isHashStale }
+    /// Whether `state.hash` still includes removed nodes or keys.
+    package var isHashStale: Bool { tree.table.isHashStale || mvccStore.table.hasTombstones }
     /// Whether entries were applied since the last freeze.
     package var hasChanges: Bool { applied != frozenUpTo }
     package var isFlushing: Bool { tree.table.hasFrozen }
@@ -365,24 +383,32 @@ package final class StateMachine {
     package func changes(
         from revision: Int64, upTo: Int64, maxChanges: Int, maxBytes: Int, wantsPrevious: Bool, in ranges: [KeyRange]
     ) throws(StorageError) -> (events: [MVCCEvent], next: Int64) {
-        try mvccStore.table.changes(
+        let found = try mvccStore.table.changes(
             BufferedMVCCTable.HistoryRequest(
                 first: revision, last: upTo, ranges: ranges, wantsPrevious: wantsPrevious, compacted: mvccStore.compacted,
                 maxChanges: maxChanges,
                 maxBytes: maxBytes))
+        return (found.events, found.next)
     }
 
     /// Serves a history query of unsynced watchers: the `changes` from `revision` towards the current one. If the watchers want
     /// previous values, applied events carry them from now on.
-    package func catchUp(from revision: Int64, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int)
-        throws(StorageError) -> (events: [MVCCEvent], next: Int64)
-    {
+    ///
+    /// - Parameters:
+    ///   - pieceLimit: A revision that exceeds it is read by further calls, each with the `rest` of the last one as its `cursor`.
+    package func catchUp(
+        from revision: Int64, cursor: HistoryCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
+        pieceLimit: RangeLimit
+    ) throws(StorageError) -> HistoryChunk {
         if wantsPrevious { self.wantsPrevious = true }
+        let first = cursor?.revision ?? revision
         // Compacted meanwhile. The loop already knows, and cancels those watchers when it builds the next query.
-        guard revision >= mvccStore.compacted else { return ([], revision) }
-        return try changes(
-            from: revision, upTo: mvccStore.current, maxChanges: maxChanges, maxBytes: maxBytes, wantsPrevious: wantsPrevious,
-            in: ranges)
+        guard first >= mvccStore.compacted else { return ([], first, nil) }
+        return try mvccStore.table.changes(
+            BufferedMVCCTable.HistoryRequest(
+                first: first, last: cursor?.revision ?? mvccStore.current, ranges: ranges, wantsPrevious: wantsPrevious,
+                compacted: mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit, cursor: cursor
+            ))
     }
 
     // MARK: v2 event history

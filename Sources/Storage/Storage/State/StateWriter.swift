@@ -144,14 +144,14 @@ package final class StateWriter {
 
     /// Flushes a write buffer and its applied position in one transaction.
     ///
-    /// - Returns: The hash of the nodes that were subtracted from the buffer's hash (`WriteBuffer.deferredRemovals`).
+    /// - Returns: What was subtracted from the buffer's hash, for its deferred removals and tombstones.
     @discardableResult
     package func write(_ buffer: WriteBuffer) throws(StorageError) -> StateHash {
         Failpoint.hit("tree.write.begin")
         let (nextMembers, nextAccess) = (buffer.members ?? members, buffer.access ?? access)
         let next = buffer.members == nil && buffer.access == nil ? checksum : StateChecksum(nextMembers, nextAccess)
         // This is the only writer, so the result is the same before the transaction as inside it.
-        let removedHash = try hashRemovedNodes(buffer.deferredRemovals)
+        let removedHash = try hashRemoved(by: buffer)
         var newState = buffer.state
         newState.hash.subtract(removedHash)
         let references = ValueLog.References(buffer.events, oldestEvent: buffer.oldestEvent)
@@ -222,10 +222,18 @@ package final class StateWriter {
     /// The rows that `compactStep` has deleted since the file was opened.
     package var compactedRows: Int { mvcc.compactedRows }
 
-    private func hashRemovedNodes(_ removals: [WriteBuffer.DeferredRemoval]) throws(StorageError) -> StateHash {
+    private func hashRemoved(by buffer: WriteBuffer) throws(StorageError) -> StateHash {
         var hash = StateHash()
-        if removals.isEmpty { return hash }
-        for removal in removals {
+        if let revisions = buffer.revisions, !revisions.tombstones.isEmpty {
+            guard buffer.state.applied.index > state.applied.index else {
+                // The buffer is written again, and the rows are gone.
+                hash = buffer.state.hash
+                hash.subtract(state.hash)
+                return hash
+            }
+            hash = try revisions.hashOfTombstones(stored: stored)
+        }
+        for removal in buffer.deferredRemovals {
             try stored.visitSubtree(removal.path) { path, node in if removal.includes(path) { hash.add(path, node) } }
         }
         return hash

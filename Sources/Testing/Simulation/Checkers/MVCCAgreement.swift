@@ -2,6 +2,7 @@ import Codec
 import MVCC
 import Raft
 import Storage
+import V2Store
 
 /// Checks that every member's result for each MVCC write matches an in-memory model, and that a watcher gets every event once and
 /// in order from any member.
@@ -31,7 +32,8 @@ package struct MVCCAgreement {
 
     /// - Parameter withPrevious: Whether the member was asked to include previous values in its events.
     package mutating func applied(
-        _ entry: LogEntry, _ outcome: AppliedOutcome, withPrevious: Bool, by member: MemberID
+        _ entry: LogEntry, _ outcome: AppliedOutcome, largeDeletions: [LargeDeletion] = [], withPrevious: Bool,
+        by member: MemberID
     ) throws(Violation) {
         guard entry.payload.kind == EntryKind.revisions.rawValue, let command = MVCCCodec.decode(entry.payload) else { return }
         if expectations[entry.index] == nil {
@@ -41,11 +43,40 @@ package struct MVCCAgreement {
         }
         guard let expectation = expectations[entry.index], case .revisions(let result, let events, let revision) = outcome,
             result == expectation.outcome,
-            revision == expectation.revision, events == expectation.events.map({ withPrevious ? $0 : $0.withoutPrevious })
+            revision == expectation.revision,
+            Self.agree(events, largeDeletions, with: expectation.events, withPrevious: withPrevious)
         else {
             throw Violation(
                 "agreement on revisions", "\(member) applied \(command) at \(entry.index) with the unexpected result \(outcome)")
         }
+    }
+
+    private static func agree(_ events: [MVCCEvent], _ large: [LargeDeletion], with expected: [MVCCEvent], withPrevious: Bool)
+        -> Bool
+    {
+        let (reported, omitted) = split(expected, by: events)
+        return events == reported.map { withPrevious ? $0 : $0.withoutPrevious }
+            && Int64(omitted.count) == large.reduce(0) { $0 + $1.count }
+            && omitted.allSatisfy { event in
+                event.isDeletion && large.contains { $0.revision == event.state.modified && $0.range.contains(event.state.key) }
+            }
+    }
+
+    private static func split(_ expected: [MVCCEvent], by events: [MVCCEvent]) -> (reported: [MVCCEvent], omitted: [MVCCEvent]) {
+        func isReported(_ event: MVCCEvent) -> Bool { events.contains { $0.state == event.state } }
+        return (expected.filter(isReported), expected.filter { !isReported($0) })
+    }
+
+    /// The hash of the keys that the entry at `index` has deleted without an event in `outcome`.
+    func hashOfOmittedDeletions(at index: Index, _ outcome: AppliedOutcome) -> StateHash {
+        var hash = StateHash()
+        guard case .revisions(_, let events, _) = outcome else { return hash }
+        for state in Self.split(expectations[index]?.events ?? [], by: events).omitted.compactMap(\.previous) {
+            hash.add(
+                key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+                valueSum: StateHash.sum(of: state.value))
+        }
+        return hash
     }
 
     /// Checks the `events` that `member` returned for a watch from revision `first`, with `next` as the revision to continue

@@ -9,6 +9,8 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
         var cursor: WatchCursor
         /// Whether the current stream has confirmed the watch.
         var isCreated = false
+        /// The pieces of a large revision that the current stream has delivered.
+        var held: [SharedMVCCEvent] = []
     }
 
     private unowned let world: World
@@ -39,7 +41,7 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
         let token = member.replica.v3Watches.open(self)
         (stream, credit) = ((member.process, token), .max)
         for position in watches.indices {
-            watches[position].isCreated = false
+            (watches[position].isCreated, watches[position].held) = (false, [])
             watches[position].options.since = watches[position].cursor.next
             world.count("watches resumed")
         }
@@ -105,6 +107,21 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
         world.checks.check { () throws(Violation) in
             try watches[position].cursor.received(events.map(\.event), world.checks.revisions)
         }
+    }
+
+    func hold(_ events: [SharedMVCCEvent], watch: Int64) {
+        if let position = position(of: watch) { watches[position].held += events }
+    }
+
+    func endHolding(watch: Int64, sendingAt revision: Int64?) {
+        guard let position = position(of: watch) else { return }
+        let held = watches[position].held
+        watches[position].held = []
+        guard let revision else { return }
+        world.count("revisions delivered in pieces")
+        // The revision is sent even if the client has stalled meanwhile.
+        if credit == 0 { credit = 1 }
+        events(held, watch: watch, revision: revision)
     }
 
     func progress(watch: Int64?, revision: Int64) {

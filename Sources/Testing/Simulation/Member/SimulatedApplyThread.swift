@@ -14,6 +14,7 @@ final class SimulatedApplyThread: StateQueue {
     private var queue: [MemberStep] = []
     private var queuedEntries = 0
     private var digestRequests = 0
+    private var unflushedDeletions: [(index: Index, hash: StateHash)] = []
 
     private var world: World { loop.world }
 
@@ -63,15 +64,31 @@ final class SimulatedApplyThread: StateQueue {
         var batch = AppliedBatchBuilder(capacity: entries.count)
         for entry in entries {
             if batch.count > 0, loop.random.happens(10) { loop.post(.applied(batch.takeBatch(of: machine, nanoseconds: 0))) }
+            // Members disagree about which deletions are large.
+            let large = Int((entry.index.value &+ loop.id.value) % 4)
+            machine.largeDeletionLimit = large == 0 ? nil : RangeLimit(keys: large)
             let outcome = try applyOrDiverge(entry, to: machine)
-            world.checks.applied(entry, hash: machine.state.hash, by: loop.id)
-            if machine.isRecording { world.checks.history.applied(entry, outcome, hash: machine.state.hash) }
+            if !machine.largeDeletions.isEmpty { world.count("large deletions") }
             world.applied(entry, outcome, on: member)
+            let hash = exactHash(of: machine, after: entry, outcome)
+            world.checks.applied(entry, hash: hash, by: loop.id)
+            if machine.isRecording { world.checks.history.applied(entry, outcome, hash: hash) }
             batch.add(entry, world.settings.plantedBug?.distort(outcome) ?? outcome, of: machine)
         }
         queuedEntries -= entries.count
         loop.post(.applied(batch.takeBatch(of: machine, nanoseconds: 0)))
         flushThread.schedule(after: 200_000)
+    }
+
+    /// The state hash without the keys of large deletions that are not flushed, which it takes from the model.
+    private func exactHash(of machine: StateMachine, after entry: LogEntry, _ outcome: AppliedOutcome) -> StateHash {
+        unflushedDeletions.removeAll { $0.index <= machine.flushed.index }
+        if !machine.largeDeletions.isEmpty {
+            unflushedDeletions.append((entry.index, world.checks.revisions.hashOfOmittedDeletions(at: entry.index, outcome)))
+        }
+        var hash = machine.state.hash
+        for deletion in unflushedDeletions { hash.subtract(deletion.hash) }
+        return hash
     }
 
     /// Applies an entry. The diverging host grants a lease instead of applying the first leader's empty entry, which only the
@@ -153,13 +170,14 @@ final class SimulatedApplyThread: StateQueue {
 
     func readHistory(_ query: HistoryQuery) {
         let (maxChanges, maxBytes) = (1 + loop.random.below(50), 1 + loop.random.below(5000))
+        let pieceLimit = RangeLimit(keys: 1 + maxChanges % 4)
         let bug = world.settings.plantedBug
         submitRead { (machine) throws(StorageError) in
             let found = try machine.catchUp(
-                from: query.from, in: query.ranges, wantsPrevious: query.wantsPrevious, maxChanges: maxChanges, maxBytes: maxBytes
-            )
-            let (events, next) = bug?.distort(history: found.events, next: found.next) ?? found
-            return .changes(query, events, next: next)
+                from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
+                maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit)
+            let (events, next) = bug?.distort(history: found.events, next: found.next) ?? (found.events, found.next)
+            return .changes(query, events, next: next, rest: found.rest)
         }
     }
 

@@ -1,5 +1,6 @@
 import Raft
 import Storage
+import V2Store
 
 /// The history thread, with the real `Archiver`. Its long work runs in later steps, so that other events come in between.
 final class SimulatedArchiver {
@@ -38,7 +39,7 @@ final class SimulatedArchiver {
     // MARK: Recording
 
     /// Flushes a buffer, and checks that it is recorded unless a fault prevents that.
-    func write(_ buffer: WriteBuffer, to store: StateWriter) throws(StorageError) {
+    func write(_ buffer: WriteBuffer, to store: StateWriter) throws(StorageError) -> StateHash {
         flushes += 1
         let isSkipped = world.settings.plantedBug == .unrecordedFlushes && flushes % 10 == 0
         if isSkipped { store.history = nil }
@@ -46,9 +47,10 @@ final class SimulatedArchiver {
             if isSkipped { store.history = writer }
             if let (end, error) = writer.progress.unrecorded { checkInterruption(upTo: end, error) }
         }
-        try store.write(buffer)
+        let removedHash = try store.write(buffer)
         // The history has absorbed an injected failure, so it excuses no later one.
         if !writer.progress.isInterrupted { _ = world.disk.hasFailed(loop.host.volume) }
+        return removedHash
     }
 
     private func checkInterruption(upTo index: UInt64, _ error: StorageError) {

@@ -55,9 +55,9 @@ final class SimulatedFlushThread {
     private func flush(_ machine: StateMachine, _ writer: StateWriter, _ archiver: SimulatedArchiver?) throws(StorageError) {
         if buffer == nil { buffer = machine.freeze() }
         if let buffer {
-            if let archiver { try archiver.write(buffer, to: writer) } else { try writer.write(buffer) }
+            let removedHash = if let archiver { try archiver.write(buffer, to: writer) } else { try writer.write(buffer) }
             discardBuffer()
-            _ = machine.completeFlush()
+            _ = machine.completeFlush(removedHash: removedHash)
         }
         while let index = awaited.first, index <= machine.flushed.index {
             awaited.removeFirst()

@@ -25,7 +25,7 @@ extension World {
     }
 
     /// Passes the effects of an entry to the checkers when the first member applies it.
-    func observe(_ entry: LogEntry, _ outcome: AppliedOutcome) {
+    func observe(_ entry: LogEntry, _ outcome: AppliedOutcome, hasLargeDeletions: Bool) {
         guard entry.index > lastObserved else { return }
         lastObserved = entry.index
         switch outcome {
@@ -36,7 +36,7 @@ extension World {
             checks.leases.granted(lease, seconds: seconds, at: now)
         case .revisions(.success(.revoked(let leases)), let events, _):
             guard case .revoke(_, let isExpiry) = MVCCCodec.decode(entry.payload) else { return }
-            if !events.isEmpty { count("leases ended with keys") }
+            if !events.isEmpty || hasLargeDeletions { count("leases ended with keys") }
             for lease in leases {
                 count(isExpiry ? "leases expired" : "leases revoked")
                 traceEvent("lease \(lease) \(isExpiry ? "expires" : "is revoked") at index \(entry.index)")

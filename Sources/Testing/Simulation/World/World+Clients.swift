@@ -152,8 +152,8 @@ extension World {
     func applied(_ entry: LogEntry, _ outcome: AppliedOutcome, on member: SimulatedMember) {
         recordFailover(entry.payload.request)
         if case .membership = outcome { handleMembershipChange(at: entry.index, on: member) }
-        checks.checkMVCCResult(entry, outcome, withPrevious: member.stateMachine.wantsPrevious, by: member.id)
-        observe(entry, outcome)
+        checks.checkMVCCResult(entry, outcome, of: member.stateMachine, by: member.id)
+        observe(entry, outcome, hasLargeDeletions: !member.stateMachine.largeDeletions.isEmpty)
         let clientOutcome: KeyOperation.Outcome?
         switch outcome {
         case .event: clientOutcome = .done

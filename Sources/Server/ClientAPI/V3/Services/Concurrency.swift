@@ -221,6 +221,11 @@ final class KeyWatch: MVCCWatchSink {
         guard context.authorizer.mayStillRead(caller.identity, range) else { return deliver(.ended(.permissionDenied)) }
         for event in events { deliver(.event(event.event, revision: revision)) }
     }
+    /// No client sees these events, and the handlers act on single ones, so they need not wait for the rest.
+    func hold(_ events: [SharedMVCCEvent], watch: Int64) {
+        if let revision = events.first?.event.state.modified { self.events(events, watch: watch, revision: revision) }
+    }
+    func endHolding(watch: Int64, sendingAt revision: Int64?) {}
     func progress(watch: Int64?, revision: Int64) {}
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
         deliver(compacted == nil ? .ended(.stopped) : .missed)

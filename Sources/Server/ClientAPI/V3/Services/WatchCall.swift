@@ -17,6 +17,8 @@ final class WatchCall: RequestStream {
         let identity: V3Caller.Identity?
         /// The reason that the server cancels the watch; empty otherwise.
         var reason = ""
+        /// The encoded events of an incomplete revision, in parts that each fit into a fragment, and their number.
+        var held: (parts: [ByteBuffer], events: Int) = ([], 0)
 
         /// Its approximate memory, here and in the replica's index of watches.
         var allocatedBytes: Int {
@@ -259,6 +261,39 @@ extension WatchCall: MVCCWatchSink {
             for event in rest.prefix(count) { response.writeImmutableBuffer(event) }
             responseStream.send(response)
             rest = rest.dropFirst(count)
+        }
+    }
+
+    func hold(_ events: [SharedMVCCEvent], watch number: Int64) {
+        guard let wantsPrevious = watches[number]?.wantsPrevious else { return }
+        var part = ByteBuffer()
+        // A copy has no spare capacity.
+        func endPart() { watches[number]?.held.parts.append(ByteBuffer(bytes: part.readableBytesView)) }
+        for event in events {
+            let encoded = wantsPrevious ? event.withPrevious : event.plain
+            if part.readableBytes > 0, 64 + part.readableBytes + encoded.readableBytes >= context.limits.maxMessageBytes {
+                endPart()
+                part.clear()
+            }
+            part.writeImmutableBuffer(encoded)
+        }
+        endPart()
+        watches[number]?.held.events += events.count
+    }
+
+    /// Fragments are sent together too: etcd's client loses events if another watch's response comes between them.
+    func endHolding(watch number: Int64, sendingAt revision: Int64?) {
+        guard var watch = watches[number] else { return }
+        watches[number]?.held = ([], 0)
+        guard let revision, watch.reason.isEmpty else { return }
+        context.metrics.eventsSent &+= UInt64(watch.held.events)
+        while !watch.held.parts.isEmpty {
+            let parts = watch.held.parts.prefix(watch.isFragmented ? 1 : .max)
+            var response = makeResponse(watch.id, revision: revision, capacity: parts.reduce(0) { $0 + $1.readableBytes })
+            response.writeField(7, parts.count < watch.held.parts.count)
+            for part in parts { response.writeImmutableBuffer(part) }
+            watch.held.parts.removeFirst(parts.count)
+            responseStream.send(response)
         }
     }
 

@@ -1,6 +1,9 @@
 import MVCC
 import SQLite
 
+/// Events from the history, the first revision that is not complete, and the position in it if it is read in pieces.
+package typealias HistoryChunk = (events: [MVCCEvent], next: Int64, rest: HistoryCursor?)
+
 extension BufferedMVCCTable {
     /// The bounds and limits of one history read.
     struct HistoryRequest {
@@ -10,9 +13,12 @@ extension BufferedMVCCTable {
         var wantsPrevious: Bool
         /// The compaction revision. Earlier states are not returned, not even as the previous value of its own changes.
         var compacted: Int64
-        /// Soft limits on the changes scanned and the bytes returned. The current revision is always completed.
+        /// Soft limits on the changes scanned and the bytes returned. They apply between revisions.
         var maxChanges: Int
         var maxBytes: Int
+        /// The limits within one revision. A larger one is read in pieces, by requests with a `cursor`.
+        var pieceLimit = RangeLimit.none
+        var cursor: HistoryCursor?
     }
 
     /// The progress and results of a history read.
@@ -25,18 +31,44 @@ extension BufferedMVCCTable {
         /// The first revision that is not in `events`, once it is known.
         private(set) var next: Int64?
 
+        /// Where to continue if revision `next` has reached `pieceLimit`.
+        private(set) var rest: HistoryCursor?
+        /// The first change of `revision`, and the progress before it.
+        private var revisionStart: (change: Int64, scanned: Int, bytes: Int, events: Int) = (0, 0, 0, 0)
+
         init(_ request: HistoryRequest) { self.request = request }
 
-        /// Returns false if the change belongs to a revision that is left for the next call.
-        mutating func admits(_ revision: Int64) -> Bool {
-            let isFull = scannedChanges >= request.maxChanges || bytes >= request.maxBytes
-            if revision > request.last || isFull && revision != self.revision && scannedChanges > 0 {
-                next = min(revision, request.last + 1)
+        /// Returns false if the change is left for the next call.
+        ///
+        /// - Parameter position: The position of the change within a tombstone, if `change` is its first.
+        mutating func admits(_ revision: Int64, change: Int64, at position: (end: Int64, key: [UInt8])? = nil) -> Bool {
+            if revision != self.revision {
+                let isFull = scannedChanges >= request.maxChanges || bytes >= request.maxBytes
+                if revision > request.last || isFull && scannedChanges > 0 {
+                    next = min(revision, request.last + 1)
+                    return false
+                }
+                (self.revision, revisionStart) = (revision, (change, scannedChanges, bytes, events.count))
+            } else if scannedChanges - revisionStart.scanned >= request.pieceLimit.keys
+                || bytes - revisionStart.bytes >= request.pieceLimit.bytes
+            {
+                next = revision
+                if let cursor = request.cursor {
+                    let (end, key) = position ?? (cursor.deletionEnd, cursor.key)
+                    rest = HistoryCursor(revision: revision, change: change, deletionEnd: end, key: key)
+                } else {
+                    events.removeSubrange(revisionStart.events...)
+                    if revisionStart.scanned == 0 { rest = HistoryCursor(revision: revision, change: revisionStart.change) }
+                }
                 return false
             }
-            self.revision = revision
             scannedChanges += 1
             return true
+        }
+
+        /// The key from which a deletion's change has not been read. Earlier pieces may have read it from its tombstone.
+        func firstUnreadKey(at change: Int64) -> [UInt8] {
+            request.cursor.flatMap { change < $0.deletionEnd ? $0.key : nil } ?? []
         }
 
         func matches(_ key: [UInt8]) -> Bool { request.ranges.contains { $0.contains(key) } }
@@ -54,26 +86,51 @@ extension BufferedMVCCTable {
         }
     }
 
-    /// - Returns: The events, and the revision to resume from.
-    func changes(_ request: HistoryRequest) throws(StorageError) -> (events: [MVCCEvent], next: Int64) {
-        guard request.first <= request.last else { return ([], request.first) }
+    /// - Returns: The events, and the revision to resume from. With a cursor in the request, the events are one piece of its
+    ///   revision. Otherwise they are whole revisions, and there are none if `rest` is set.
+    func changes(_ request: HistoryRequest) throws(StorageError) -> HistoryChunk {
+        guard request.first <= request.last else { return ([], request.first, nil) }
         return try reader.withSnapshot { () throws(StorageError) in
             var scan = HistoryCollector(request)
-            let first = try lastChange(upTo: request.first - 1) + 1
-            let firstBuffered = frozen?.first ?? active.first
-            if first < firstBuffered { try readStored(from: first, upTo: firstBuffered - 1, &scan) }
-            for buffer in [frozen, active] where scan.next == nil {
-                guard let buffer else { continue }
-                for number in max(first, buffer.first)..<max(first, buffer.end) {
-                    guard let change = buffer[number], scan.admits(change.revision) else { break }
-                    guard scan.matches(change.key.bytes) else { continue }
-                    let wantsPrevious = scan.wantsPrevious(revision: change.revision, version: change.version)
-                    scan.append(
-                        change.state, version: change.version,
-                        previous: wantsPrevious ? try state(after: change.previous, change.key) : nil)
+            let first = if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
+            // The states that a flushed tombstone has deleted may be compacted, so its own rows are read.
+            let buffers = try unflushedTombstones().count < tombstones.count ? [active] : [frozen, active].compactMap { $0 }
+            if first < buffers[0].first { try readStored(from: first, upTo: buffers[0].first - 1, &scan) }
+            for buffer in buffers {
+                var number = max(first, buffer.first)
+                while scan.next == nil, number < buffer.end {
+                    if let change = buffer[number] {
+                        try read(change, number, &scan)
+                        number += 1
+                    } else if let tombstone = buffer.tombstones.first(where: { number < $0.end }) {
+                        try read(tombstone, &scan)
+                        number = tombstone.end
+                    }
                 }
             }
-            return (scan.events, scan.next ?? request.last + 1)
+            return (scan.events, scan.next ?? request.last + 1, scan.rest)
+        }
+    }
+
+    private func read(_ change: MVCCChange, _ number: Int64, _ scan: inout HistoryCollector) throws(StorageError) {
+        guard scan.admits(change.revision, change: number), scan.matches(change.key.bytes) else { return }
+        let wantsPrevious = scan.wantsPrevious(revision: change.revision, version: change.version)
+        scan.append(
+            change.state, version: change.version, previous: wantsPrevious ? try state(after: change.previous, change.key) : nil)
+    }
+
+    /// Derives the events of a tombstone that is not flushed from the state before it, for the watched keys only.
+    private func read(_ tombstone: RangeTombstone, _ scan: inout HistoryCollector) throws(StorageError) {
+        let revision = tombstone.deletion.revision
+        let watched = scan.request.ranges.compactMap(tombstone.deletion.range.intersection)
+        let unread = KeyRange(scan.firstUnreadKey(at: tombstone.first), .open)
+        guard let one = watched.first, let range = watched.reduce(one, { $0.spanning($1) }).intersection(unread) else { return }
+        let wantsPrevious = scan.wantsPrevious(revision: revision, version: 0)
+        var keys = try MergeIterator(self, range, upTo: tombstone.first - 1, withValues: wantsPrevious, isAfterStored: true)
+        defer { keys.stop() }
+        while let state = try keys.next(), scan.admits(revision, change: tombstone.first, at: (tombstone.end, state.key)) {
+            guard tombstone.target.covers(state.key, lease: state.lease), scan.matches(state.key) else { continue }
+            scan.append(KeyValue(key: state.key, modified: revision), version: 0, previous: wantsPrevious ? state : nil)
         }
     }
 
@@ -86,8 +143,10 @@ extension BufferedMVCCTable {
         var draft = scan
         try mapErrors { () throws(SQLiteError) in
             try rows?.changes(from: first) { (row, state) throws(SQLiteError) in
-                guard row.change <= last, draft.admits(row.revision) else { return false }
-                guard draft.matches(row.key) else { return true }
+                guard row.change <= last, draft.admits(row.revision, change: row.change) else { return false }
+                guard draft.matches(row.key), row.key.compareBytes(to: draft.firstUnreadKey(at: row.change)) >= 0 else {
+                    return true
+                }
                 let wantsPrevious = draft.wantsPrevious(revision: row.revision, version: row.version)
                 let previous = wantsPrevious ? try rows?.state(after: row.previous, key: row.key, withValue: true) : nil
                 draft.append(state(), version: row.version, previous: previous)

@@ -4,32 +4,44 @@ import V2Store
 
 extension BufferedMVCCTable {
     /// Iterates over the keys of a range at some revision, merging the write buffers with the state database.
-    private struct MergeIterator {
+    struct MergeIterator {
         private let table: BufferedMVCCTable
         private let range: KeyRange
         /// The last visible change; nil for the latest state.
         private let bound: Int64?
         private let withValues: Bool
-        private let cursor: MVCCReader.RangeCursor?
+        private let withDeleted: Bool
+        private var cursor: MVCCReader.RangeCursor?
+        /// The parts of the range that follow that of `cursor`. Deleted ranges are left out, so that their rows are not scanned.
+        private var parts: ArraySlice<KeyRange>
         private let touched: (frozen: SortedKeys, current: SortedKeys)
         private var positions: (frozen: SortedKeys.Position, current: SortedKeys.Position)
         private var stored: (key: KeyBytes, known: CachedKey)?
         private var buffered: KeyBytes?
 
-        init(_ table: BufferedMVCCTable, _ range: KeyRange, upTo bound: Int64?, withValues: Bool) throws(StorageError) {
+        /// - Parameter isAfterStored: Whether `bound` is known not to precede the last stored change.
+        init(_ table: BufferedMVCCTable, _ range: KeyRange, upTo bound: Int64?, withValues: Bool, isAfterStored: Bool = false)
+            throws(StorageError)
+        {
+            withDeleted = bound != nil && !isAfterStored
             (self.table, self.range, self.bound, self.withValues) = (table, range, bound, withValues)
             touched = table.touchedKeys()
             let start = KeyBytes(range.start)
             positions = (touched.frozen.start(at: start), touched.current.start(at: start))
-            cursor = try mapErrors { () throws(SQLiteError) in
-                try table.rows?.makeCursor(range, withValues: withValues, withDeleted: bound != nil)
-            }
+            parts = try table.unflushedTombstones().filter { $0.first <= bound ?? .max }.remainder(of: range)[...]
             try advanceStored()
             advanceBuffered()
         }
 
         private mutating func advanceStored() throws(StorageError) {
             stored = try mapErrors { () throws(SQLiteError) in try cursor?.next() }
+            while stored == nil, let part = parts.popFirst() {
+                cursor?.stop()
+                cursor = try mapErrors { () throws(SQLiteError) in
+                    try table.rows?.makeCursor(part, withValues: withValues, withDeleted: withDeleted)
+                }
+                stored = try mapErrors { () throws(SQLiteError) in try cursor?.next() }
+            }
         }
 
         private mutating func advanceBuffered() {
@@ -49,7 +61,10 @@ extension BufferedMVCCTable {
                     if let state = try table.state(of: buffered, upTo: bound, withValue: withValues) { return state }
                 } else if let (key, cached) = stored {
                     try advanceStored()
-                    guard let bound else { return cached.state }
+                    guard let bound else {
+                        if let state = cached.state, !table.tombstones.hide(state, writtenBy: cached.change) { return state }
+                        continue
+                    }
                     if let state = try table.state(of: key, cached, upTo: bound, withValue: withValues) { return state }
                 } else {
                     return nil
@@ -176,32 +191,36 @@ extension BufferedMVCCTable {
     ///
     /// - Parameter cached: The key's latest state.
     func state(of key: KeyBytes, _ cached: CachedKey, upTo bound: Int64, withValue: Bool) throws(StorageError) -> KeyValue? {
-        if var state = cached.state, cached.change <= bound, cached.hasValue || !withValue {
-            if !withValue { state.value = [] }
-            return state
-        }
         let change = try change(of: key, from: cached.change, upTo: bound)
-        if change <= 0 { return nil }
-        if let change = bufferedChange(change) {
-            if change.version == 0 { return nil }
-            var state = change.state
-            if !withValue { state.value = [] }
-            return state
+        var state: KeyValue?
+        if change == cached.change, cached.exists, cached.hasValue || !withValue {
+            state = cached.state
+        } else if let change = bufferedChange(change) {
+            state = change.version == 0 ? nil : change.state
+        } else if change > 0 {
+            state = try mapErrors { () throws(SQLiteError) in try rows?.state(after: change, key: key.bytes, withValue: withValue)
+            }
         }
-        return try mapErrors { () throws(SQLiteError) in try rows?.state(after: change, key: key.bytes, withValue: withValue) }
+        guard var state, !tombstones.hide(state, writtenBy: change, upTo: bound) else { return nil }
+        if !withValue { state.value = [] }
+        return state
     }
 
-    /// Follows a key's change chain back to the last change at or before `bound`; 0 if there is none.
+    /// Follows a key's change chain back to the last change at or before `bound`; 0 if there is none. The chain lacks the deletions
+    /// by tombstones that are not flushed.
     private func change(of key: KeyBytes, from newest: Int64, upTo bound: Int64) throws(StorageError) -> Int64 {
         var change = newest
         // The buffered change that created the key; its predecessor is known only to the state database.
         var creation: Int64 = 0
         while change == MVCCChange.unknown || change > bound {
             if change == MVCCChange.unknown {
-                change = try mapErrors { () throws(SQLiteError) in
-                    // Once the buffer is flushed, the change's row has the link, and the row in `deleted` is gone.
-                    if creation != 0, let pointers = try rows?.pointers(of: creation) { return pointers.previous }
-                    return try rows?.deletion(of: key) ?? 0
+                // Once the buffer is flushed, the change's row has the link, and the row in `deleted` is gone.
+                if creation != 0, let pointers = try mapErrors({ () throws(SQLiteError) in try rows?.pointers(of: creation) }) {
+                    change = pointers.previous
+                } else if let hidden = try lastChange(ofHidden: key, before: creation == 0 ? .max : creation) {
+                    change = hidden
+                } else {
+                    change = try mapErrors { () throws(SQLiteError) in try rows?.deletion(of: key) ?? 0 }
                 }
             } else if let cached = bufferedChange(change) {
                 (creation, change) = (change, cached.previous)

@@ -17,7 +17,11 @@ package final class BufferedMVCCTable: MVCCTable {
 
     private(set) var active: MVCCWriteBuffer
     private(set) var frozen: MVCCWriteBuffer?
-    /// The change to the hash of all live keys since this table was created.
+    /// Those of both buffers, oldest first.
+    private(set) var tombstones: [RangeTombstone] = []
+    /// A deletion that reaches this limit becomes a tombstone; nil for none.
+    var largeDeletionLimit: RangeLimit?
+    /// The change to the hash of all live keys since this table was created, except by tombstones.
     private(set) var hash = StateHash()
     /// The time and client of the entry being applied, which are recorded in the history.
     var time: Int64 = 0
@@ -120,7 +124,9 @@ package final class BufferedMVCCTable: MVCCTable {
 
     private func readStoredKey(_ key: KeyBytes) throws(StorageError) -> CachedKey? {
         guard let rows else { return nil }
-        if let cached = try mapErrors({ () throws(SQLiteError) in try rows.newest(key) }) { return cached }
+        if let cached = try mapErrors({ () throws(SQLiteError) in try rows.newest(key) }) {
+            return cached.state.map { tombstones.hide($0, writtenBy: cached.change) } == true ? nil : cached
+        }
         try existenceFilter.recordMiss { last, count throws(StorageError) in
             try mapErrors { () throws(SQLiteError) in try rows.keys(after: last, count: count) }
         }
@@ -158,12 +164,23 @@ package final class BufferedMVCCTable: MVCCTable {
     private func append(_ change: consuming MVCCChange, over read: LastRead, _ cached: consuming CachedKey) {
         let (existed, exists) = (read.cached.exists, cached.exists)
         if !existed, exists { existenceFilter.insert(change.key.bytes) }
-        if read.cached.bufferNumber != cache.bufferNumber { active.touch(change.key, existed: existed) }
+        if read.cached.bufferNumber != cache.bufferNumber {
+            active.touch(change.key, existed: existed, lease: read.cached.state?.lease ?? 0)
+        }
         if existed != exists { countIndex.recordChange(change.key, exists: exists) }
         latestRevision = change.revision
         active.append(change)
         cache.young.set(cached, at: read.key)
         lastRead = nil
+    }
+
+    func add(_ tombstone: RangeTombstone) {
+        active.append(tombstone)
+        tombstones.append(tombstone)
+        cache.young.delete(tombstone.target)
+        cache.old.delete(tombstone.target)
+        countIndex = RangeCountIndex(keysPerBucket: countIndex.keysPerBucket)
+        (latestRevision, lastRead) = (tombstone.deletion.revision, nil)
     }
 
     private func removeFromHash(of cached: CachedKey) {
@@ -182,23 +199,6 @@ package final class BufferedMVCCTable: MVCCTable {
     var leases: [(id: Int64, seconds: Int64)] { leaseTTLs.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
 
     package func grantedTTL(ofLease id: Int64) -> Int64? { leaseTTLs[id] }
-
-    package func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]] {
-        var keys = Set<KeyBytes>()
-        for buffer in [frozen, active] { for key in buffer?.leased[id] ?? [] { keys.insert(key) } }
-        let stored = try mapErrors { () throws(SQLiteError) in try rows?.keys(ofLease: id) ?? [] }
-        keys.formUnion(stored)
-        var found: [KeyBytes] = []
-        // A key that is not cached has not changed since the last flush.
-        for key in keys {
-            if let cached = cache.find(KeyCache.Key(key)) {
-                if cached.state?.lease == id { found.append(key) }
-            } else {
-                found.append(key)
-            }
-        }
-        return found.sorted().map(\.bytes)
-    }
 
     package func grant(lease id: Int64, seconds: Int64) {
         if let old = leaseTTLs.updateValue(seconds, forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
@@ -232,7 +232,7 @@ package final class BufferedMVCCTable: MVCCTable {
 
     /// Drops the frozen buffer after its commit. Returns it so that another thread can free it.
     func dropFrozen() -> MVCCWriteBuffer? {
-        defer { frozen = nil }
+        defer { (frozen, tombstones) = (nil, active.tombstones) }
         return frozen
     }
 
@@ -257,6 +257,8 @@ package final class BufferedMVCCTable: MVCCTable {
     }
 
     // MARK: Cache
+
+    func findCached(_ key: KeyBytes) -> CachedKey? { cache.find(KeyCache.Key(key)) }
 
     private func addToCache(_ cached: CachedKey, at key: KeyCache.Key) {
         if cached.bufferNumber == 0 {

@@ -1,3 +1,5 @@
+import MVCC
+
 /// One generation of the MVCC key cache. It lives for two write buffers, only grows, and is dropped as a whole.
 ///
 /// A `Dictionary` would rehash the key for each lookup and dereference every key that it probes. Here a key is hashed once for
@@ -54,6 +56,14 @@ struct KeyCache: CacheGeneration, Sendable {
         keys.append(key.bytes)
         values.append(value)
         if 2 * count > slots.count { grow() }
+    }
+
+    /// Marks the keys that `target` covers as deleted.
+    mutating func delete(_ target: LargeDeletion.Target) {
+        for index in values.indices {
+            guard let lease = values[index].state?.lease, target.covers(keys[index].bytes, lease: lease) else { continue }
+            values[index] = CachedKey(state: nil, change: MVCCChange.unknown, bufferNumber: values[index].bufferNumber)
+        }
     }
 
     /// The key's slot, or the free slot that it would get.

@@ -15,7 +15,6 @@ final class MVCCReader {
     private let selectPointers: Statement
     private let selectChange: Statement
     private let selectLastUpTo: Statement
-    private let selectLeaseKeys: Statement
     private let selectChangesFrom: Statement
     private let selectLastChange: Statement
 
@@ -30,7 +29,6 @@ final class MVCCReader {
         selectChange = try connection.prepare("SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
         selectLastUpTo = try connection.prepare(
             "SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
-        selectLeaseKeys = try connection.prepare("SELECT key FROM newest WHERE lease = ? AND lease <> 0 ORDER BY key")
         selectLastChange = try connection.prepare("SELECT change FROM state")
         selectChangesFrom = try connection.prepare(
             "SELECT change, revision, key, created, version, lease, previous, length(value), value FROM revisions WHERE change >= ? ORDER BY change"
@@ -128,10 +126,26 @@ final class MVCCReader {
         return try selectLastChange.step() ? selectLastChange.integer(0) : 0
     }
 
-    func keys(ofLease id: Int64) throws(SQLiteError) -> [KeyBytes] {
-        try selectLeaseKeys.bind(1, id)
+    private var leaseKeyStatements: [Bool: Statement] = [:]
+
+    /// A statement whose rows are the keys of a lease. The caller resets it.
+    func selectKeys(ofLease id: Int64, in range: KeyRange) throws(SQLiteError) -> Statement {
+        let statement = try statement(&leaseKeyStatements, range) { "SELECT key FROM \(MVCCReader.rowsOfLease) AND \($0)" }
+        try statement.bind(3, id)
+        return statement
+    }
+
+    private static let rowsOfLease = "newest INDEXED BY newest_lease WHERE lease = ?3 AND lease <> 0"
+
+    /// The first and the last key of a lease, if it has any.
+    func outermostKeys(ofLease id: Int64) throws(SQLiteError) -> [KeyBytes] {
         var keys: [KeyBytes] = []
-        while try selectLeaseKeys.step() { keys.append(KeyBytes(selectLeaseKeys.bytes(0))) }
+        for order in ["ASC", "DESC"] {
+            let row = try connection.prepare("SELECT key FROM \(MVCCReader.rowsOfLease) ORDER BY key \(order) LIMIT 1")
+            try row.bind(3, id)
+            if try row.step() { keys.append(KeyBytes(row.bytes(0))) }
+            row.reset()
+        }
         return keys
     }
 
@@ -168,6 +182,29 @@ final class MVCCReader {
         }
 
         func stop() { rows.reset() }
+    }
+
+    /// Iterates over rows of `newest` in key order. Call `next` until it returns nil, or call `stop`.
+    struct LiveKeyCursor {
+        fileprivate let rows: Statement
+
+        /// The next key, without its value if that is long.
+        func next() throws(SQLiteError) -> CachedKey? {
+            try rows.step() ? MVCCReader.cachedKey(rows, 1, key: rows.bytes(0)) : nil
+        }
+
+        func stop() { rows.reset() }
+    }
+
+    /// - Parameter lease: Selects only its keys.
+    func makeLiveKeyCursor(_ range: KeyRange, lease: Int64?) throws(SQLiteError) -> LiveKeyCursor {
+        var uncached: [Bool: Statement] = [:]
+        let source = lease == nil ? "newest WHERE" : MVCCReader.rowsOfLease + " AND"
+        let rows = try statement(&uncached, range) {
+            "SELECT key, change, revision, created, version, lease, sum, value FROM \(source) \($0) ORDER BY key"
+        }
+        if let lease { try rows.bind(3, lease) }
+        return LiveKeyCursor(rows: rows)
     }
 
     private struct CursorKind: Hashable {
@@ -210,16 +247,26 @@ final class MVCCReader {
     }
 
     private var countStatements: [Bool: Statement] = [:]
+    private var limitedCountStatements: [Bool: Statement] = [:]
+    private var leaseCountStatements: [Bool: Statement] = [:]
     private var offsetStatements: [Bool: Statement] = [:]
 
-    /// The number of live keys in a range, scanning at most `max`.
-    func count(_ range: KeyRange, upTo max: Int64 = .max) throws(SQLiteError) -> Int64 {
-        let statement = try statement(&countStatements, range) {
-            "SELECT count(*) FROM (SELECT 1 FROM newest WHERE \($0) LIMIT ?3)"
+    /// The number of live keys in a range: those of `lease`, or else all, scanning at most `max`.
+    func count(_ range: KeyRange, lease: Int64? = nil, upTo max: Int64? = nil) throws(SQLiteError) -> Int64 {
+        let row: Statement
+        if let lease {
+            row = try statement(&leaseCountStatements, range) { "SELECT count(*) FROM \(MVCCReader.rowsOfLease) AND \($0)" }
+            try row.bind(3, lease)
+        } else if let max {
+            row = try statement(&limitedCountStatements, range) {
+                "SELECT count(*) FROM (SELECT 1 FROM newest WHERE \($0) LIMIT ?3)"
+            }
+            try row.bind(3, max)
+        } else {
+            row = try statement(&countStatements, range) { "SELECT count(*) FROM newest WHERE \($0)" }
         }
-        try statement.bind(3, max)
-        defer { statement.reset() }
-        return try statement.step() ? statement.integer(0) : 0
+        defer { row.reset() }
+        return try row.step() ? row.integer(0) : 0
     }
 
     /// The key at a zero-based offset in the range; nil if the range has fewer keys.

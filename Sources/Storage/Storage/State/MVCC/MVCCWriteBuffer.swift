@@ -59,9 +59,10 @@ package struct MVCCCounters: Equatable, Sendable {
 
 /// MVCC changes that are applied but not yet flushed to the state database.
 struct MVCCWriteBuffer: Sendable {
-    /// The number of the first of `changes`; the others are consecutive.
+    /// The number of the first change. Numbers are consecutive over `changes` and the changes that `tombstones` stand for.
     let first: Int64
     private(set) var changes: [MVCCChange] = []
+    private(set) var tombstones: [RangeTombstone] = []
     /// Lease TTLs by id; nil for a revoked lease.
     private(set) var leases: [Int64: Int64?] = [:]
     /// The changes to lease checkpoints, merged into one.
@@ -85,18 +86,39 @@ struct MVCCWriteBuffer: Sendable {
         changes.reserveCapacity(expected)
     }
 
-    var isEmpty: Bool { changes.isEmpty && leases.isEmpty && leaseCheckpoint == LeaseCheckpoint() }
+    var isEmpty: Bool { changes.isEmpty && tombstones.isEmpty && leases.isEmpty && leaseCheckpoint == LeaseCheckpoint() }
 
     /// The number of the next change.
-    var end: Int64 { first + Int64(changes.count) }
+    var end: Int64 { number(at: changes.count, after: tombstones.last) }
 
-    subscript(number: Int64) -> MVCCChange? { number >= first && number < end ? changes[Int(number - first)] : nil }
+    /// The number of the element of `changes` at `offset`.
+    ///
+    /// - Parameter tombstone: The last one before it.
+    private func number(at offset: Int, after tombstone: RangeTombstone?) -> Int64 {
+        tombstone.map { $0.end + Int64(offset - $0.offset) } ?? first + Int64(offset)
+    }
+
+    /// Nil also for a change that a tombstone stands for.
+    subscript(number: Int64) -> MVCCChange? {
+        guard number >= first, number < end else { return nil }
+        guard let tombstone = tombstones.last(where: { $0.first <= number }) else { return changes[Int(number - first)] }
+        return number < tombstone.end ? nil : changes[tombstone.offset + Int(number - tombstone.end)]
+    }
 
     /// The last change at or before `revision`; nil if that precedes this buffer.
     func lastChange(upTo revision: Int64) -> Int64? {
         let count = changes.partitioningIndex { $0.revision > revision }
-        return count == 0 ? nil : first + Int64(count) - 1
+        let next = number(at: count, after: tombstones.last { $0.deletion.revision <= revision })
+        return next == first ? nil : next - 1
     }
+
+    mutating func append(_ tombstone: RangeTombstone) {
+        bytes += Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count
+        tombstones.append(tombstone)
+    }
+
+    /// Far more than its memory, so that a buffer is full before it has many: each lookup in the database checks all of them.
+    private static let tombstoneBytes = 64 << 10
 
     mutating func append(_ change: consuming MVCCChange) {
         bytes += 240 + change.key.bytes.count + change.value.count
@@ -105,7 +127,9 @@ struct MVCCWriteBuffer: Sendable {
     }
 
     /// - Precondition: This buffer has not changed the key before.
-    mutating func touch(_ key: KeyBytes, existed: Bool) { touched.append(SortedKeys.Element(key: key, existed: existed)) }
+    mutating func touch(_ key: KeyBytes, existed: Bool, lease: Int64) {
+        touched.append(SortedKeys.Element(key: key, existed: existed, lease: lease))
+    }
 
     mutating func set(lease id: Int64, seconds: Int64?) {
         leases[id] = .some(seconds)
@@ -124,9 +148,6 @@ struct MVCCWriteBuffer: Sendable {
         indexed = touched.count
         return sorted
     }
-
-    /// The last change of each key.
-    var lastChanges: LastChanges { LastChanges(count: changes.count) { changes[$0].key.bytes } }
 }
 
 /// The latest state of a key in the cache.

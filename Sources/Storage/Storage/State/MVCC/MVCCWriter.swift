@@ -4,6 +4,7 @@ import SQLite
 /// Writes the MVCC tables within the transactions of `StateWriter`. Confined to its thread.
 final class MVCCWriter {
     private let connection: Connection
+    private let stored: MVCCReader
     private let insert: RowInserter
     private let selectPointers: Statement
     private let insertNewest: RowInserter
@@ -62,7 +63,8 @@ final class MVCCWriter {
             try row.step()
             ? SweepProgress(revision: row.integer(0), change: row.integer(1)) : SweepProgress(revision: 0, change: 0)
         row.reset()
-        leases = try MVCCReader(connection).leases()
+        stored = try MVCCReader(connection)
+        leases = try stored.leases()
         checkpoints = try LeaseCheckpointRows(connection)
         leasesSum = StateChecksum.sum(of: leases) &+ checkpoints.sum
     }
@@ -70,27 +72,13 @@ final class MVCCWriter {
     // MARK: Flushing
 
     func write(_ buffer: MVCCWriteBuffer) throws(SQLiteError) {
-        hasDeleted = try selectAnyDeleted.step()
-        selectAnyDeleted.reset()
-        bufferPointers = []
-        bufferStart = buffer.first
-        insert.expect(buffer.changes.count)
-        let changes = buffer.changes
-        for index in changes.indices { try write(changes[index], buffer.first + Int64(index)) }
-        bufferPointers = []
-        // As in `StateWriter.putNodes`.
-        let newest = buffer.lastChanges.indexes
-        insertNewest.expect(newest.count { changes[$0.last].version != 0 && changes[$0.first].isNew })
-        upsert.expect(newest.count { changes[$0.last].version != 0 && !changes[$0.first].isNew })
-        for indexes in newest {
-            let number = buffer.first + Int64(indexes.last)
-            if changes[indexes.last].version == 0 {
-                try putDeletion(of: changes[indexes.last].key, number)
-            } else {
-                try put(changes[indexes.last], number, by: changes[indexes.first].isNew ? insertNewest : upsert)
-            }
+        var (offset, number) = (0, buffer.first)
+        for tombstone in buffer.tombstones {
+            try write(Array(buffer.changes[offset..<tombstone.offset]), from: number)
+            try write(tombstone)
+            (offset, number) = (tombstone.offset, tombstone.end)
         }
-        precondition(insert.isDone && insertNewest.isDone && upsert.isDone, "revisions: all changes must be written")
+        try write(offset == 0 ? buffer.changes : Array(buffer.changes[offset...]), from: number)
         for (id, seconds) in buffer.leases {
             let statement = seconds == nil ? deleteLease : putLease
             try statement.bind(1, id)
@@ -98,6 +86,49 @@ final class MVCCWriter {
             try statement.run()
         }
         try checkpoints.write(buffer.leaseCheckpoint)
+    }
+
+    /// Writes a tombstone as ordinary deletions, a bounded number at a time. All earlier changes are written, so its keys are exactly
+    /// the rows of `newest` that it covers.
+    private func write(_ tombstone: RangeTombstone) throws(SQLiteError) {
+        var (rest, number) = (tombstone.target.range, tombstone.first)
+        while true {
+            var (changes, remaining) = ([MVCCChange](), RangeLimit(keys: 4096, bytes: 1 << 20))
+            let rows = try stored.makeLiveKeyCursor(rest, lease: tombstone.target.lease)
+            while !remaining.isExhausted, let cached = try rows.next(), let state = cached.state {
+                remaining.subtract(state)
+                changes.append(tombstone.change(of: KeyBytes(state.key), previous: cached.change))
+            }
+            rows.stop()
+            guard let last = changes.last else { return try tombstone.require(count: number - tombstone.first, in: connection) }
+            try write(changes, from: number)
+            Failpoint.hit("tree.write.large-deletion")
+            (rest.start, number) = (last.key.bytes + [0], number + Int64(changes.count))
+        }
+    }
+
+    /// Writes consecutive changes, and leaves no row bound but not inserted.
+    private func write(_ changes: [MVCCChange], from first: Int64) throws(SQLiteError) {
+        hasDeleted = try selectAnyDeleted.step()
+        selectAnyDeleted.reset()
+        bufferPointers = []
+        bufferStart = first
+        insert.expect(changes.count)
+        for index in changes.indices { try write(changes[index], first + Int64(index)) }
+        bufferPointers = []
+        // As in `StateWriter.putNodes`.
+        let newest = LastChanges(count: changes.count) { changes[$0].key.bytes }.indexes
+        insertNewest.expect(newest.count { changes[$0.last].version != 0 && changes[$0.first].isNew })
+        upsert.expect(newest.count { changes[$0.last].version != 0 && !changes[$0.first].isNew })
+        for indexes in newest {
+            let number = first + Int64(indexes.last)
+            if changes[indexes.last].version == 0 {
+                try putDeletion(of: changes[indexes.last].key, number)
+            } else {
+                try put(changes[indexes.last], number, by: changes[indexes.first].isNew ? insertNewest : upsert)
+            }
+        }
+        precondition(insert.isDone && insertNewest.isDone && upsert.isDone, "revisions: all changes must be written")
     }
 
     /// The value of `leasesSum` after `buffer` is flushed.

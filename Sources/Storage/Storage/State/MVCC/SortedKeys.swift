@@ -2,10 +2,11 @@ import Algorithms
 
 /// A sorted set of keys, stored in small chunks so that an insert moves only one chunk.
 struct SortedKeys: Sendable {
-    /// A key, and whether it existed before the write buffer changed it.
+    /// A key, whether it existed before the write buffer changed it, and its lease then.
     struct Element: Sendable {
         let key: KeyBytes
         let existed: Bool
+        var lease: Int64 = 0
     }
 
     /// Invariant: no chunk is empty, and keys are sorted within and across chunks.
