@@ -141,11 +141,13 @@ final class StateFixture {
     }
 }
 
-/// The v2, state and member rows of a state database, as text.
-func dump(_ path: String) throws -> [String] {
+/// The rows of some tables as text; by default the v2, state and member rows of a state database.
+func dump(_ path: String, tables: [String] = ["nodes", "change_values", "past_values", "events", "state", "members"]) throws
+    -> [String]
+{
     let connection = try Connection(path, as: .reader)
     var lines: [String] = []
-    for table in ["nodes", "change_values", "past_values", "events", "state", "members"] {
+    for table in tables {
         let columns =
             try connection.text(
                 "SELECT group_concat('quote(\"' || name || '\")', ' || '','' || ') FROM pragma_table_info('\(table)')") ?? ""

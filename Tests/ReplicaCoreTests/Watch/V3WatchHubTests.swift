@@ -76,6 +76,24 @@ struct V3WatchHubTests {
             runCallbacks()
         }
 
+        /// Responds to the oldest query with a piece of revision 11.
+        func respond(events: Int, isLast: Bool = false) {
+            let following = hub.handleHistory(
+                queries.removeFirst(), (0..<events).map { _ in Self.event(11) }, next: isLast ? 12 : 11,
+                rest: isLast ? nil : HistoryCursor(revision: 11, change: 1), at: 0, into: &callbacks)
+            if let following { queries.append(following) }
+            runCallbacks()
+        }
+
+        func applyLargeDeletion() {
+            let deletion = LargeDeletion(range: KeyRange(Array("/".utf8), .before(Array("/l".utf8))), revision: 11, count: 9)
+            hub.update(current: 11, compacted: 5)
+            callbacks += hub.markUnsynced(by: [deletion], beside: [Self.event(11)]).map { .catchUp($0) }
+            hub.dispatch([Self.event(11)])
+            hub.flush(at: 0, into: &callbacks)
+            runCallbacks()
+        }
+
         func apply(_ revisions: ClosedRange<Int64>) {
             dispatch(revisions)
             runCallbacks()
@@ -89,6 +107,7 @@ struct V3WatchHubTests {
 
         /// Installs a snapshot.
         func install(current: Int64, compacted: Int64 = 5) {
+            hub.abandonLargeReads(into: &callbacks)
             for stream in hub.resync(current: current, compacted: compacted) {
                 if let query = hub.nextHistoryQuery(of: stream, into: &callbacks) { queries.append(query) }
             }
@@ -111,6 +130,62 @@ struct V3WatchHubTests {
         watch.wantsProgress = wantsProgress
         driver.hub.add(watch, to: stream, at: 0, into: &driver.callbacks)
         driver.runCallbacks()
+    }
+
+    /// Opens a stream with synced watches.
+    private func openSynced(_ ids: [Int64], key: String = "/k") {
+        let stream = driver.hub.open(sink)
+        for id in ids {
+            watch(id, key: key, on: stream)
+            driver.respond(upTo: 10)
+        }
+        sink.calls = []
+    }
+
+    @Test("Streams read a large revision one after the other, and other watchers stay synced")
+    func streamsTakeTurnsForLargeRevision() {
+        openSynced([1])
+        openSynced([2])
+        openSynced([3], key: "/other")
+        driver.applyLargeDeletion()
+        #expect(driver.hub.counts.unsynced == 2)
+        for _ in 1...2 { driver.respond(events: 0) }
+        for _ in 1...2 {
+            #expect(driver.queries.count == 1)
+            driver.respond(events: 2)
+            driver.respond(events: 1, isLast: true)
+        }
+        driver.apply(12...12)
+        #expect(
+            sink.calls == [
+                "hold 1: 2", "hold 1: 1", "send 1", "hold 2: 2", "hold 2: 1", "send 2", "events 1: 12", "events 2: 12",
+            ])
+    }
+
+    @Test("A watcher waits if a large revision does not fit beside another's, and is cancelled if it does not fit alone")
+    func heldEventsAreBounded() {
+        openSynced([1, 2])
+        // Room for five events.
+        driver.hub.maxHeldBytes = 100
+        driver.applyLargeDeletion()
+        driver.respond(events: 0)
+        driver.respond(events: 2)
+        driver.respond(events: 2, isLast: true)
+        #expect(sink.calls == ["hold 1: 2", "hold 2: 2", "discard 1", "hold 2: 2", "send 2"])
+        sink.calls = []
+        for events in [0, 5, 1] { driver.respond(events: events) }
+        #expect(sink.calls == ["hold 1: 5", "discard 1", "cancelled 1 12"] && driver.queries.isEmpty)
+    }
+
+    @Test("A snapshot discards the held part of a large revision, which is then read again")
+    func snapshotDiscardsHeldEvents() {
+        openSynced([1])
+        driver.applyLargeDeletion()
+        for events in [0, 2] { driver.respond(events: events) }
+        driver.install(current: 12)
+        driver.respond(events: 1, isLast: true)
+        driver.respond(upTo: 12)
+        #expect(sink.calls == ["hold 1: 2", "discard 1", "events 1: 11 12"])
     }
 
     @Test("Events that are applied during a history query arrive once and in order")

@@ -1,0 +1,82 @@
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("Large v3 deletions in a server", .blocking)
+struct V3LargeDeletionTests {
+    static let failpoints = ["tree.write.large-deletion"]
+    private static let environment = ["ETCLITE_LARGE_DELETION_KEYS": "100"]
+    private let keys = (1000..<1500).map { "/k/\($0)" }
+    private let range = ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")]
+
+    /// - Returns: The last revision.
+    private func fill(_ client: V3JSONClient, lease: String = "0") throws -> Int64 {
+        var revision: Int64 = 0
+        for start in stride(from: 0, to: keys.count, by: 100) {
+            let puts = keys[start..<start + 100].map {
+                ["request_put": ["key": V3JSONClient.base64($0), "value": V3JSONClient.base64("old"), "lease": lease]]
+            }
+            revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
+        }
+        return revision
+    }
+
+    private func nextResponse(of watcher: HTTPClient) throws -> [String: Any] {
+        var text = ""
+        while !text.hasSuffix("\n") { text += try #require(try watcher.nextChunk()) }
+        return try #require(
+            (try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any])?["result"] as? [String: Any])
+    }
+
+    @Test("A watcher receives the whole revision in one response, or in fragments if it asks", arguments: [false, true])
+    func watcherReceivesWholeRevision(isFragmented: Bool) throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), environment: Self.environment)
+        let (client, watcher) = (V3JSONClient(port: server.port), server.client())
+        _ = try #require(try client.call("lease/grant", ["ID": "7", "TTL": "3600"]))
+        let filled = try fill(client, lease: "7")
+        let request: [String: Any] = ["prev_kv": true, "fragment": isFragmented].merging(range) { one, _ in one }
+        let json = try JSONSerialization.data(withJSONObject: ["create_request": request])
+        try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
+        #expect(try nextResponse(of: watcher)["created"] as? Bool == true)
+
+        _ = try #require(isFragmented ? try client.call("lease/revoke", ["ID": "7"]) : try client.call("kv/deleterange", range))
+        #expect(try client.put(keys[3], "new") == filled + 2)
+        var (events, responses): ([[String: Any]], Int) = ([], 0)
+        while true {
+            let response = try nextResponse(of: watcher)
+            (events, responses) = (events + (response["events"] as? [[String: Any]] ?? []), responses + 1)
+            if response["fragment"] as? Bool != true { break }
+        }
+        #expect((responses > 1) == isFragmented)
+        let previous = events.map { V3JSONClient.KeyState($0["prev_kv"] as? [String: Any] ?? [:]) }
+        #expect(previous.map(\.key) == keys && previous.allSatisfy { $0.value == "old" })
+        #expect(events.allSatisfy { $0["type"] as? String == "DELETE" })
+        let following = try nextResponse(of: watcher)["events"] as? [[String: Any]] ?? []
+        #expect(following.map { V3JSONClient.KeyState($0["kv"] as? [String: Any] ?? [:]).value } == ["new"])
+        #expect(try client.range("/k/").states.map(\.key) == [keys[3]])
+        #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
+    }
+
+    @Test("After a crash in the middle of its flush, the deletion is applied again as a whole")
+    func crashDuringFlushLosesNothing() throws {
+        let testDir = try TestDirectory()
+        let environment = Self.environment.merging(["ETCLITE_FAILPOINT": Self.failpoints[0] + ":1"]) { one, _ in one }
+        let server = try Server(testDir("data"), environment: environment)
+        let filled = try fill(V3JSONClient(port: server.port))
+        // The response may or may not arrive before the crash, but the entry is committed.
+        _ = try? V3JSONClient(port: server.port).call("kv/deleterange", range)
+        #expect(server.child.wait(seconds: 60) != nil, "the server did not die at the failpoint")
+        let check = try Program.etcliteutl("check", testDir("data"))
+        #expect(check.succeeded, "\(check.text)")
+
+        try server.restart(environment: Self.environment)
+        let client = V3JSONClient(port: server.port)
+        let now = try client.range("/k/")
+        #expect(now.states.isEmpty && now.revision == filled + 1)
+        #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
+        try server.stop()
+        let last = try Program.etcliteutl("check", testDir("data"))
+        #expect(last.succeeded, "\(last.text)")
+    }
+}

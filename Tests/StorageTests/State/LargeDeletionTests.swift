@@ -1,0 +1,195 @@
+import Codec
+import MVCC
+import Raft
+import SQLite
+import TestSupport
+import Testing
+
+@testable import Storage
+
+/// Two stores that receive the same commands and flushes: one treats nearly every deletion as large, the other none.
+private final class Twins {
+    let large: StateFixture
+    let ordinary: StateFixture
+    private(set) var model = MVCCStore(table: MemoryMVCCTable())
+    private(set) var largeDeletions = 0
+    private let directory: TemporaryDirectory
+    private var next: UInt64 = 1
+
+    init() throws {
+        directory = try TemporaryDirectory()
+        (large, ordinary) = (try StateFixture(directory.file("large.db")), try StateFixture(directory.file("ordinary.db")))
+        record()
+    }
+
+    func record() {
+        for fixture in [large, ordinary] {
+            fixture.stateMachine.isRecording = true
+            fixture.store.history = HistoryWriter(directory: fixture.path + ".history", identity: Logs.identity)
+        }
+    }
+
+    func both(_ body: (StateFixture) throws -> Void) rethrows { for fixture in [large, ordinary] { try body(fixture) } }
+
+    func apply(_ command: MVCCCommand, largeFrom keys: Int = 1, wantsPrevious: Bool = false) throws {
+        let payload = MVCCCodec.encode(command, time: Int64(next), client: Array("u@\(next)".utf8), request: next)
+        let expected = model.apply(command)
+        large.stateMachine.largeDeletionLimit = RangeLimit(keys: keys)
+        try both { fixture in
+            fixture.stateMachine.wantsPrevious = wantsPrevious
+            let outcome = try fixture.stateMachine.apply(LogEntry(index: Index(next), term: 1, payload: payload))
+            guard case .revisions(let result, let events, let revision) = outcome else { throw StorageError.failed("\(outcome)") }
+            try #require(result == expected.outcome && revision == model.current, "\(command)")
+            let deletions = fixture.stateMachine.largeDeletions
+            #expect(deletions.reduce(events.count) { $0 + Int($1.count) } == expected.events.count)
+            for event in expected.events where !events.contains(where: { $0.state == event.state }) {
+                #expect(deletions.contains { $0.revision == event.state.modified && $0.range.contains(event.state.key) })
+            }
+        }
+        largeDeletions += large.stateMachine.largeDeletions.count
+        next += 1
+    }
+
+    func compare(_ request: RangeRequest) throws {
+        try #require(try large.stateMachine.read(.range(request)) == model.read(.range(request)), "\(request)")
+    }
+
+    /// Reads the history as a watcher does, and calls `meanwhile` between the queries.
+    func compareHistory(_ random: inout SeededGenerator, _ ranges: [KeyRange], meanwhile: (Int) throws -> Void) throws {
+        let first = max(2, model.compacted, model.current - Int64(random.below(20)))
+        let wantsPrevious = random.chance(50)
+        var (events, from, cursor): ([MVCCEvent], Int64, HistoryCursor?) = ([], first, nil)
+        for _ in 0..<10_000 where from <= model.current {
+            let found = try large.stateMachine.catchUp(
+                from: from, cursor: cursor, in: ranges, wantsPrevious: wantsPrevious, maxChanges: 1 + random.below(10),
+                maxBytes: 1000, pieceLimit: RangeLimit(keys: 1 + random.below(4)))
+            let revisions = cursor.map { $0.revision..<$0.revision + 1 } ?? from..<found.next
+            #expect(
+                found.events.allSatisfy { revisions.contains($0.state.modified) } && (cursor == nil || found.events.count <= 4))
+            (events, from, cursor) = (events + found.events, found.next, found.rest)
+            try meanwhile(random.below(60))
+        }
+        let all = model.table.changes(from: first, upTo: model.current, in: KeyRange([], .open), wantsPrevious: wantsPrevious)
+        try #require(events == all.filter { event in ranges.contains { $0.contains(event.state.key) } }, "\(ranges)")
+    }
+
+    /// - Parameter withPointers: They differ in any store if a compacted deletion is swept while its key is cached.
+    func compareFiles(withPointers: Bool) throws {
+        try both { try $0.close() }
+        let files = try [large, ordinary].map { fixture in
+            let pointers = withPointers ? ["previous", "depth", "jump"] : []
+            let columns = ["change", "revision", "key", "created", "version", "lease", "time", "client", "value"] + pointers
+            var lines = try dump(fixture.path) + dump(fixture.path, tables: ["newest", "deleted", "leases"])
+            let rows = try Connection(fixture.path, as: .reader)
+            let row = columns.map { "quote(\($0))" }.joined(separator: " || ',' || ")
+            lines.append(try rows.text("SELECT group_concat(\(row), ';') FROM revisions") ?? "")
+            let history = fixture.path + ".history"
+            let segments = FileOperations.names(in: history).filter { !$0.hasSuffix("-journal") }.sorted()
+            #expect(!segments.isEmpty && fixture.store.history?.progress.interruptions == 0)
+            for name in segments { lines += try dump(history + "/" + name, tables: ["states", "log", "changes"]) }
+            return lines
+        }
+        #expect(files[0].count == files[1].count)
+        for (one, other) in zip(files[0], files[1]) { try #require(one == other) }
+    }
+}
+
+@Suite("Large v3 deletions")
+struct LargeDeletionTests {
+    private func put(_ key: [UInt8], lease: Int64 = 0, bytes: Int = 1) -> Operation {
+        var request = PutRequest(key: key, value: [UInt8](repeating: 7, count: bytes))
+        request.lease = lease
+        return .put(request)
+    }
+
+    @Test(
+        "Responses, reads, events, rows and recorded history are those of ordinary deletions", arguments: Soak.seeds(8, soak: 200)
+    )
+    func largeDeletionsAgreeWithOrdinaryOnes(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let commands = RandomCommands(keys: seed % 4 < 2 ? 8 : 30, valueBytes: 300)
+        let (twins, sweeps) = (try Twins(), seed % 2 == 1)
+        func flush(_ step: Int) throws {
+            switch step {
+            case 0, 1: twins.both { $0.freeze() }
+            case 2: try twins.both { try $0.write() }
+            case 3: try twins.both { try $0.finishWriting() }
+            case 4 where sweeps: try twins.both { _ = try $0.store.compactStep() }
+            default: break
+            }
+        }
+        for _ in 0..<700 {
+            let (current, compacted) = (twins.model.current, twins.model.compacted)
+            let lease = Int64(1 + random.below(4))
+            var command: MVCCCommand?
+            switch random.below(40) {
+            case let step where step < 5: try flush(step)
+            case 5 where random.chance(20):
+                try twins.both { try $0.restart() }
+                twins.record()
+            case 6...8:
+                let ranges = (0...random.below(3)).map { _ in commands.keyRange(&random) }
+                try twins.compareHistory(&random, ranges, meanwhile: flush)
+            case 9...12:
+                for back in 0...Int64(random.below(8)) {
+                    var request = commands.range(&random, current: current, compacted: compacted)
+                    request.revision = max(0, current - back)
+                    try twins.compare(request)
+                    request = RangeRequest(commands.keyRange(&random))
+                    request.isCountOnly = true
+                    try twins.compare(request)
+                }
+                #expect(try twins.large.stateMachine.keys(ofLease: lease) == twins.model.table.keys(ofLease: lease))
+            case 13...15: command = .operation(.delete(DeleteRequest(commands.keyRange(&random))))
+            case 16, 17: command = .revoke(leases: [lease, 1], isExpiry: random.chance(50))
+            case 18...21: command = .grant(lease: lease, seconds: 5)
+            case 22...28:
+                let leases = [0] + twins.model.table.leases.map(\.id)
+                let puts = (0..<4).map { _ in put(commands.key(&random), lease: random.pick(leases), bytes: random.below(300)) }
+                for put in puts { try twins.apply(.operation(put)) }
+            default: command = commands.next(&random, current: current, compacted: compacted)
+            }
+            if let command { try twins.apply(command, largeFrom: 1 + random.below(3), wantsPrevious: random.chance(30)) }
+            let machine = twins.large.stateMachine
+            if !machine.isHashStale { try #require(machine.digests().last == twins.ordinary.stateMachine.digests().last) }
+        }
+        for revision in max(1, twins.model.compacted, twins.model.current - 100)...twins.model.current {
+            var request = RangeRequest(KeyRange([], .open))
+            request.revision = revision
+            try twins.compare(request)
+        }
+        #expect(twins.largeDeletions > 10)
+        try twins.compareFiles(withPointers: !sweeps)
+    }
+
+    @Test("Thousands of deleted keys take no room in the write buffer, and counts stay exact until they are flushed")
+    func manyKeysAreNotBufferedAndCountsStayExact() throws {
+        let twins = try Twins()
+        func key(_ number: Int) -> [UInt8] { Array("k\(10_000 + number)".utf8) }
+        func compareCounts() throws {
+            for range in [KeyRange([], .open), KeyRange(key(500), .before(key(7000))), KeyRange(key(2000), .before(key(2100)))] {
+                var request = RangeRequest(range)
+                request.limit = 3
+                try twins.compare(request)
+            }
+        }
+        try twins.apply(.grant(lease: 1, seconds: 5))
+        for start in stride(from: 0, to: 8000, by: 100) {
+            try twins.apply(.operation(.txn(Txn(success: (start..<start + 100).map { put(key($0), lease: Int64($0 % 2)) }))))
+        }
+        try twins.both { try $0.flush() }
+        try compareCounts()
+        try twins.apply(.operation(.delete(DeleteRequest(KeyRange(key(1000), .before(key(5500)))))), largeFrom: 1000)
+        try compareCounts()
+        try twins.apply(.operation(put(key(2050))))
+        try twins.apply(.revoke(leases: [1], isExpiry: true), largeFrom: 1000)
+        #expect(twins.largeDeletions == 2 && twins.large.stateMachine.bufferedChanges == 1)
+        try compareCounts()
+        twins.both { $0.freeze() }
+        try twins.both { try $0.write() }
+        try compareCounts()
+        twins.both { $0.completeFlush() }
+        try compareCounts()
+        try twins.compareFiles(withPointers: true)
+    }
+}
