@@ -45,7 +45,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         let state = AppliedState(
             position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil,
             members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://m\($0):2380"]) }, clusterVersion: "",
-            authStore: V2AuthStore(), revisions: (1, 0), leases: [], leaseCheckpoint: LeaseCheckpoint())
+            authStore: V2AuthStore(), revisions: (1, 0), leases: LeaseTable())
         let stored = StoredReplica(
             member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
         let host = ReplicaHost(

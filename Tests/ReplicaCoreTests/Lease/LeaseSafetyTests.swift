@@ -74,7 +74,7 @@ struct LeaseSafetyTests {
 
     @Test func snapshotBringsCheckpointsAndExtremeValuesDoNotTrap() {
         var lessor = Lessor([])
-        lessor.replace([(1, 10), (2, 10)], checkpoint: LeaseCheckpoint(clock: .max - 3000, deadlines: [1: .max]))
+        lessor.replace(LeaseTable([(1, 10), (2, 10)], checkpoint: LeaseCheckpoint(clock: .max - 3000, deadlines: [1: .max])))
         lessor.startLeading(at: 0, grace: 0)
         #expect(lessor.time(1, at: 0)?.remainingSeconds == 3)
         #expect(lessor.takeCheckpoint(at: 5 * second) == LeaseCheckpoint(clock: .max, deadlines: [2: .max]))

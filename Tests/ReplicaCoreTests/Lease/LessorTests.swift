@@ -1,9 +1,22 @@
+import MVCC
 import Raft
 import Testing
 
 @testable import ReplicaCore
 
+extension LeaseTable {
+    init(_ leases: [(id: Int64, seconds: Int64)], checkpoint: LeaseCheckpoint) {
+        self.init()
+        for (id, seconds) in leases { self[id] = Lease(seconds: seconds) }
+        apply(checkpoint)
+    }
+}
+
 extension Lessor {
+    init(_ leases: [(id: Int64, seconds: Int64)], checkpoint: LeaseCheckpoint = LeaseCheckpoint()) {
+        self.init(LeaseTable(leases, checkpoint: checkpoint))
+    }
+
     /// A renewal that is confirmed at once.
     mutating func renew(_ lease: Int64, at now: Int64, committed: Index = 0) -> LeaseTime? {
         beginRenewal(lease, at: now) ? finishRenewal(lease, at: now, committed: committed) : nil

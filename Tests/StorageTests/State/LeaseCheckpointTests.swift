@@ -39,7 +39,11 @@ struct LeaseCheckpointTests {
                 let deadline = random.chance(30) ? LeaseCheckpoint.reset : Int64(1 + random.below(9999))
                 try store.apply(.checkpoint(LeaseCheckpoint(clock: Int64(step + random.below(9)), deadlines: [lease: deadline])))
             }
-            #expect(store.stateMachine.leaseCheckpoint == store.model.table.leaseCheckpoint)
+            var found = LeaseCheckpoint(clock: store.stateMachine.leases.clock)
+            for (id, lease) in store.stateMachine.leases.byID.elements {
+                found.apply(LeaseCheckpoint(deadlines: [id: lease.deadline]))
+            }
+            #expect(found == store.model.table.leaseCheckpoint)
         }
         try store.fixture.close()
     }

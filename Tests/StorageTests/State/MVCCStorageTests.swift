@@ -47,8 +47,8 @@ final class MVCCFixture {
         #expect(try stateMachine.read(.range(request)) == model.read(.range(request)), "\(request)")
         #expect(stateMachine.revisions == (model.current, model.compacted))
         #expect(
-            stateMachine.leases.map(\.id) == model.table.leases.map(\.id)
-                && stateMachine.leases.map(\.seconds) == model.table.leases.map(\.seconds))
+            stateMachine.leases.byID.elements.map(\.id) == model.table.leases.map(\.id)
+                && stateMachine.leases.byID.elements.map(\.value.seconds) == model.table.leases.map(\.seconds))
         for lease in 1...4 as ClosedRange<Int64> {
             #expect(try stateMachine.keys(ofLease: lease) == model.table.keys(ofLease: lease))
         }

@@ -16,13 +16,12 @@ package struct AppliedState: Sendable {
     package var revisions: (current: Int64, compacted: Int64)
     /// `MVCCStore.skipped`.
     package var skippedRevisions: Range<Int64> = 0..<0
-    package var leases: [(id: Int64, seconds: Int64)]
-    package var leaseCheckpoint: LeaseCheckpoint
+    package var leases: LeaseTable
 
     package init(
         position: LogPosition, newestTime: Int64, keysIndex: UInt64, earliestExpiration: Int64?, members: [Member],
         clusterVersion: String, authStore: V2AuthStore, revisions: (current: Int64, compacted: Int64),
-        leases: [(id: Int64, seconds: Int64)], leaseCheckpoint: LeaseCheckpoint
+        leases: LeaseTable
     ) {
         self.position = position
         self.newestTime = newestTime
@@ -33,7 +32,6 @@ package struct AppliedState: Sendable {
         self.authStore = authStore
         self.revisions = revisions
         self.leases = leases
-        self.leaseCheckpoint = leaseCheckpoint
     }
 }
 

@@ -17,7 +17,7 @@ package final class Leases: ReplicaComponent {
         self.membership = membership
         self.proposals = proposals
         self.reads = reads
-        lessor = Lessor(state.leases, checkpoint: state.leaseCheckpoint)
+        lessor = Lessor(state.leases)
         forwarder = LeaseForwarder(lastNumber: (context.incarnation & 0xff_ffff_ffff) << 20)
     }
 
@@ -170,7 +170,7 @@ package final class Leases: ReplicaComponent {
         lessor.recordApplied(upTo: batch.upTo.index)
     }
 
-    func handleInstalled(_ state: AppliedState) { lessor.replace(state.leases, checkpoint: state.leaseCheckpoint) }
+    func handleInstalled(_ state: AppliedState) { lessor.replace(state.leases) }
 
     // MARK: Expiry
 
@@ -223,7 +223,7 @@ package final class Leases: ReplicaComponent {
         guard context.configuration.checkpointsLeases, !disk.isFull, !disk.isStopping, !disk.isQuarantined else {
             return false
         }
-        return lessor.checkpoint.clock > 0
+        return lessor.applied.clock > 0
             || membership.state.peers.list.allSatisfy { $0.0 == context.id || membership.supports(.leaseCheckpoints, $0.0) }
     }
 

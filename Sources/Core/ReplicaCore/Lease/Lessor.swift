@@ -11,17 +11,15 @@ import Raft
 /// The leader also tracks its own log ahead of apply (`recordAppended`), because a follower may already have applied and
 /// acknowledged those entries. Times are monotonic nanoseconds, except on the lease clock (`LeaseCheckpoint`).
 struct Lessor {
-    /// The TTL in seconds by lease ID, as applied on this member.
-    private var seconds: [Int64: Int64]
-    /// The checkpoint as applied on this member.
-    private(set) var checkpoint: LeaseCheckpoint
+    /// The leases as applied on this member.
+    private(set) var applied: LeaseTable
     /// Nil unless this member leads and has applied the first entry of its term.
     private var leadership: Leadership?
-    private var timers: [Int64: Timer] = [:]
+    private var timers = LeaseMap<Timer>()
     /// One entry per lease, whose time may predate a renewal, plus stale entries of revoked leases.
     private var expiryHeap = Heap<Expiry>()
     /// Leases that have no checkpoint at the end of the leader's log.
-    private var withoutCheckpoint: Set<Int64> = []
+    private var withoutCheckpoint = LeaseMap<Void>()
     /// The index of the last revoke or expiry of each lease that is in the leader's log and not yet applied.
     private var pendingRevokes: [Int64: Index] = [:]
 
@@ -66,17 +64,17 @@ struct Lessor {
     /// Up to this many stale entries do not justify rebuilding the heap.
     private static let maxStaleHeapEntries = 1024
 
-    init(_ leases: [(id: Int64, seconds: Int64)], checkpoint: LeaseCheckpoint = LeaseCheckpoint()) {
-        seconds = Dictionary(leases.map { ($0.id, $0.seconds) }) { first, _ in first }
-        self.checkpoint = checkpoint
-    }
+    init(_ leases: LeaseTable) { applied = leases }
 
     var isLeading: Bool { leadership != nil }
 
     /// The lease IDs, ordered by expiry time on the leader and by ID elsewhere.
-    var ids: [Int64] { seconds.keys.map { Expiry(at: timers[$0]?.end ?? .max, lease: $0) }.sorted().map(\.lease) }
+    var ids: [Int64] {
+        guard isLeading else { return applied.byID.elements.map(\.id) }
+        return timers.elements.map { Expiry(at: $0.value.end, lease: $0.id) }.sorted().map(\.lease)
+    }
 
-    func contains(_ lease: Int64) -> Bool { seconds[lease] != nil }
+    func contains(_ lease: Int64) -> Bool { applied[lease] != nil }
 
     /// The number of heap entries, including those of revoked leases.
     var heapCount: Int { expiryHeap.count }
@@ -84,24 +82,32 @@ struct Lessor {
     // MARK: Applied entries
 
     mutating func granted(_ lease: Int64, seconds ttl: Int64, at now: Int64) {
-        seconds[lease] = ttl
-        if isLeading { startFullTimer(lease, seconds: ttl, from: now) }
+        applied[lease] = LeaseTable.Lease(seconds: ttl)
+        guard isLeading else { return }
+        let end = Self.end(ttl, from: now)
+        timers[lease] = Timer(promisedEnd: end, end: end, heapTime: end)
+        expiryHeap.insert(Expiry(at: end, lease: lease))
+        withoutCheckpoint[lease] = ()
     }
 
     mutating func revoked(_ leases: [Int64]) {
         for lease in leases {
-            seconds[lease] = nil
-            checkpoint.deadlines[lease] = nil
+            applied[lease] = nil
             timers[lease] = nil
-            withoutCheckpoint.remove(lease)
+            withoutCheckpoint[lease] = nil
         }
         // A heap cannot remove an arbitrary entry, and a revoked lease may have had years left, so rebuild it.
-        if expiryHeap.count > 2 * timers.count + Self.maxStaleHeapEntries {
-            expiryHeap = Heap(timers.map { Expiry(at: $0.value.heapTime, lease: $0.key) })
-        }
+        if expiryHeap.count > 2 * timers.count + Self.maxStaleHeapEntries { rebuildHeap() }
     }
 
-    mutating func checkpointed(_ change: LeaseCheckpoint) { checkpoint.apply(change) }
+    private mutating func rebuildHeap() {
+        var expiries: [Expiry] = []
+        expiries.reserveCapacity(timers.count)
+        for (lease, timer) in timers.elements { expiries.append(Expiry(at: timer.heapTime, lease: lease)) }
+        expiryHeap = Heap(expiries)
+    }
+
+    mutating func checkpointed(_ change: LeaseCheckpoint) { applied.apply(change) }
 
     /// Records that all entries up to `index` are applied, including rejected revokes.
     mutating func recordApplied(upTo index: Index) {
@@ -109,9 +115,9 @@ struct Lessor {
     }
 
     /// Replaces all leases with those of an installed snapshot.
-    mutating func replace(_ leases: [(id: Int64, seconds: Int64)], checkpoint: LeaseCheckpoint) {
+    mutating func replace(_ leases: LeaseTable) {
         let pending = pendingRevokes
-        self = Lessor(leases, checkpoint: checkpoint)
+        self = Lessor(leases)
         pendingRevokes = pending
     }
 
@@ -123,30 +129,38 @@ struct Lessor {
     ///   changes cannot keep a lease with a checkpoint alive.
     mutating func startLeading(at now: Int64, grace: Int64) {
         guard !isLeading else { return }
-        leadership = Leadership(since: now, clock: checkpoint.clock, nextCheckpoint: now)
-        for (lease, ttl) in seconds {
-            guard let deadline = checkpoint.deadlines[lease] else {
-                startFullTimer(lease, seconds: ttl, from: saturatingSum(now, grace))
-                continue
+        let clock = applied.clock
+        leadership = Leadership(since: now, clock: clock, nextCheckpoint: now)
+        var notCheckpointed = LeaseMap<Void>()
+        timers = applied.byID.mapValues { id, lease in
+            if lease.deadline == LeaseCheckpoint.reset {
+                notCheckpointed[id] = ()
+                let end = Self.end(lease.seconds, from: saturatingSum(now, grace))
+                return Timer(promisedEnd: end, end: end, heapTime: end)
             }
-            let remaining = deadline > checkpoint.clock ? deadline &- checkpoint.clock : 0
-            let end = saturatingSum(now, saturatingProduct(remaining, Self.millisecond))
-            startTimer(lease, promisedEnd: end, end: remaining > 0 ? saturatingSum(end, grace) : end)
+            let remaining = lease.deadline > clock ? lease.deadline &- clock : 0
+            let promisedEnd = saturatingSum(now, saturatingProduct(remaining, Self.millisecond))
+            let end = remaining > 0 ? saturatingSum(promisedEnd, grace) : promisedEnd
+            return Timer(promisedEnd: promisedEnd, end: end, heapTime: end)
         }
+        withoutCheckpoint = notCheckpointed
+        rebuildHeap()
     }
 
     /// Gives every lease its full TTL again, after a period in which this leader rejected renewals.
     mutating func extendAll(from now: Int64) {
-        for (lease, ttl) in seconds {
-            if let end = timers[lease]?.end { timers[lease]?.end = max(end, Self.end(ttl, from: now)) }
+        timers = timers.mapValues { [applied] id, timer in
+            var timer = timer
+            timer.end = max(timer.end, Self.end(applied[id]?.seconds ?? 0, from: now))
+            return timer
         }
     }
 
     mutating func stopLeading() {
         leadership = nil
-        timers = [:]
+        timers = LeaseMap()
         expiryHeap = Heap()
-        withoutCheckpoint = []
+        withoutCheckpoint = LeaseMap()
         pendingRevokes = [:]
     }
 
@@ -158,25 +172,14 @@ struct Lessor {
         case .checkpoint(let change):
             for (lease, deadline) in change.deadlines where timers[lease] != nil {
                 if deadline == LeaseCheckpoint.reset {
-                    withoutCheckpoint.insert(lease)
+                    withoutCheckpoint[lease] = ()
                     timers[lease]?.resetIndex = index
                 } else {
-                    withoutCheckpoint.remove(lease)
+                    withoutCheckpoint[lease] = nil
                 }
             }
         case .operation, .compact, .grant: break
         }
-    }
-
-    private mutating func startFullTimer(_ lease: Int64, seconds ttl: Int64, from start: Int64) {
-        let end = Self.end(ttl, from: start)
-        startTimer(lease, promisedEnd: end, end: end)
-        withoutCheckpoint.insert(lease)
-    }
-
-    private mutating func startTimer(_ lease: Int64, promisedEnd: Int64, end: Int64) {
-        timers[lease] = Timer(promisedEnd: promisedEnd, end: end, heapTime: end)
-        expiryHeap.insert(Expiry(at: end, lease: lease))
     }
 
     private static func end(_ seconds: Int64, from start: Int64) -> Int64 {
@@ -189,7 +192,7 @@ struct Lessor {
     ///
     /// - Returns: false if the lease has no timer here or its time is over.
     mutating func beginRenewal(_ lease: Int64, at now: Int64) -> Bool {
-        guard let ttl = seconds[lease], var timer = timers[lease], timer.end > now else { return false }
+        guard let ttl = applied[lease]?.seconds, var timer = timers[lease], timer.end > now else { return false }
         timer.end = max(timer.end, Self.end(ttl, from: now))
         timer.renewals += 1
         timers[lease] = timer
@@ -199,7 +202,7 @@ struct Lessor {
     /// The entry that must go into the log before the lease can be renewed; nil if it has no checkpoint.
     func checkpointReset(of lease: Int64, at now: Int64) -> LeaseCheckpoint? {
         guard let leadership, timers[lease] != nil, pendingRevokes[lease] == nil else { return nil }
-        guard !withoutCheckpoint.contains(lease) else { return nil }
+        guard withoutCheckpoint[lease] == nil else { return nil }
         return LeaseCheckpoint(clock: leadership.clock(at: now), deadlines: [lease: LeaseCheckpoint.reset])
     }
 
@@ -211,12 +214,12 @@ struct Lessor {
     /// - Parameter committed: The commit index if a quorum has confirmed the leadership since `beginRenewal`, otherwise nil.
     /// - Returns: The response for the client, or nil if the renewal must not be acknowledged.
     mutating func finishRenewal(_ lease: Int64, at now: Int64, committed: Index?) -> LeaseTime? {
-        guard let ttl = seconds[lease], var timer = timers[lease] else { return nil }
+        guard let ttl = applied[lease]?.seconds, var timer = timers[lease] else { return nil }
         defer { timers[lease] = timer }
         timer.renewals = max(0, timer.renewals - 1)
         guard let committed, timer.end > now, pendingRevokes[lease] == nil else { return nil }
         // The next leader would end the lease at the deadline of a checkpoint whose reset is lost.
-        guard withoutCheckpoint.contains(lease), timer.resetIndex <= committed else { return nil }
+        guard withoutCheckpoint[lease] != nil, timer.resetIndex <= committed else { return nil }
         timer.promisedEnd = max(timer.promisedEnd, Self.end(ttl, from: now))
         timer.end = max(timer.end, timer.promisedEnd)
         return LeaseTime(grantedSeconds: ttl, remainingSeconds: ttl)
@@ -224,7 +227,7 @@ struct Lessor {
 
     /// Nil if the lease has no timer here, or a revoke of it waits to be applied.
     func time(_ lease: Int64, at now: Int64) -> LeaseTime? {
-        guard let ttl = seconds[lease], let timer = timers[lease], pendingRevokes[lease] == nil else { return nil }
+        guard let ttl = applied[lease]?.seconds, let timer = timers[lease], pendingRevokes[lease] == nil else { return nil }
         return LeaseTime(grantedSeconds: ttl, remainingSeconds: max(0, (timer.promisedEnd - now) / Self.second))
     }
 
@@ -235,7 +238,8 @@ struct Lessor {
         guard let current = leadership, now >= current.nextCheckpoint, !timers.isEmpty else { return nil }
         leadership?.nextCheckpoint = saturatingSum(now, Self.checkpointInterval)
         var change = LeaseCheckpoint(clock: current.clock(at: now))
-        for lease in withoutCheckpoint.sorted() where change.deadlines.count < Self.maxDeadlinesPerCheckpoint {
+        for (lease, _) in withoutCheckpoint.elements {
+            guard change.deadlines.count < Self.maxDeadlinesPerCheckpoint else { break }
             // After a pending revoke the id may be granted again, and the deadline would then apply to the new lease.
             guard let timer = timers[lease], timer.renewals == 0, pendingRevokes[lease] == nil else { continue }
             change.deadlines[lease] = saturatingSum(current.clock(at: timer.promisedEnd), 1)

@@ -81,7 +81,7 @@ package final class Inspection {
 
     private func current() throws(HistoryError) -> HistoryPosition {
         if let flushed { return flushed }
-        return try worker.readState { (reader) throws(StorageError) in StateMark(try reader.state()).position }
+        return try worker.readState { (reader) throws(StorageError) in StateMark(try reader.runningState()).position }
     }
 
     private func history(_ listing: SegmentCatalog.Listing?, _ current: HistoryPosition) throws(HistoryError) -> RecordedHistory {

@@ -80,7 +80,7 @@ struct OpenedStores: @unchecked Sendable {
         let stateMachine = try StateMachine(
             reader: stateReader, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
-            maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
+            maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
         stateMachine.largeDeletionLimit = ApplyWorker.largeDeletionLimit
         let archiveWorker =
             history.isRecording

@@ -146,7 +146,7 @@ final class V2ScanWorker: @unchecked Sendable {
         guard WallClock.monotonic < listing.deadline else { return unavailable(.timedOut) }
         let reader = try open()
         defer { reader.close() }
-        let state = try reader.state()
+        let state = try reader.runningState()
         let tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: state.hash), index: state.keysIndex)
         let directory: TreeNode?
         switch try tree.find(listing.path) {
@@ -192,7 +192,7 @@ final class V2ScanWorker: @unchecked Sendable {
             // The apply thread would only submit a cancelled scan again. The refusal makes the loop unwatch the path.
             if scan.cancellation.isCancelled { return mailbox.post([.watchRefused(scan.token, scan.path)]) }
             try reader.beginRead()
-            let state = try reader.state()
+            let state = try reader.runningState()
             let oldest = try reader.oldestEvent() ?? state.keysIndex + 1
             // The history was trimmed meanwhile, past events that were not scanned yet.
             guard scan.since >= oldest else { return postResult(scan, .cleared(oldest: oldest), state.keysIndex) }

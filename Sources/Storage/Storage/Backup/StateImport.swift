@@ -20,7 +20,7 @@ package final class StateImport {
         store = try StateWriter(path, historyEvents: StateReader.defaultHistoryEvents)
         reader = try store.reader()
         tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: store.state.hash), index: 0)
-        keys = MVCCStore(table: try BufferedMVCCTable(reader: reader, store.state.revisions))
+        keys = MVCCStore(table: BufferedMVCCTable(reader: reader, store.state.revisions, leases: try reader.leases()))
     }
 
     // MARK: Stored state

@@ -45,8 +45,7 @@ extension AppliedState {
         self.init(
             position: machine.applied, newestTime: newestTime, keysIndex: machine.tree.index,
             earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
-            authStore: machine.access, revisions: machine.revisions, leases: machine.leases,
-            leaseCheckpoint: machine.leaseCheckpoint)
+            authStore: machine.access, revisions: machine.revisions, leases: machine.leases)
         skippedRevisions = machine.skippedRevisions
     }
 }

@@ -57,17 +57,7 @@ struct StateChecksum {
         }
     }
 
-    /// An order-independent checksum of lease ids and TTLs.
-    static func sum(of leases: [Int64: Int64]) -> UInt64 {
-        leases.reduce(0) { total, lease in
-            var sum = CRC32C()
-            sum.update(UInt64(bitPattern: lease.key))
-            sum.update(UInt64(bitPattern: lease.value))
-            return total &+ UInt64(sum.value)
-        }
-    }
-
-    /// - Parameter leases: The result of `sum(of:)`.
+    /// - Parameter leases: `StoredLeases.checksum`.
     func value(_ state: StateMetadata, events: EventRange, leases: UInt64) -> UInt32 {
         var sum = CRC32C(seed: cachedPart)
         // A directory whose MVCC store was never used keeps the checksum that it had before that store existed.

@@ -51,16 +51,18 @@ package final class StateMachine {
 
     /// Starts from the state that `reader` shows.
     ///
-    /// - Parameter maxHashedSubtreeNodes: When a larger subtree is removed, its stored nodes stay in `state.hash` until the
-    ///   flush, so that the removal is fast on this thread. Nil keeps the hash exact at all times.
+    /// - Parameters:
+    ///   - maxHashedSubtreeNodes: When a larger subtree is removed, its stored nodes stay in `state.hash` until the flush, so
+    ///     that the removal is fast on this thread. Nil keeps the hash exact at all times.
+    ///   - leases: The result of `StateWriter.takeLeases`; nil reads them.
     package init(
         reader: StateReader, historyEvents: Int, historyBytes: Int = HistoryWindow.defaultMaxBytes,
-        maxHashedSubtreeNodes: Int? = nil
+        maxHashedSubtreeNodes: Int? = nil, leases: StoredLeases? = nil
     ) throws(StorageError) {
-        let state = try reader.state()
+        let (state, leases) = try reader.stateAndLeases(leases)
         let table = BufferedNodeTable(reader: reader, hash: state.hash, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
         mvccStore = MVCCStore(
-            table: try BufferedMVCCTable(reader: reader, state.revisions), current: state.revisions.current,
+            table: BufferedMVCCTable(reader: reader, state.revisions, leases: leases), current: state.revisions.current,
             compacted: state.revisions.compacted, skipped: state.revisions.skipped)
         tree = KeyTree(table: table, index: state.keysIndex)
         applied = state.applied
@@ -128,7 +130,7 @@ package final class StateMachine {
         (digest.revision, digest.compacted, digest.keysIndex) = (mvccStore.current, mvccStore.compacted, tree.index)
         digest.keys = tree.table.hash
         digest.keys.add(mvccStore.table.hash)
-        digest.leases = mvccStore.table.leasesSum
+        digest.leases = mvccStore.table.leases.grantsSum
         sampler.complete(&digest, access: access, members: members)
         return digest
     }
@@ -361,10 +363,7 @@ package final class StateMachine {
     /// The number of live keys.
     package func keyCount() throws(StorageError) -> Int64 { try mvccStore.table.count(in: KeyRange([], .open), at: nil) }
 
-    /// Ordered by id.
-    package var leases: [(id: Int64, seconds: Int64)] { mvccStore.table.leases }
-
-    package var leaseCheckpoint: LeaseCheckpoint { mvccStore.table.leaseCheckpoint }
+    package var leases: LeaseTable { mvccStore.table.leases.table }
 
     /// The TTL of a lease; nil if it does not exist.
     package func seconds(ofLease id: Int64) -> Int64? { mvccStore.table.grantedTTL(ofLease: id) }

@@ -274,6 +274,34 @@ package final class StateReader {
 
     /// Reads the `state` row. Throws if the state checksum does not match; see `StateChecksum`.
     package func state() throws(StorageError) -> StateMetadata {
+        try withStateRow { (state, row) throws(StorageError) in
+            if !row.isNull(6) { try requireChecksum(of: state, row, leases: try leases()) }
+            return state
+        }
+    }
+
+    /// Like `state`, and returns the leases that the checksum covers.
+    ///
+    /// - Parameter known: Saves reading the leases. They are still compared with the checksum.
+    func stateAndLeases(_ known: StoredLeases? = nil) throws(StorageError) -> (state: StateMetadata, leases: StoredLeases) {
+        try withStateRow { (state, row) throws(StorageError) in
+            let leases = if let known { known } else { try leases() }
+            if !row.isNull(6) { try requireChecksum(of: state, row, leases: leases) }
+            return (state, leases)
+        }
+    }
+
+    /// Reads the `state` row of a running server's file, whose checksum was verified at start-up. Unlike `state`, this does not
+    /// read every lease.
+    package func runningState() throws(StorageError) -> StateMetadata { try withStateRow { state, _ in state } }
+
+    func leases() throws(StorageError) -> StoredLeases {
+        try mapErrors { () throws(SQLiteError) in try StoredLeases(connection, schema: schema) }
+    }
+
+    private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value) throws(StorageError)
+        -> Value
+    {
         let row = try mapErrors { () throws(SQLiteError) in
             let checksum = schema < StateReader.checksumSchema ? "NULL" : "checksum"
             let counters = mvcc == nil ? "1, 0, 0" : "revision, compacted, change"
@@ -297,13 +325,13 @@ package final class StateReader {
             time: row.integer(2), keysIndex: UInt64(row.integer(3)), hash: hash, clusterVersion: row.text(5))
         state.revisions = MVCCCounters(current: row.integer(9), compacted: row.integer(10), change: row.integer(11))
         state.revisions.skipped = row.integer(12)..<row.integer(13)
-        guard let stored = row.optionalInteger(6) else { return state }
-        let leases = try mapErrors { () throws(SQLiteError) in try mvcc?.leases() ?? [:] }
-        let checkpointSum = try mapErrors { () throws(SQLiteError) in
-            LeaseCheckpointRows.sum(of: try LeaseCheckpointRows.read(connection))
-        }
+        return try body(state, row)
+    }
+
+    private func requireChecksum(of state: StateMetadata, _ row: Statement, leases: StoredLeases) throws(StorageError) {
+        let stored = row.integer(6)
         let found = StateChecksum(try members(), try access()).value(
-            state, events: (row.integer(7), row.integer(8)), leases: StateChecksum.sum(of: leases) &+ checkpointSum)
+            state, events: (row.integer(7), row.integer(8)), leases: leases.checksum)
         guard stored == Int64(found) else {
             throw .corrupted(
                 file: connection.path, location: "table state, checksum",
@@ -311,7 +339,6 @@ package final class StateReader {
                     "the stored checksum is \(stored), but tables state, members and events give \(found), so they are from different transactions; "
                     + StorageError.corruptionRemedy)
         }
-        return state
     }
 
     /// The number of the migration that adds `state.checksum`.

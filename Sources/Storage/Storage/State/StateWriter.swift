@@ -31,6 +31,9 @@ package final class StateWriter {
     /// As last committed; needed to compute `StateChecksum`.
     private var members: [Member]
     private var access: V2AuthStore
+    private var leasesChecksum: UInt64
+    /// Read when the file was opened, and kept for `takeLeases` until the first flush.
+    private var openedLeases: StoredLeases?
 
     private let mvcc: MVCCWriter
     private var values: ValueLog
@@ -123,7 +126,8 @@ package final class StateWriter {
             """)
         let reader = try StateReader(connection)
         stored = reader
-        state = try reader.state()
+        let opened = try reader.stateAndLeases()
+        (state, openedLeases, leasesChecksum) = (opened.state, opened.leases, opened.leases.checksum)
         (members, access) = (try reader.members(), try reader.access())
         checksum = StateChecksum(members, access)
         frames = connection.countFrames()
@@ -134,6 +138,9 @@ package final class StateWriter {
             if try checkpoint(.passive).isComplete { durable = state.applied }
         } catch .diskFull {} catch { throw error }
     }
+
+    /// The leases that were read when the file was opened, so that `StateMachine` need not read them again.
+    package func takeLeases() -> StoredLeases? { openedLeases.take() }
 
     func checkpoint(
         _ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0
@@ -180,7 +187,7 @@ package final class StateWriter {
                 }
                 if let changes { try mvcc.write(changes) }
                 try saveState.bind(12, buffer.timeline.map { Int64($0) })
-                try put(newState, next, leases: changes.map { mvcc.leasesSum(with: $0) } ?? mvcc.leasesSum)
+                try put(newState, next, leases: changes?.leasesChecksum ?? leasesChecksum)
                 Failpoint.hit("tree.write.before-commit")
             }
         } catch {
@@ -189,7 +196,7 @@ package final class StateWriter {
         }
         Failpoint.hit("tree.write.after-commit")
         (state, checksum, members, access) = (newState, next, nextMembers, nextAccess)
-        if let changes { mvcc.didCommit(changes) }
+        (leasesChecksum, openedLeases) = (changes?.leasesChecksum ?? leasesChecksum, nil)
         updateHistory()
         return removedHash
     }

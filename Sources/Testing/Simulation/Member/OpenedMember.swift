@@ -35,7 +35,7 @@ struct OpenedMember {
         (hasLostFrames, wasVerifiedDespiteMarker) = (wal.isCorrupted, doubt != nil && hadMarker)
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
-        stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents)
+        stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents, leases: stateWriter.takeLeases())
         termRuns = try log.termRuns()
     }
 

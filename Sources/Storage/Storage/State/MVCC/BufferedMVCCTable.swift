@@ -33,10 +33,7 @@ package final class BufferedMVCCTable: MVCCTable {
     private var cache = BufferCache<KeyCache>()
     /// The last lookup, even if it did not fit in the cache: usually that key is changed next.
     private var lastRead: LastRead?
-    private var leaseTTLs: [Int64: Int64]
-    /// `StateChecksum.sum(of:)` over all leases, kept incrementally.
-    private(set) var leasesSum: UInt64
-    private(set) var leaseCheckpoint: LeaseCheckpoint
+    private(set) var leases: StoredLeases
     /// The last result of `lastChange(upTo:)`, cached because lists at old revisions are paginated.
     var lastBound: (revision: Int64, change: Int64)?
     var pageCounts = PageCountCache()
@@ -56,14 +53,12 @@ package final class BufferedMVCCTable: MVCCTable {
         let cached: CachedKey
     }
 
-    init(reader: StateReader, _ counters: MVCCCounters) throws(StorageError) {
+    init(reader: StateReader, _ counters: MVCCCounters, leases: StoredLeases) {
         self.reader = reader
         latestRevision = counters.current
         rows = reader.mvcc
         active = MVCCWriteBuffer(first: counters.change + 1)
-        leaseCheckpoint = try mapErrors { () throws(SQLiteError) in try reader.mvcc?.leaseCheckpoint() ?? LeaseCheckpoint() }
-        leaseTTLs = try mapErrors { () throws(SQLiteError) in try reader.mvcc?.leases() ?? [:] }
-        leasesSum = StateChecksum.sum(of: leaseTTLs)
+        self.leases = leases
     }
 
     /// The number of the last change.
@@ -195,25 +190,23 @@ package final class BufferedMVCCTable: MVCCTable {
 
     // MARK: Leases
 
-    /// Ordered by id.
-    var leases: [(id: Int64, seconds: Int64)] { leaseTTLs.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
-
-    package func grantedTTL(ofLease id: Int64) -> Int64? { leaseTTLs[id] }
+    package func grantedTTL(ofLease id: Int64) -> Int64? { leases.table[id]?.seconds }
 
     package func grant(lease id: Int64, seconds: Int64) {
-        if let old = leaseTTLs.updateValue(seconds, forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
-        leasesSum &+= StateChecksum.sum(of: [id: seconds])
+        leases.set(id, seconds: seconds)
         active.set(lease: id, seconds: seconds)
     }
 
     package func remove(lease id: Int64) {
-        if let old = leaseTTLs.removeValue(forKey: id) { leasesSum &-= StateChecksum.sum(of: [id: old]) }
+        if let lease = leases.table[id], lease.deadline != LeaseCheckpoint.reset {
+            active.record(LeaseCheckpoint(deadlines: [id: LeaseCheckpoint.reset]))
+        }
+        leases.set(id, seconds: nil)
         active.set(lease: id, seconds: nil)
-        if leaseCheckpoint.deadlines[id] != nil { recordCheckpoint(LeaseCheckpoint(deadlines: [id: LeaseCheckpoint.reset])) }
     }
 
     package func recordCheckpoint(_ change: LeaseCheckpoint) {
-        leaseCheckpoint.apply(change)
+        leases.apply(change)
         active.record(change)
     }
 
@@ -221,6 +214,7 @@ package final class BufferedMVCCTable: MVCCTable {
 
     /// Freezes the active buffer and returns it for flushing. The previous flush must be complete.
     func freeze() -> MVCCWriteBuffer {
+        active.leasesChecksum = leases.checksum
         frozen = active
         var buffer = active
         // Reserve slightly more than last time, because growing near the end would copy everything.

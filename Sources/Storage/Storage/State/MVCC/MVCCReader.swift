@@ -156,8 +156,6 @@ final class MVCCReader {
         return leases
     }
 
-    func leaseCheckpoint() throws(SQLiteError) -> LeaseCheckpoint { try LeaseCheckpointRows.read(connection) }
-
     // MARK: Cursors
 
     /// Iterates over the keys of a range in order. Call `next` until it returns nil, or call `stop`.

@@ -67,6 +67,8 @@ struct MVCCWriteBuffer: Sendable {
     private(set) var leases: [Int64: Int64?] = [:]
     /// The changes to lease checkpoints, merged into one.
     private(set) var leaseCheckpoint = LeaseCheckpoint()
+    /// `StoredLeases.checksum` after these changes; set when the buffer is frozen.
+    var leasesChecksum: UInt64 = 0
     /// Keys that were attached to a lease; they may have been detached since.
     private(set) var leased: [Int64: [KeyBytes]] = [:]
     /// The approximate size in memory.

@@ -29,10 +29,6 @@ final class MVCCWriter {
     private var hasDeleted = true
 
     private var swept: SweepProgress
-    /// As last committed.
-    private var leases: [Int64: Int64]
-    /// The leases' contribution to `StateChecksum`.
-    private(set) var leasesSum: UInt64
 
     init(_ connection: Connection) throws(SQLiteError) {
         self.connection = connection
@@ -64,9 +60,7 @@ final class MVCCWriter {
             ? SweepProgress(revision: row.integer(0), change: row.integer(1)) : SweepProgress(revision: 0, change: 0)
         row.reset()
         stored = try MVCCReader(connection)
-        leases = try stored.leases()
         checkpoints = try LeaseCheckpointRows(connection)
-        leasesSum = StateChecksum.sum(of: leases) &+ checkpoints.sum
     }
 
     // MARK: Flushing
@@ -129,23 +123,6 @@ final class MVCCWriter {
             }
         }
         precondition(insert.isDone && insertNewest.isDone && upsert.isDone, "revisions: all changes must be written")
-    }
-
-    /// The value of `leasesSum` after `buffer` is flushed.
-    func leasesSum(with buffer: MVCCWriteBuffer) -> UInt64 {
-        var sum = leasesSum &+ checkpoints.sumDifference(of: buffer.leaseCheckpoint)
-        for (id, seconds) in buffer.leases {
-            if let old = leases[id] { sum &-= StateChecksum.sum(of: [id: old]) }
-            if let seconds { sum &+= StateChecksum.sum(of: [id: seconds]) }
-        }
-        return sum
-    }
-
-    /// Records that the buffer is committed.
-    func didCommit(_ buffer: MVCCWriteBuffer) {
-        leasesSum = leasesSum(with: buffer)
-        checkpoints.didCommit(buffer.leaseCheckpoint)
-        for (id, seconds) in buffer.leases { leases[id] = seconds }
     }
 
     private func write(_ change: MVCCChange, _ number: Int64) throws(SQLiteError) {
