@@ -22,7 +22,7 @@ final class MVCCWriter {
     private let deleteCompactedTombstone: Statement
     private let saveSwept: Statement
 
-    /// The pointers of the buffer being flushed, from its first change on, because their rows may be bound but not yet inserted.
+    /// The pointers of the buffer being flushed, from its first change on, because their rows are not inserted yet.
     private var bufferPointers: [(depth: Int64, jump: Int64)] = []
     private var bufferStart: Int64 = 0
     /// Whether the `deleted` table had any row when this flush began.
@@ -107,8 +107,12 @@ final class MVCCWriter {
         selectAnyDeleted.reset()
         bufferPointers = []
         bufferStart = first
+        // All lookups come first. The history has just read the same pages, and new rows would evict them from the cache.
+        let previous = try changes.map { change throws(SQLiteError) in try link(change) }
         insert.expect(changes.count)
-        for index in changes.indices { try write(changes[index], first + Int64(index)) }
+        for index in changes.indices {
+            try write(changes[index], first + Int64(index), previous: previous[index], bufferPointers[index])
+        }
         bufferPointers = []
         // As in `StateWriter.putNodes`.
         let newest = LastChanges(count: changes.count) { changes[$0].key.bytes }.indexes
@@ -125,7 +129,8 @@ final class MVCCWriter {
         precondition(insert.isDone && insertNewest.isDone && upsert.isDone, "revisions: all changes must be written")
     }
 
-    private func write(_ change: MVCCChange, _ number: Int64) throws(SQLiteError) {
+    /// Continues the chain of the change's key in `bufferPointers`. Returns the number of the key's previous change.
+    private func link(_ change: MVCCChange) throws(SQLiteError) -> Int64 {
         var previous = change.previous
         // The key is created; if it existed earlier, its chain continues from its deletion. An imported key (`StateImport`) may
         // start at any version.
@@ -136,8 +141,13 @@ final class MVCCWriter {
                 try deleteTombstone.run()
             }
         }
-        let (depth, jump) = try pointers(after: previous)
-        bufferPointers.append((depth, jump))
+        bufferPointers.append(try pointers(after: previous))
+        return previous
+    }
+
+    private func write(_ change: MVCCChange, _ number: Int64, previous: Int64, _ pointers: (depth: Int64, jump: Int64))
+        throws(SQLiteError)
+    {
         let (row, before) = insert.next()
         try row.bind(before + 1, number)
         try row.bind(before + 2, change.revision)
@@ -146,8 +156,8 @@ final class MVCCWriter {
         try row.bind(before + 5, change.version)
         try row.bind(before + 6, change.lease)
         try row.bind(before + 7, previous)
-        try row.bind(before + 8, depth)
-        try row.bind(before + 9, jump)
+        try row.bind(before + 8, pointers.depth)
+        try row.bind(before + 9, pointers.jump)
         try row.bind(before + 10, change.time)
         try row.bind(before + 11, text: change.client)
         try row.bind(before + 12, blob: change.value)
