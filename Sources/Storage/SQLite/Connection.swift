@@ -219,6 +219,14 @@ package final class Connection {
     /// Installs a WAL hook that tracks the number of frames after each commit.
     package func countFrames() -> FrameCounter { FrameCounter(handle) }
 
+    /// The pages that transactions have written since the last call, not counting checkpoints
+    /// (sqlite.org/c3ref/c_dbstatus_options.html).
+    package func takePagesWritten() -> Int {
+        var (pages, unused): (Int32, Int32) = (0, 0)
+        _ = sqlite3_db_status(handle, SQLITE_DBSTATUS_CACHE_WRITE, &pages, &unused, 1)
+        return Int(pages)
+    }
+
     package func pageBytes() throws(SQLiteError) -> Int { Int(try integer("PRAGMA page_size") ?? 4096) }
 
     package var changes: Int { Int(sqlite3_changes64(handle)) }

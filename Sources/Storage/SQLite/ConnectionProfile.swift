@@ -23,6 +23,14 @@ package enum ConnectionProfile: Sendable {
     /// Takes effect only on a file without tables; later it requires a `VACUUM`.
     package static let incrementalVacuumPragma = "PRAGMA auto_vacuum=INCREMENTAL"
 
+    /// Sizes the cache of `stateWriter` for a transaction's dirty pages and the clean ones that lead to them.
+    ///
+    /// SQLite evicts clean pages first. Once dirty pages fill the cache, each lookup reads its whole path from the root again: 9 reads
+    /// for a random update instead of 4.
+    package static func stateCachePragma(dirtyBytes: Int) -> String {
+        "PRAGMA cache_size=-\(min(max(dirtyBytes / 1024 / 8 * 9 + 1000, 18000), 48000))"
+    }
+
     /// The pragmas to run, in order, when the connection is opened.
     var pragmas: [String] {
         // Check every cell that a query touches for corruption, and do not let an untrusted schema call functions.
@@ -44,14 +52,15 @@ package enum ConnectionProfile: Sendable {
             // NORMAL syncs only at checkpoints. A WAL that a long reader made grow is truncated when it restarts.
             // Incremental vacuum, set before the first table is created, releases free pages a few at a time. The log does not
             // use it: nearly all its commits allocate or free pages, and would have to write the pointer map too.
-            // A transaction that spills pages early rewrites all later frame headers, so up to 24 MB of pages stay in memory
-            // until the commit.
+            // A transaction that spills pages early rewrites all later frame headers, so 24 MB of pages stay in memory until
+            // the commit, even if the cache is smaller.
             // The cache holds the pages of a whole write buffer, which would otherwise be freed and reallocated for each flush.
             // It is emptied when the member is idle.
             return common + [
                 ConnectionProfile.incrementalVacuumPragma, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL",
                 "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
-                "PRAGMA journal_size_limit=67108864", "PRAGMA cache_size=-18000", "PRAGMA cache_spill=6144",
+                "PRAGMA journal_size_limit=67108864", ConnectionProfile.stateCachePragma(dirtyBytes: 0),
+                "PRAGMA cache_spill=6144",
             ]
         case .segmentWriter:
             // A segment only grows, so a rollback journal holds a few pages, whereas a WAL would write every page twice.

@@ -24,4 +24,35 @@ struct FlushPolicyTests {
         #expect(!FlushPolicy(changes: 20, bytes: 2 << 20).isDue(age: 0, idle: 0))
         #expect(FlushPolicy(changes: 20, bytes: 2 << 20, bytesAllowed: 2 << 20).isDue(age: 0, idle: 0))
     }
+
+    /// The policy for a buffer of small changes, after a flush of 5,000 wrote this many pages.
+    private func policy(changes: Int, afterPages pages: Int) -> FlushPolicy {
+        let overhead = FlushPolicy(changes: 5000, bytes: 5000 * 300).measuredOverhead(writtenBytes: pages * 4096)
+        return FlushPolicy(changes: changes, bytes: changes * 300, overheadPerChange: overhead)
+    }
+
+    @Test("Changes that dirty a page each fill a buffer long before adjacent ones do")
+    func scatteredChangesFillABufferEarly() {
+        #expect(!policy(changes: 8000, afterPages: 5000).isFull)
+        let full = policy(changes: 8500, afterPages: 5000)
+        #expect(full.isDue(age: 0, idle: 0) && !full.blocksApply)
+        #expect(policy(changes: 9500, afterPages: 5000).blocksApply)
+        #expect(!policy(changes: 49_000, afterPages: 200).isDue(age: 0, idle: 0))
+    }
+
+    @Test("A flush that wrote very many pages does not make the next buffers tiny, and expiry leaves room in them")
+    func overheadIsLimited() {
+        let policy = policy(changes: 3000, afterPages: 1_000_000)
+        #expect(!policy.isFull && policy.delaysExpiry)
+    }
+
+    @Test("A small or empty flush leaves the estimate as it is", arguments: [0, 1, 100])
+    func smallFlushIsNotMeasured(changes: Int) {
+        #expect(FlushPolicy(changes: changes, bytes: 0, overheadPerChange: 77).measuredOverhead(writtenBytes: 1 << 20) == 77)
+    }
+
+    @Test("On a small disk, the dirty pages of a buffer are limited too")
+    func dirtyPagesAreLimitedByFreeSpace() {
+        #expect(FlushPolicy(changes: 600, bytes: 1 << 17, bytesAllowed: 2 << 20, overheadPerChange: 4096).isFull)
+    }
 }

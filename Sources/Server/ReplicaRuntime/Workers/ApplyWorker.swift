@@ -101,9 +101,7 @@ final class ApplyWorker: @unchecked Sendable {
     private static let expirySlice = 500
 
     private var flushPolicy: FlushPolicy {
-        FlushPolicy(
-            changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes, bytesAllowed: flushWorker.bufferBytesAllowed
-        )
+        flushWorker.policy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes)
     }
 
     init(
@@ -350,7 +348,8 @@ final class ApplyWorker: @unchecked Sendable {
         return chunks
     }
 
-    private static let chunkBytes = 2 << 20
+    /// A buffer exceeds its limits by at most one chunk, and each of a chunk's small changes may dirty a page.
+    private static let chunkBytes = 256 << 10
 
     /// Called between chunks. If the write buffer is full, starts a flush, posts the results so far and waits if flushing lags.
     private func flushIfFull(_ messages: inout [LoopMessage]) throws(StorageError) {

@@ -37,6 +37,7 @@ final class FlushWorker: @unchecked Sendable {
     private var files: FilePresence
     let compactionReport: CompactionReport
     private let maxBufferBytes = Atomic<Int>(.max)
+    private let overhead = Atomic<Int>(0)
     private let needed = Atomic<Int>(0)
     private let fileLock: StateFileLock
     private let mailbox: LoopMailbox
@@ -119,8 +120,12 @@ final class FlushWorker: @unchecked Sendable {
     /// Blocks until `takeCommit` has a result or flushing is stalled. A buffer must have been submitted.
     func waitForCommit() { flushEnded.wait { committed.withLock { !$0.isEmpty } || isDiskFull } }
 
-    /// The buffer size that the free disk space allows. Callable from any thread.
-    var bufferBytesAllowed: Int { maxBufferBytes.load(ordering: .relaxed) }
+    /// The policy for a buffer of this size, given the free disk space and the recent flushes. Callable from any thread.
+    func policy(changes: Int, bytes: Int) -> FlushPolicy {
+        FlushPolicy(
+            changes: changes, bytes: bytes, bytesAllowed: maxBufferBytes.load(ordering: .relaxed),
+            overheadPerChange: overhead.load(ordering: .relaxed))
+    }
 
     /// The disk space needed by a checkpoint that a reader or a full disk is delaying; otherwise 0. Callable from any thread.
     var bytesNeeded: Int { needed.load(ordering: .relaxed) }
@@ -354,10 +359,15 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     private func write(_ buffer: WriteBuffer) throws(StorageError) {
+        let policy = policy(changes: buffer.totalChanges, bytes: buffer.totalBytes)
+        // No limit can shorten the flush of a large deletion, so the next buffer may use all of its memory meanwhile.
+        if buffer.hasLargeDeletion { overhead.store(0, ordering: .relaxed) }
         var removedHash = StateHash()
         let isWritten = try retrying { () throws(StorageError) in
             let start = WallClock.monotonic
-            removedHash = try store.write(buffer)
+            try store.sizeCache(forDirtyBytes: policy.dirtyBytes)
+            let written = try store.measureWrittenBytes { () throws(StorageError) in removedHash = try store.write(buffer) }
+            if !buffer.hasLargeDeletion { overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed) }
             mailbox.post([.commitDuration(nanoseconds: UInt64(WallClock.monotonic - start), isLog: false)])
         }
         // If the write was abandoned, the log still has the entries and the next start applies them again.

@@ -34,7 +34,11 @@ package struct WriteBuffer: Sendable {
     /// The approximate size of the v2 changes and events.
     package var bytes: Int { changeBytes + eventBytes + recording.bytes }
     /// The same including the MVCC changes, once the buffer is frozen.
-    var totalBytes: Int { bytes + (revisions?.bytes ?? 0) }
+    package var totalBytes: Int { bytes + (revisions?.bytes ?? 0) }
+    /// The number of v2 and MVCC changes, once the buffer is frozen.
+    package var totalChanges: Int { count + (revisions?.changes.count ?? 0) }
+    /// Whether the flush deletes keys that `totalChanges` does not count.
+    package var hasLargeDeletion: Bool { !deferredRemovals.isEmpty || revisions?.tombstones.isEmpty == false }
     private var changeBytes = 0
     private var eventBytes = 0
     /// The expirations set in this buffer; some may have been changed or removed since.

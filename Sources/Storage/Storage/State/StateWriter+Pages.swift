@@ -1,0 +1,16 @@
+import SQLite
+
+/// Measures the pages that a flush writes, and makes room for them in the page cache.
+extension StateWriter {
+    /// Sizes the page cache for transactions that dirty pages of this size.
+    package func sizeCache(forDirtyBytes bytes: Int) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in try connection.execute(ConnectionProfile.stateCachePragma(dirtyBytes: bytes)) }
+    }
+
+    /// Returns the size of the pages that `body` writes to the WAL.
+    package func measureWrittenBytes(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Int {
+        _ = connection.takePagesWritten()
+        try body()
+        return connection.takePagesWritten() * 4096
+    }
+}
