@@ -108,7 +108,7 @@ let targets: [Target] = [
         "Server/ClientAPI",
         [
             "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
-            "History", "InspectProto", "Bcrypt", protobuf, logging, jwt,
+            "History", "InspectProto", "Bcrypt", "Codec", protobuf, logging, jwt,
         ] + nio
             + [
                 nioHTTP
@@ -191,7 +191,7 @@ let targets: [Target] = [
         "ClientAPITests",
         [
             "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store",
-            "MVCC", "Auth", "History", "InspectProto",
+            "MVCC", "Auth", "History", "InspectProto", "Codec",
             protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,

@@ -27,7 +27,7 @@ private enum Boundaries {
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
             "ClientAPI": [
                 "History", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC",
-                "Auth", "InspectProto", "Bcrypt",
+                "Auth", "InspectProto", "Bcrypt", "Codec",
             ],
             "InspectProto": ["History", "MVCC"],
             "CCrypt": [], "Bcrypt": ["CCrypt"],

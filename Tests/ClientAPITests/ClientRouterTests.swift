@@ -1,4 +1,5 @@
 import ClientAPI
+import Codec
 import Foundation
 import HTTPTransport
 import NIOCore
@@ -239,14 +240,18 @@ struct ClientRouterTests {
         #expect(json?["raft.status"] != nil)
     }
 
+    private func source(_ bytes: [UInt8]) -> CopySource {
+        CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
+    }
+
     @Test("A backup is sent completely with its hash, and its file is released", arguments: [0, 1, 700_001])
     func backupIsStreamedWithHashAndReleased(size: Int) throws {
         let server = try APIServer()
         let path = NSTemporaryDirectory() + "/backup-\(UUID().uuidString)"
         let bytes = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31 >> 3) }
-        try Data(bytes).write(to: URL(fileURLWithPath: path))
+        try Data().write(to: URL(fileURLWithPath: path))
         try server.onLoop { replica in
-            let copy = BackupCopy(path: path, size: UInt64(size), stateHash: "abc") { unlink(path) }
+            let copy = BackupCopy(source: source(bytes), stateHash: "abc") { unlink(path) }
             replica.backupResult = .success(copy)
         }
         let client = try server.client()
@@ -311,9 +316,9 @@ struct ClientRouterTests {
     func disconnectDuringBackupReleasesFile() throws {
         let server = try APIServer()
         let path = NSTemporaryDirectory() + "/backup-\(UUID().uuidString)"
-        try Data(count: 30_000_000).write(to: URL(fileURLWithPath: path))
+        try Data().write(to: URL(fileURLWithPath: path))
         try server.onLoop { replica in
-            let copy = BackupCopy(path: path, size: 30_000_000, stateHash: "abc") { unlink(path) }
+            let copy = BackupCopy(source: source([UInt8](repeating: 0, count: 30_000_000)), stateHash: "abc") { unlink(path) }
             replica.backupResult = .success(copy)
         }
         do {
@@ -330,9 +335,11 @@ struct ClientRouterTests {
     func slowBackupClientIsEvictedOnlyUnderContention(hasWaiter: Bool) throws {
         let server = try APIServer()
         let path = NSTemporaryDirectory() + "/backup-\(UUID().uuidString)"
-        try Data(count: 30_000_000).write(to: URL(fileURLWithPath: path))
+        try Data().write(to: URL(fileURLWithPath: path))
         try server.onLoop { replica in
-            let copy = BackupCopy(path: path, size: 30_000_000, stateHash: "abc", hasWaiter: { hasWaiter }) { unlink(path) }
+            let copy = BackupCopy(
+                source: source([UInt8](repeating: 0, count: 30_000_000)), stateHash: "abc", hasWaiter: { hasWaiter }
+            ) { unlink(path) }
             replica.backupResult = .success(copy)
         }
         let client = try server.client()

@@ -22,10 +22,17 @@ struct SnapshotTests {
     }
 
     private func send(_ path: String, from one: TestMember, to member: MemberID, rate: Int? = nil) throws {
-        let header = header
+        let (header, bytes) = (header, TransferDirectory.read(path))
+        let source = CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
+        try send(source, header, from: one, to: member, rate: rate)
+    }
+
+    private func send(_ source: CopySource, _ header: SnapshotHeader, from one: TestMember, to member: MemberID, rate: Int? = nil)
+        throws
+    {
         try one.onLoop { state in
             let record = state.record
-            state.links.sendSnapshot(to: member, header, path: path, bytesPerSecond: rate) { record.outcomes.append($0) }
+            state.links.sendSnapshot(to: member, header, source: source, bytesPerSecond: rate) { record.outcomes.append($0) }
         }
     }
 
@@ -86,8 +93,11 @@ struct SnapshotTests {
         try two.onLoop { $0.record.offerRejection = "too old" }
         try send(path, from: one, to: two.id)
         #expect(try outcome(one) == .rejected("too old"))
-        try send("\(source.path)/none", from: one, to: two.id)
-        #expect(try outcome(one, 2) == .failed("open \(source.path)/none: No such file or directory"))
+        try two.onLoop { $0.record.offerRejection = nil }
+        try send(
+            CopySource(size: 1, read: { _, _ in throw TransferFileError("unreadable") }, close: {}), header, from: one, to: two.id
+        )
+        #expect(try outcome(one, 2) == .failed("unreadable"))
         try send(path, from: one, to: MemberID(9))
         #expect(try outcome(one, 3) == .failed("no URL is known for member 9"))
         try two.onLoop { $0.record.rejections[MemberID(1)] = HandshakeRejection(.senderNotFound, "error sender not found") }
@@ -96,7 +106,7 @@ struct SnapshotTests {
         try two.stop()
         try send(path, from: one, to: two.id)
         #expect(try outcome(one, 5) == .failed("Connection refused"))
-        #expect(destination.names == [])
+        #expect(try two.eventually { _ in destination.names == [] })
         // A member without a transfer directory.
         try one.onLoop { $0.record.outcomes = [] }
         let three = try TestMember(3)
@@ -112,7 +122,7 @@ struct SnapshotTests {
         var header = header
         header.bytes = bytes
         client.send(Frame.wrap(.snapshotHeader) { header.encode(into: &$0) })
-        #expect(try client.frame() == SnapshotReply.frame(nil))
+        #expect(try client.frame() == SnapshotReply.acceptance(from: 0))
         return client
     }
 
@@ -212,6 +222,73 @@ struct SnapshotTests {
         }
     }
 
+    @Test("A sender resumes at the offset that the receiver names, and its checksum covers the whole file")
+    func senderResumesAtReceiversOffset() throws {
+        var limits = PeerLimits()
+        limits.maxChunkBytes = 1000
+        let (one, server) = (try TestMember(1, limits: limits), try RawServer())
+        try one.setPeers([(MemberID(2), [server.url])])
+        let messages = try server.accept()
+        try messages.replyToHandshake(as: MemberID(2))
+        var random = SeededGenerator(seed: 1)
+        let bytes = random.bytes(5000)
+        var checksum = CRC32C()
+        checksum.update(bytes)
+        try send(source.write("tree", bytes), from: one, to: MemberID(2))
+        for (offset, kind) in [(0, FrameKind.snapshotHeader), (2000, .snapshotResume)] {
+            let peer = try server.accept()
+            try peer.replyToHandshake(as: MemberID(2))
+            #expect(try peer.frame().first == kind.rawValue)
+            peer.send(Frame.wrap(SnapshotReply.acceptance(from: UInt64(offset))))
+            var (received, frame) = ([UInt8](), try peer.frame())
+            while frame.first != FrameKind.snapshotEnd.rawValue {
+                if frame.first == FrameKind.snapshotChunk.rawValue { received += frame.dropFirst() }
+                frame = try peer.frame()
+            }
+            #expect(received == Array(bytes[offset...]) && Frame.wrap(frame) == end(5000, checksum.value))
+            if offset == 0 { peer.hangUp() } else { peer.send(Frame.wrap(SnapshotReply.frame(nil))) }
+            if offset > 0 { #expect(try outcome(one) == .delivered) }
+            withExtendedLifetime((peer, messages)) {}
+        }
+    }
+
+    @Test(
+        "A receiver keeps what it has for a sender that resumes, even before it has noticed the break", arguments: [true, false])
+    func receiverKeepsDataForResumingSender(isBreakNoticed: Bool) throws {
+        let (_, two) = try pair()
+        let first = try offer(4, to: two)
+        first.send(chunk([1, 2]))
+        first.send(Frame.wrap(.ping) { $0.write(UInt64(0)) })
+        #expect(try first.frame().first == FrameKind.pong.rawValue)
+        if isBreakNoticed { first.hangUp() }
+        let second = try two.client()
+        #expect(try second.performHandshake(.snapshot, as: 1, to: two)?.rejection == nil)
+        var (header, checksum) = (header, CRC32C())
+        header.bytes = 4
+        second.send(Frame.wrap(.snapshotResume) { header.encode(into: &$0) })
+        #expect(try second.frame() == SnapshotReply.acceptance(from: 2))
+        checksum.update([1, 2, 3, 4] as [UInt8])
+        second.send(chunk([3, 4]))
+        second.send(end(4, checksum.value))
+        #expect(try second.frame() == SnapshotReply.frame(nil))
+        #expect(TransferDirectory.read(try #require(try two.onLoop { $0.record.snapshots.first }).path) == [1, 2, 3, 4])
+        withExtendedLifetime(first) {}
+    }
+
+    @Test("A receiver that answers pings may take any time for its reply")
+    func slowReplyMeetsNoDeadline() throws {
+        var limits = PeerLimits()
+        limits.transferReplyTimeoutSeconds = 0
+        let (one, two) = try pair(limits)
+        try two.onLoop { $0.record.holdsReplies = true }
+        try send(source.write("tree", [1, 2, 3]), from: one, to: two.id)
+        #expect(try two.eventually { $0.record.heldReplies.count == 1 })
+        let start = NIODeadline.now()
+        #expect(try one.eventually { _ in .now() > start + .seconds(2) })
+        try two.onLoop { $0.record.heldReplies[0](nil) }
+        #expect(try outcome(one) == .delivered)
+    }
+
     @Test("A stalled sender and a stalled receiver both time out")
     func stalledSenderOrReceiverTimesOut() throws {
         var limits = PeerLimits()
@@ -236,7 +313,9 @@ struct SnapshotTests {
 
     @Test("Messages flow during a snapshot transfer, and stopping aborts the transfer")
     func messagesFlowDuringTransferAndStopAbortsIt() throws {
-        let (one, two) = try pair()
+        var limits = PeerLimits()
+        limits.transferResumeSeconds = 1
+        let (one, two) = try pair(limits)
         try two.setPeers(one)
         #expect(try one.isConnected(two))
         try send(source.write("tree", [UInt8](repeating: 1, count: 8 << 20)), from: one, to: two.id, rate: 1 << 20)

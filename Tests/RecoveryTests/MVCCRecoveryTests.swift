@@ -128,20 +128,17 @@ struct MVCCCorruptionDetectionTests {
         return "no error"
     }
 
-    @Test("Deleted or modified rows are detected in a directory, a backup and a snapshot", arguments: edits)
-    func modifiedRowsAreDetectedInDirectoryBackupAndSnapshot(sql: String, expected: String) throws {
+    @Test("Deleted or modified rows are detected in a directory and a backup", arguments: edits)
+    func modifiedRowsAreDetectedInDirectoryAndBackup(sql: String, expected: String) throws {
         let directory = try makeDirectory(scratch("d"), history)
-        let (backup, snapshot) = (scratch("backup"), scratch("snapshot"))
+        let backup = scratch("backup")
         _ = try Backup.make(of: directory.path, to: backup)
-        _ = try SnapshotFile.make(
-            stateDatabase: directory.stateDatabase, log: directory.log, cluster: SampleDirectory.cluster, to: snapshot)
         try edit(directory.stateDatabase, as: .stateWriter, sql)
-        for file in [backup, snapshot] { try edit(file, as: .scratch, sql) }
+        try edit(backup, as: .scratch, sql)
         let messages: [String] = [
             try Check.run(directory.path).findings.description,
             errorText { _ = try Restore(name: nil, peerURLs: nil, token: "t").run(backup, into: scratch("new")) },
             errorText { _ = try KeyListing(backup) },
-            errorText { _ = try SnapshotFile.verify(snapshot, cluster: SampleDirectory.cluster) },
         ]
         for text in messages { #expect(text.contains(expected), "\(messages)") }
         #expect(!Files.exists(scratch("new")))
@@ -168,10 +165,9 @@ struct MVCCCorruptionDetectionTests {
         let tree = try StateWriter(directory.stateDatabase, historyEvents: 1000)
         var slices = 0
         repeat {
-            _ = try SnapshotFile.make(
-                stateDatabase: directory.stateDatabase, log: directory.log, cluster: SampleDirectory.cluster,
-                to: scratch("snapshot"))
-            _ = try SnapshotFile.verify(scratch("snapshot"), cluster: SampleDirectory.cluster)
+            _ = try BackupFile.make(
+                stateDatabase: directory.stateDatabase, identity: Identity(member: .none, cluster: .none, origin: "test"),
+                to: scratch("backup\(slices)"))
             slices += 1
         } while try tree.compactStep(maxChanges: 1)
         try tree.close()

@@ -281,6 +281,28 @@ struct ReplicaClusterTests {
         #expect(compacted > 1700)
     }
 
+    /// Entries have 2 KiB. The second case starts with a log of 200 MiB whose entries have no samples.
+    @Test(
+        "A sixteenth of a large store is retained, as far as the disk allows", arguments: [0, 102_400] as [UInt64],
+        [Int.max, 100 << 20])
+    func retainedLogGrowsWithTheStore(initialEntries: UInt64, bytesAllowed: Int) {
+        var policy = LogCompactionPolicy(
+            entriesPerCompaction: 100_000, compactedIndex: 0, durable: 0, last: Index(initialEntries),
+            bytes: Int(initialEntries) << 11)
+        (policy.stateBytes, policy.bytesAllowed) = (1600 << 20, bytesAllowed)
+        let retained = UInt64(min(100 << 20, bytesAllowed / 2) >> 11)
+        var compacted: UInt64 = 0
+        for index in stride(from: initialEntries + 100, through: 300_000, by: 100) {
+            policy.recordAppend(bytes: 100 << 11, upTo: Index(index))
+            policy.recordStateDurable(upTo: Index(index))
+            if let target = policy.nextCompaction(committed: Index(index), at: 0) {
+                #expect(index - target.value >= retained)
+                compacted = target.value
+            }
+            #expect(index - compacted <= 2 * retained + 10_000)
+        }
+    }
+
     @Test("The log size at startup counts, and is compacted once enough new bytes follow it")
     func initialLogSizeCountsTowardsCompaction() {
         var policy = LogCompactionPolicy(

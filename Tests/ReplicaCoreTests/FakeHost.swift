@@ -89,11 +89,12 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
 
     var memberDirectory: String { "member" }
     var divergenceMarker: String { "diverged" }
+    var stateBytes: Int { 0 }
     var maxSnapshotBytes: UInt64? { nil }
     func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any RunningCopy
     { Handle() }
-    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
         Handle()
     }
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {}
@@ -109,8 +110,9 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func broadcastTime() {}
     func broadcastDiskSpaceAvailable() {}
     func logRejectedEntry(from member: MemberID, at index: Index) {}
-    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
-    {}
+    func sendSnapshot(
+        _ snapshot: OutgoingSnapshot, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void
+    ) {}
     func close() {}
 }
 

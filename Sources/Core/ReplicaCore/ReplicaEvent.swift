@@ -50,6 +50,8 @@ package enum ReplicaEvent: Sendable {
     case logGrew(bytes: Int)
     /// The log size that the free disk space allows has changed. It is initially unlimited.
     case logBytesAllowed(Int)
+    /// The size of the state database.
+    case stateBytes(Int)
     /// The log was compacted up to this position, as requested by `compactLog`.
     case logCompacted(LogPosition)
     /// A transfer requested by `sendSnapshot` has ended. The position is the snapshot's, or arbitrary if no snapshot was made.

@@ -82,6 +82,15 @@ final class AcceptedConnection: ChannelDuplexHandler {
         if case .snapshot(let receiver) = phase, receiver.isBacklogged { isReadDeferred = true } else { context.read() }
     }
 
+    /// Passes further frames to the receiver of an interrupted transfer.
+    func continueSnapshot(with receiver: SnapshotReceiver) { phase = .snapshot(receiver) }
+
+    /// Pongs must not pile up for a peer that never reads them.
+    func answerPing(_ body: [UInt8]) {
+        guard body.count == 9 else { return failConnection("malformed ping frame") }
+        if context?.channel.isWritable == true { send(Frame.wrap([FrameKind.pong.rawValue] + body[1...])) }
+    }
+
     /// Called when the snapshot receiver has written its backlog.
     func resumeReading() {
         guard isReadDeferred else { return }
@@ -131,11 +140,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
             case .invalid(let reason): failConnection(reason)
             case .complete(let bytes): decodeMessages(bytes, from: 0)
             }
-        case .ping:
-            guard body.count == 9 else { return failConnection("malformed ping frame") }
-            // Pongs must not pile up for a peer that never reads them.
-            guard context?.channel.isWritable == true else { return }
-            send(Frame.wrap([FrameKind.pong.rawValue] + body[1...]))
+        case .ping: answerPing(body)
         case .time:
             var reader = ByteReader(body, from: 1)
             guard let time = reader.readWord(), reader.isAtEnd else { return failConnection("malformed time frame") }
@@ -146,7 +151,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
                 return failConnection("malformed addresses frame")
             }
             links.handleAddresses(addresses, on: self)
-        case .handshake, .handshakeReply, .pong, .snapshotHeader, .snapshotReply, .snapshotChunk, .snapshotEnd:
+        case .handshake, .handshakeReply, .pong, .snapshotHeader, .snapshotReply, .snapshotChunk, .snapshotEnd, .snapshotResume:
             failConnection("unexpected frame of kind \(kind.rawValue) on a message stream")
         }
     }
@@ -210,7 +215,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
         parts = PartAssembler()
         switch previous {
         case .ended: return
-        case .snapshot(let receiver): receiver.connectionEnded(end.text)
+        case .snapshot(let receiver): receiver.connectionEnded(self, end.text)
         case .handshaking, .messages, .closing: break
         }
         links.inboundConnectionEnded(self, end)

@@ -24,6 +24,8 @@ enum FrameKind: UInt8, Sendable {
     case part = 12
     /// The sender's disk was full and has free space again. No payload.
     case diskSpaceAvailable = 13
+    /// A snapshot's header again, after its connection broke. Sent only to a receiver whose acceptance had an offset.
+    case snapshotResume = 14
 }
 
 /// The peer protocol's framing: body length (u32, little-endian), CRC32C of the body (likewise), then the body.

@@ -28,7 +28,10 @@ package struct PeerLimits: Sendable {
     package var maxChunkBytes = 256 << 10
     /// Time without progress after which a snapshot transfer fails.
     package var transferIdleTimeoutSeconds = 60
-    /// Time from the last byte of a snapshot to the receiver's reply. The receiver may have to read the whole file.
+    /// Time for which both sides keep a snapshot transfer whose connection has broken.
+    package var transferResumeSeconds = 30
+    /// Time from the last byte of a snapshot to the reply of a receiver of an earlier version, which reads the whole file and
+    /// answers no pings meanwhile.
     package var transferReplyTimeoutSeconds = 600
     /// Minimum interval between identical log events about one peer.
     package var logIntervalSeconds = 60
@@ -55,6 +58,8 @@ package struct PeerLimits: Sendable {
     static let maxSnapshotHeaderBytes = 64 << 10
     /// Limit on received snapshot bytes waiting to be written; above it reading stops.
     static let maxUnwrittenBytes = 512 << 10
+    /// A received snapshot is synced after this many bytes, because one large sync would delay all commits on its disk.
+    static let maxUnsyncedBytes = 4 << 20
     /// Larger messages are split into parts of this size, between which other frames fit. The kernel's and the channel's buffers
     /// hold little more, so this size, not that of the message, bounds the delay of a heartbeat on a slow link.
     static let partBytes = 32 << 10

@@ -189,16 +189,16 @@ package final class PeerLinks {
 
     // MARK: Snapshots
 
-    /// Sends the file on a separate connection. The file must not change until `completion` is called, once, on the event loop.
+    /// Sends a snapshot on a separate connection. `source` must stay open until `completion` is called, once, on the event loop.
     ///
     /// - Parameter bytesPerSecond: A rate limit; nil sends as fast as the peer reads.
     package func sendSnapshot(
-        to member: MemberID, _ header: SnapshotHeader, path: String, bytesPerSecond: Int? = nil,
+        to member: MemberID, _ header: SnapshotHeader, source: CopySource, bytesPerSecond: Int? = nil,
         completion: @escaping (SnapshotOutcome) -> Void
     ) {
         guard !isClosed else { return completion(.failed("stopped")) }
         let sender = SnapshotSender(
-            links: self, to: member, urls: peers[member]?.urls ?? [], header, path: path, bytesPerSecond: bytesPerSecond,
+            links: self, to: member, urls: peers[member]?.urls ?? [], header, source: source, bytesPerSecond: bytesPerSecond,
             completion)
         senders[ObjectIdentifier(sender)] = sender
         sender.start()
@@ -303,6 +303,7 @@ package final class PeerLinks {
         for link in peers.values { link.checkAndPing() }
         for connection in accepted.values { connection.checkDeadline() }
         for sender in senders.values { sender.checkDeadline() }
+        receiver?.checkDeadline()
     }
 
     /// Closes all connections and fails snapshot transfers. No further events are reported or logged.
@@ -315,6 +316,7 @@ package final class PeerLinks {
         peers = [:]
         for connection in accepted.values { connection.close() }
         for sender in senders.values { sender.cancel() }
+        receiver?.abandonIfInterrupted("stopped")
         unflushed = []
         fileIOPool?.shutdownGracefully { _ in }
     }

@@ -24,6 +24,8 @@ package enum PeerLogEvent: Equatable, Sendable {
     case queueFull(MemberID)
     case snapshotSending(MemberID, LogPosition, bytes: UInt64)
     case snapshotSent(MemberID, LogPosition, SnapshotOutcome)
+    case snapshotProgress(MemberID, LogPosition, sent: UInt64, bytes: UInt64)
+    case snapshotResumed(MemberID, LogPosition, offset: UInt64)
     case snapshotReceiving(MemberID, LogPosition, bytes: UInt64)
     case snapshotReceived(MemberID, LogPosition, bytes: UInt64)
     case snapshotReceiveFailed(MemberID, reason: String)
@@ -32,7 +34,9 @@ package enum PeerLogEvent: Equatable, Sendable {
 
     package var severity: Severity {
         switch self {
-        case .active, .snapshotSending, .snapshotSent(_, _, .delivered), .snapshotReceiving, .snapshotReceived: .info
+        case .active, .snapshotSending, .snapshotSent(_, _, .delivered), .snapshotReceiving, .snapshotReceived, .snapshotProgress,
+            .snapshotResumed:
+            .info
         case .inactive, .unreachable, .protocolViolation, .queueFull, .snapshotSent, .snapshotReceiveFailed: .warning
         case .unusableURL, .rejected, .rejectedBy, .misdirected, .unsendable, .rejectedEntry: .error
         }
@@ -46,7 +50,7 @@ package enum PeerLogEvent: Equatable, Sendable {
             .queueFull(let member), .snapshotSending(let member, _, _), .snapshotSent(let member, _, _),
             .snapshotReceiving(let member, _, _), .snapshotReceived(let member, _, _), .snapshotReceiveFailed(let member, _):
             member
-        case .rejectedEntry(let member, _): member
+        case .rejectedEntry(let member, _), .snapshotProgress(let member, _, _, _), .snapshotResumed(let member, _, _): member
         case .rejected(let handshake, _, _): handshake.from
         }
     }
@@ -89,6 +93,10 @@ package enum PeerLogEvent: Equatable, Sendable {
             "database snapshot [index: \(position.index), to: \(member)] was refused: \(reason)"
         case .snapshotSent(let member, let position, .failed(let reason)):
             "database snapshot [index: \(position.index), to: \(member)] failed to be sent out: \(reason)"
+        case .snapshotProgress(let member, let position, let sent, let bytes):
+            "database snapshot [index: \(position.index), to: \(member)]: \(sent >> 20) of \(bytes >> 20) MiB sent"
+        case .snapshotResumed(let member, let position, let offset):
+            "database snapshot [index: \(position.index), to: \(member)] resumes at byte \(offset)"
         case .snapshotReceiving(let member, let position, let bytes):
             "receiving database snapshot [index: \(position.index), from: \(member), size: \(bytes) bytes]"
         case .snapshotReceived(let member, let position, let bytes):
@@ -100,7 +108,9 @@ package enum PeerLogEvent: Equatable, Sendable {
     /// Events with the same member and key count as repetitions. Events with key 0 are never suppressed.
     var rateLimitKey: UInt8 {
         switch self {
-        case .snapshotSending, .snapshotSent, .snapshotReceiving, .snapshotReceived, .snapshotReceiveFailed: 0
+        case .snapshotSending, .snapshotSent, .snapshotReceiving, .snapshotReceived, .snapshotReceiveFailed, .snapshotProgress,
+            .snapshotResumed:
+            0
         case .active: 1
         case .inactive: 2
         case .unreachable: 3

@@ -1,20 +1,15 @@
+import Codec
+import Glibc
 import HTTPTransport
 import NIOCore
 import NIOPosix
 
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
-
-/// Streams a file as a response body. Each chunk is read on the thread pool after the previous one has been written to the
-/// socket.
+/// Streams a file or a backup as a response body. Each chunk is read on the thread pool after the previous one has been written
+/// to the socket.
 ///
-/// Only a few such files may exist at a time, so a slow client is disconnected when others are waiting for its slot.
+/// Only a few such transfers may run at a time, so a slow client is disconnected when others are waiting for its slot.
 final class FileTransfer {
-    private let descriptor: Int32
-    private let size: UInt64
+    private let source: CopySource
     private let exchange: HTTPExchange
     private let hasWaiter: () -> Bool
     private let done: () -> Void
@@ -26,15 +21,11 @@ final class FileTransfer {
     private static let chunkBytes = 256 << 10
 
     /// - Parameters:
-    ///   - descriptor: Must stay open until `done` is called, which happens exactly once, even if the client disconnects.
-    ///   - size: The file size in bytes.
-    ///   - exchange: An exchange whose headers have been sent, with `size` as the content length.
+    ///   - exchange: An exchange whose headers have been sent, with the source's size as the content length.
     ///   - hasWaiter: Whether another request is waiting for this transfer to end. Polled at most once a second.
-    init(
-        _ descriptor: Int32, size: UInt64, on exchange: HTTPExchange, hasWaiter: @escaping () -> Bool, done: @escaping () -> Void
-    ) {
-        self.descriptor = descriptor
-        self.size = size
+    ///   - done: Called exactly once, even if the client disconnects.
+    init(_ source: CopySource, on exchange: HTTPExchange, hasWaiter: @escaping () -> Bool, done: @escaping () -> Void) {
+        self.source = source
         self.exchange = exchange
         self.hasWaiter = hasWaiter
         self.done = done
@@ -55,19 +46,15 @@ final class FileTransfer {
     }
 
     private func sendNext() {
-        guard sentBytes < size else {
+        guard sentBytes < source.size else {
             exchange.endStream()
             return finish()
         }
         let transfer = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        let (descriptor, offset) = (descriptor, sentBytes)
-        let length = Int(min(UInt64(Self.chunkBytes), size - sentBytes))
+        let (source, offset) = (source, sentBytes)
+        let length = Int(min(UInt64(Self.chunkBytes), source.size - sentBytes))
         NIOThreadPool.singleton.runIfActive(eventLoop: exchange.eventLoop) {
-            var chunk = ByteBufferAllocator().buffer(capacity: length)
-            chunk.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { bytes in
-                max(0, pread(descriptor, bytes.baseAddress, length, off_t(offset)))
-            }
-            return chunk
+            ByteBuffer(bytes: try source.read(offset, length))
         }.whenComplete { result in
             // If the pool has shut down, treat it as a failed read.
             let chunk = (try? result.get()) ?? ByteBuffer()
@@ -77,7 +64,7 @@ final class FileTransfer {
 
     private func send(_ chunk: ByteBuffer) {
         guard chunk.readableBytes > 0 else {
-            // The file has shrunk or is unreadable. The client sees a truncated response.
+            // The source is unreadable. The client sees a truncated response.
             exchange.abort()
             return finish()
         }
@@ -93,6 +80,19 @@ final class FileTransfer {
         isFinished = true
         task?.cancel()
         done()
+    }
+}
+
+extension CopySource {
+    /// The bytes of an open file, which the caller keeps open and closes.
+    init(descriptor: Int32, size: UInt64) {
+        self.init(size: size) { offset, count in
+            var bytes = [UInt8](repeating: 0, count: count)
+            let result = pread(descriptor, &bytes, count, off_t(offset))
+            guard result == count else { throw IOError(errnoCode: result < 0 ? errno : EIO, reason: "pread") }
+            return bytes
+        } close: {
+        }
     }
 }
 

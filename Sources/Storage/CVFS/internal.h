@@ -74,6 +74,9 @@ void etclite_vfs_init(vfs_shim *shim, const char *name, sqlite3_vfs *lower);
 vfs_file *etclite_vfs_file(sqlite3 *db, int operation);
 extern sqlite3_vfs *etclite_system_vfs;
 
+/* overlay.c: registers "etclite-overlay". Call it once, when `etclite_system_vfs` is set. */
+int etclite_overlay_register(void);
+
 /* page_checksum.c: reading and writing a database file. */
 int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
 int etclite_page_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);

@@ -51,6 +51,11 @@ int etclite_page_checksum_is_valid(const unsigned char *page, int bytes, unsigne
     return stored == checksum(page, bytes, number);
 }
 
+void etclite_page_checksum_set(unsigned char *page, int bytes, unsigned int number) {
+    uint64_t sum = checksum(page, bytes, number);
+    memcpy(page + bytes - CHECKSUM_BYTES, &sum, CHECKSUM_BYTES);
+}
+
 /* Reads from the database header whether pages have checksums (sqlite.org/fileformat2.html#the_database_header). */
 static void learn(vfs_file *file, const unsigned char *header) {
     if (memcmp(header, "SQLite format 3", 16) != 0) return;
@@ -77,8 +82,7 @@ static int is_page(const vfs_file *file, int amount, sqlite3_int64 offset) {
 
 void etclite_page_encode(const vfs_file *database, unsigned char *page, uint32_t number) {
     if (number == 1 && database->is_sealed) page[WRITE_VERSION] = VERSION_SEALED;
-    uint64_t sum = checksum(page, database->page_bytes, number);
-    memcpy(page + database->page_bytes - CHECKSUM_BYTES, &sum, CHECKSUM_BYTES);
+    etclite_page_checksum_set(page, database->page_bytes, number);
 }
 
 int etclite_page_decode(vfs_file *database, unsigned char *page, uint32_t number) {
@@ -176,6 +180,11 @@ int etclite_page_write(vfs_file *file, const void *buffer, int amount, sqlite3_i
     memcpy(copy, buffer, (size_t)amount);
     etclite_page_encode(file, copy, (uint32_t)(offset / amount) + 1);
     return write_page(file, copy, amount, offset);
+}
+
+int etclite_page_checksum_is_present(sqlite3 *db) {
+    vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    return file != NULL && file->page_bytes != 0;
 }
 
 int etclite_page_checksum_needs_seal(sqlite3 *db) {

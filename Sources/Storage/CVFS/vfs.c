@@ -148,6 +148,7 @@ static void register_once(void) {
     }
     etclite_vfs_init(&vfs, "etclite", etclite_system_vfs);
     registration_result = sqlite3_vfs_register(&vfs.base, 0);
+    if (registration_result == SQLITE_OK) registration_result = etclite_overlay_register();
 }
 
 int etclite_vfs_register(void) {

@@ -21,7 +21,7 @@ package final class Connection {
             throw SQLiteError(extendedCode: SQLITE_ERROR, message: "cannot register the SQLite VFS", file: path)
         }
         let uri = "file:" + Connection.escape(path) + (profile == .immutable ? "?immutable=1" : "")
-        let result = sqlite3_open_v2(uri, &handle, flags, "etclite")
+        let result = sqlite3_open_v2(uri, &handle, flags, profile == .overlay ? "etclite-overlay" : "etclite")
         guard result == SQLITE_OK else {
             let error = makeError(result, sql: nil)
             close()

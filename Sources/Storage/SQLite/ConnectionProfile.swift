@@ -17,6 +17,8 @@ package enum ConnectionProfile: Sendable {
     case scratch
     /// Like `scratch`, for a state database that receives many transactions.
     case builder
+    /// For the main file of a frozen state database. Changes stay in memory, and only this connection sees them; see `vfs.h`.
+    case overlay
 
     var opensReadOnly: Bool { self == .reader || self == .copier || self == .immutable }
 
@@ -74,6 +76,9 @@ package enum ConnectionProfile: Sendable {
         case .immutable: return common + ["PRAGMA query_only=ON"]
         case .scratch:
             return common + ["PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA cache_size=-16000"]
+        case .overlay:
+            // SECURE_DELETE would write every page of a dropped table.
+            return common + ["PRAGMA journal_mode=MEMORY", "PRAGMA secure_delete=OFF"]
         case .builder:
             // The exclusive lock keeps the cache valid between transactions.
             return common + [
@@ -88,7 +93,7 @@ package enum ConnectionProfile: Sendable {
         switch self {
         case .segmentWriter: 200
         case .durableWriter, .stateWriter: 1000
-        case .reader, .copier, .immutable, .scratch, .builder: 5000
+        case .reader, .copier, .immutable, .scratch, .builder, .overlay: 5000
         }
     }
 }

@@ -3,6 +3,16 @@ import Glibc
 
 /// The checksums at the end of each page of the state database, and the seal that protects them; see `vfs.h`.
 extension Connection {
+    package var hasPageChecksums: Bool { etclite_page_checksum_is_present(handle) != 0 }
+
+    /// Reads the bytes of a database that was opened with the `overlay` profile. Checksums are not verified.
+    package func readOverlay(at offset: Int, count: Int) throws(SQLiteError) -> [UInt8] {
+        var bytes = [UInt8](repeating: 0, count: count)
+        let result = etclite_overlay_read(handle, &bytes, Int32(count), Int64(offset))
+        guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read", file: path, systemError: errno) }
+        return bytes
+    }
+
     /// True when the database has page checksums, and other programs can still write pages without them.
     package var needsSeal: Bool { etclite_page_checksum_needs_seal(handle) != 0 }
 
@@ -28,6 +38,14 @@ extension Connection {
 
 /// Verifies pages that were read without SQLite.
 package enum PageChecksum {
+    /// The size of the checksum at the end of a page.
+    package static let bytes = 8
+
+    package static func set(_ page: inout [UInt8], number: UInt32) {
+        let size = Int32(page.count)
+        etclite_page_checksum_set(&page, size, number)
+    }
+
     package static func isValid(_ page: [UInt8], number: UInt32) -> Bool {
         etclite_page_checksum_is_valid(page, Int32(clamping: page.count), number) != 0
     }

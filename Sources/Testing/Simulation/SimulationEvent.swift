@@ -17,7 +17,7 @@ struct SnapshotTransfer {
     var from: MemberProcess
     var to: MemberID
     var term: Term
-    var snapshot: SnapshotCopy
+    var snapshot: OutgoingSnapshot
     var bytes: [UInt8]
     var completion: (SnapshotOutcome) -> Void
 }

@@ -80,7 +80,9 @@ struct ClusterSnapshotTests {
         case receiverDies, senderDies, linkDies
     }
 
-    @Test("An interrupted transfer leaves no files behind, and the next one succeeds", arguments: Interruption.allCases)
+    @Test(
+        "An interrupted transfer leaves no files behind, and it resumes or the next one succeeds",
+        arguments: Interruption.allCases)
     func interruptedTransferIsCleanedUpAndRetried(by interruption: Interruption) throws {
         let (cluster, ledger) = try LaggingClusterFixture.freshCopy()
         let network = try #require(cluster.network)
@@ -103,10 +105,8 @@ struct ClusterSnapshotTests {
         case .senderDies: leader.kill()
         case .linkDies:
             network.set(.cut, from: leader.name, to: "c")
-            try lagging.awaitLog("failed to receive a database snapshot")
-            #expect(try lagging.client().request("GET", "/metrics").text.contains(/snapshot_receive_failures\{From="\w+"\} 1/))
-            let isCleanedUp = eventually { !Files.names(transfer).contains { $0.hasSuffix(".partial") } }
-            #expect(isCleanedUp)
+            network.heal()
+            try leader.awaitLog("resumes at byte")
         }
         network.heal()
         for member in cluster.members where !member.isRunning { try member.spawn() }
@@ -139,7 +139,7 @@ struct ClusterSnapshotTests {
         try stopAndExpectConsistency(cluster, ledger)
     }
 
-    @Test("The transfer succeeds after a sender crashes with its copy already made")
+    @Test("The transfer succeeds after a sender crashes while it prepares the snapshot")
     func transferSucceedsAfterSenderCrash() throws {
         let (cluster, ledger) = try LaggingClusterFixture.freshCopy()
         let (lagging, senders) = (try cluster["c"], [try cluster["a"], try cluster["b"]])

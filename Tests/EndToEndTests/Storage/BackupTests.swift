@@ -215,7 +215,7 @@ struct BackupTests {
             .text == "alice\nroot\n")
     }
 
-    @Test("Each concurrent backup request gets a complete backup or a 503, and only one copy is on disk at a time")
+    @Test("Each concurrent backup request gets a complete backup or a 503, and none is copied to disk")
     func concurrentBackupsAreCompleteOrRejected() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -237,9 +237,31 @@ struct BackupTests {
         for response in complete {
             #expect(response.headers["content-length"] == "\(response.body.count)" && response.body.count > 6_000_000)
         }
-        #expect(maxConcurrent == 1)
+        #expect(maxConcurrent == 0)
         #expect(try client.request("GET", "/etclite/backup").status == 200)
         #expect(eventually { Files.names(transfer).isEmpty })
+    }
+
+    @Test("A stalled download is aborted when the WAL has grown too much, and neither stops writes nor counts as a long reader")
+    func stalledDownloadIsAbortedAndWritesContinue() throws {
+        let testDir = try TestDirectory()
+        let limits = ["TRANSFER_GROWTH", "READER_WARNING", "TREE_CHECKPOINT"].map { ("ETCLITE_\($0)_BYTES", "\(4 << 20)") }
+        let server = try Server(testDir("data"), environment: Dictionary(uniqueKeysWithValues: limits))
+        let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
+        for number in 0..<20 { #expect(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }
+        let socket = try Socket(connectingTo: server.port, timeoutSeconds: 60)
+        try socket.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
+        var received = try socket.receive().count
+        let tree = server.directory + "/member/tree.db"
+        let frozenBytes = Files.size(tree)
+        // The file grows with the first checkpoint after the abort.
+        for number in 20..<300 where Files.size(tree) == frozenBytes {
+            #expect(try client.putWithoutEcho("/large/\(number)", value).isSuccess)
+        }
+        while let bytes = try? socket.receive(), !bytes.isEmpty { received += bytes.count }
+        #expect(received < frozenBytes)
+        #expect(eventually { server.log.contains("the transfer was aborted, because the writes since its start") })
+        #expect(!server.log.contains("keeps a read transaction"), "\(server.log)")
     }
 
     @Test("A client that disconnects during a backup leaves no files behind")

@@ -2,7 +2,7 @@ import Foundation
 import Testing
 
 /// A stock `sqlite3` shell that holds a read transaction open, like a forgotten session or one whose output is blocked.
-private final class OpenReader {
+final class OpenReader {
     private let child: Child
     private let input: Int32
     private let output: String

@@ -92,8 +92,13 @@ struct FailpointTests {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
         let server = try Server(directory, environment: ["ETCLITE_FAILPOINT": name])
+        // A backup is made on disk only while something holds back the checkpoint.
+        guard Program.isInstalled("sqlite3") else { return }
+        let reader = try OpenReader(directory + "/member/tree.db", "select count(*) from nodes;", in: testDir)
+        #expect(try server.client().put("/after/reader", "1").isSuccess)
         _ = try? server.client().request("GET", "/etclite/backup")
-        #expect(server.child.wait(seconds: 10) == .signal(SIGKILL))
+        defer { try? reader.quit() }
+        #expect(server.child.wait(seconds: 60) == .signal(SIGKILL))
         #expect(!Files.names(directory + "/member/transfer").isEmpty)
         try server.restart()
         #expect(Files.names(directory + "/member/transfer").isEmpty)

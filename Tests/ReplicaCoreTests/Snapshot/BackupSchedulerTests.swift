@@ -1,3 +1,4 @@
+import Codec
 import Raft
 import Testing
 
@@ -18,7 +19,8 @@ struct BackupSchedulerTests {
     private func perform(_ callbacks: [DeferredCallback?]) { for case .other(let body) in callbacks { body() } }
 
     private mutating func completeCopy(_ job: BackupScheduler.Job) -> DeferredCallback? {
-        scheduler.copyCompleted(job, .success(BackupCopy(path: "", size: 0, stateHash: "") {}))
+        scheduler.copyCompleted(
+            job, .success(BackupCopy(source: CopySource(size: 0, read: { _, _ in [] }, close: {}), stateHash: "") {}))
     }
 
     private func unwrap<Value>(_ value: Value?, at location: SourceLocation = #_sourceLocation) throws -> Value {

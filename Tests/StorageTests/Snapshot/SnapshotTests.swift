@@ -72,9 +72,8 @@ struct SnapshotTests {
         "A tampered snapshot is rejected, and nothing in it runs",
         arguments: [
             "UPDATE snapshot SET \"index\" = 91", "UPDATE snapshot SET term = 1", "UPDATE snapshot SET checksum = -1",
-            "UPDATE snapshot SET state_hash = '00'", "UPDATE nodes SET value = 'x' WHERE name = '7'",
-            "DELETE FROM nodes WHERE name = '7'",
-            "UPDATE snapshot SET nodes = nodes + 1", "DELETE FROM snapshot", "DROP TABLE snapshot",
+            "UPDATE snapshot SET state_hash = '00'", "UPDATE snapshot SET schema = 2", "UPDATE state SET keys_index = 7",
+            "DELETE FROM snapshot", "DROP TABLE snapshot",
             "CREATE TRIGGER trap AFTER INSERT ON nodes BEGIN DELETE FROM nodes; END", "CREATE TABLE extra(x)",
             "UPDATE snapshot SET \"index\" = 9223372036854775807",
             "UPDATE members SET id = 'zz'; INSERT INTO members VALUES ('zz','','','',0,0,'')",

@@ -1,3 +1,5 @@
+import Codec
+
 package struct MemberAlarm: Hashable, Sendable {
     package enum Kind: Sendable {
         /// The store has reached its quota. Writes that would grow it are rejected.
@@ -49,23 +51,20 @@ package struct MVCCHash: Equatable, Sendable {
     }
 }
 
-/// A finished hot backup in a file.
+/// A hot backup that is ready to be sent.
 package struct BackupCopy {
-    package let path: String
-    /// Size of the file in bytes.
-    package let size: UInt64
+    package let source: CopySource
     /// The state hash of the backup, formatted for display.
     package let stateHash: String
     /// Whether another backup is waiting for this one to be released. Call it on the replica's event loop.
     package let hasWaiter: () -> Bool
-    /// Removes the file. Call it once, on the replica's event loop.
+    /// Closes `source` and admits the next backup. Call it once, on the replica's event loop.
     package let done: () -> Void
 
     package init(
-        path: String, size: UInt64, stateHash: String, hasWaiter: @escaping () -> Bool = { false }, done: @escaping () -> Void
+        source: CopySource, stateHash: String, hasWaiter: @escaping () -> Bool = { false }, done: @escaping () -> Void
     ) {
-        self.path = path
-        self.size = size
+        self.source = source
         self.stateHash = stateHash
         self.hasWaiter = hasWaiter
         self.done = done

@@ -1,3 +1,4 @@
+import Codec
 import Raft
 
 /// The files of the data directory other than the two databases. Each completion handler is called once, on the event loop.
@@ -7,16 +8,18 @@ package protocol ReplicaFiles: AnyObject {
     var divergenceMarker: String { get }
     /// The size of the largest snapshot that fits on the disk; nil if it is unknown.
     var maxSnapshotBytes: UInt64? { get }
-    /// Copies the state database for a client.
+    /// The size of the state database's file.
+    var stateBytes: Int { get }
+    /// Prepares a copy of the state database for a client.
     ///
     /// - Parameter number: Unique within this process.
     func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any RunningCopy
-    /// Copies the state database for a member.
-    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy
+    /// Prepares a copy of the state database for a member.
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy
     /// Verifies a received snapshot. The replica then installs or removes it.
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void)
-    /// Removes a backup or a snapshot.
+    /// Removes a received snapshot.
     func remove(_ path: String)
     /// Records across restarts that the state differs from the majority's.
     func recordDivergence()
@@ -29,7 +32,22 @@ package protocol RunningCopy: Cancellable {
     func stopThrottling()
 }
 
-/// A complete snapshot in a file.
+/// A snapshot that is ready to be sent. Its owner closes `source`.
+package struct OutgoingSnapshot: Sendable {
+    package let source: CopySource
+    package let position: LogPosition
+    package let configuration: Configuration
+    package let stateHash: String
+
+    package init(source: CopySource, position: LogPosition, configuration: Configuration, stateHash: String) {
+        self.source = source
+        self.position = position
+        self.configuration = configuration
+        self.stateHash = stateHash
+    }
+}
+
+/// A received snapshot in a file.
 package struct SnapshotCopy: Sendable {
     package let path: String
     package let position: LogPosition
@@ -44,17 +62,12 @@ package struct SnapshotCopy: Sendable {
     }
 }
 
-/// A complete backup in a file.
+/// A backup that is ready to be sent. Its owner closes `source`.
 package struct FinishedBackup: Sendable {
-    let path: String
-    let size: UInt64
+    let source: CopySource
     let stateHash: String
 
-    package init(path: String, size: UInt64, stateHash: String) {
-        self.path = path
-        self.size = size
-        self.stateHash = stateHash
-    }
+    package init(source: CopySource, stateHash: String) { (self.source, self.stateHash) = (source, stateHash) }
 }
 
 /// The reason why a copy could not be made or verified.

@@ -124,7 +124,8 @@ package protocol PeerNetwork: AnyObject {
     func broadcastTime()
     func broadcastDiskSpaceAvailable()
     func logRejectedEntry(from member: MemberID, at index: Index)
-    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
+    func sendSnapshot(
+        _ snapshot: OutgoingSnapshot, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
     func close()
 }
 

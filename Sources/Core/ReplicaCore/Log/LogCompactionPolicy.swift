@@ -19,6 +19,8 @@ package struct LogCompactionPolicy: Sendable {
     /// The log size that the free disk space allows. A compaction retains at most half of it, and a pinned log may reach twice
     /// this size.
     package var bytesAllowed = Int.max
+    /// The size of the state database, with which the retained log grows.
+    package var stateBytes = 0
     /// Even on a full disk, a compaction must free enough to be worth its commit.
     private static let minBytesPerCompaction = 256 << 10
     private var compactedIndex: Index
@@ -82,6 +84,11 @@ package struct LogCompactionPolicy: Sendable {
     /// Members that have received a snapshot and may need the entries after it.
     var pinnedFor: [MemberID] { pin.catchingUp }
 
+    /// The bytes that are retained for a large store even if that takes more than `retainedEntries`, so that a short absence does
+    /// not cost a long transfer. The log is replicated and applied far more slowly than a snapshot is sent, so a sixteenth of the
+    /// store suffices. The snapshot of a store below 16 MiB costs next to nothing.
+    private var proportionalBytes: Int { stateBytes < 16 << 20 ? 0 : min(stateBytes / 16, 4 << 30, bytesAllowed / 2) }
+
     /// Returns the index to compact to so that the retained entries before `end` remain, or nil if no compaction is due.
     private func compactionTarget(_ end: Index) -> Index? {
         let entries = end.value - min(compactedIndex.value, end.value)
@@ -89,9 +96,13 @@ package struct LogCompactionPolicy: Sendable {
         if let byteTarget = sizes.lastIndex(followedBy: min(retainedBytes, bytesAllowed / 2)) {
             target = max(target, min(byteTarget, end))
         }
+        if proportionalBytes > 0 {
+            target = min(target, sizes.estimatedIndex(followedBy: proportionalBytes, after: compactedIndex))
+        }
         guard target > compactedIndex else { return nil }
         let count = target.value - compactedIndex.value
-        let maxBytes = min(bytesPerCompaction, max(bytesAllowed, LogCompactionPolicy.minBytesPerCompaction))
+        let dueBytes = bytesPerCompaction + max(0, proportionalBytes - retainedBytes)
+        let maxBytes = min(dueBytes, max(bytesAllowed, LogCompactionPolicy.minBytesPerCompaction))
         return count >= entriesPerCompaction || sizes.bytes >= maxBytes
             || isIdle && count >= max(1, retainedEntries / 4) ? target : nil
     }
@@ -108,7 +119,7 @@ package struct LogCompactionPolicy: Sendable {
             let factor = pin.factor
             let fitsOnDisk = bytes / 2 < bytesAllowed
             let isShort = entries / factor < entriesPerCompaction + retainedEntries && bytes / Int(factor) < bytesPerCompaction
-            if fitsOnDisk, isShort { return nil }
+            if fitsOnDisk, isShort || bytes / Int(factor) < proportionalBytes { return nil }
             pin.giveUp()
         }
         compactedIndex = target

@@ -1,3 +1,4 @@
+import Algorithms
 import Raft
 
 /// Tracks the payload size of the log by index. Sizes are sampled about every `bytesPerMark` bytes to keep memory use small.
@@ -34,7 +35,19 @@ struct LogSizes: Sendable {
     }
 
     /// Returns the highest sampled index that is followed by at least `bytes` bytes, or nil if there is none.
-    func lastIndex(followedBy bytes: Int) -> Index? { marks.last { total - $0.total >= bytes }?.index }
+    func lastIndex(followedBy bytes: Int) -> Index? {
+        let end = marks.partitioningIndex { total - $0.total < bytes }
+        return end > 0 ? marks[end - 1].index : nil
+    }
+
+    /// Like `lastIndex`, but also finds an index before the first sample, by assuming that the entries between it and `start`,
+    /// the compaction point, are equally large. The entries of an earlier run have no samples.
+    func estimatedIndex(followedBy bytes: Int, after start: Index) -> Index {
+        if let sampled = lastIndex(followedBy: bytes) { return sampled }
+        guard let first = marks.first, first.index > start, self.bytes > bytes, first.total > compactedBytes else { return start }
+        let share = min(1, Double(self.bytes - bytes) / Double(first.total - compactedBytes))
+        return Index(start.value + UInt64(share * Double(first.index.value - start.value)))
+    }
 
     mutating func compact(at index: Index) {
         compactedBytes = marks.first { $0.index >= index }?.total ?? total

@@ -74,6 +74,7 @@ package final class Replica: ReplicaComponent {
         membership.connect()
         scheduleTick()
         work.perform {
+            raft.step(.stateBytes(files.stateBytes))
             raft.step(.started)
             startup.begin(onPublished: onPublished)
         }
@@ -192,7 +193,9 @@ package final class Replica: ReplicaComponent {
         case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)
         case .watchRefused(let token, let path): v2Watches.handleRejectedLookup(token, path)
         case .expirySlice(let time): expiry.proposeSlice(upTo: time)
-        case .stateDurable(let index, let isIdle): raft.step(.stateDurable(index, isIdle: isIdle))
+        case .stateDurable(let index, let isIdle):
+            raft.step(.stateBytes(files.stateBytes))
+            raft.step(.stateDurable(index, isIdle: isIdle))
         case .logCompacted(let position): raft.step(.logCompacted(position))
         case .logBytesAllowed(let bytes): raft.step(.logBytesAllowed(bytes))
         case .writeStalled(let file, let stall): diskMonitor.handleWriteStall(of: file, reason: stall)

@@ -2,10 +2,10 @@ import Raft
 
 /// Schedules copies of the state database: snapshots for members and backups for clients.
 ///
-/// Only one copy is made at a time, because each reads and writes the whole database. Snapshots have priority, because the log is
-/// retained for the members that wait for them. Only one backup is on disk at a time, until its client has received all of it:
+/// Only one copy is prepared at a time, because one that cannot be streamed reads and writes the whole database. Snapshots have
+/// priority, because the log is retained for the members that wait for them. Only one backup is sent at a time:
 ///
-///     requested → queued → (state database is flushed) → copied → sent to the client → done
+///     requested → queued → (state database is flushed) → prepared → sent to the client → done
 struct BackupScheduler {
     enum Purpose {
         case backup(number: UInt64)
@@ -47,7 +47,7 @@ struct BackupScheduler {
     private var phase = Phase.idle
     private var members: [MemberID] = []
     private var backups: [Backup] = []
-    /// A backup file is on disk and is being sent to its client.
+    /// A backup is being sent to its client.
     private var isSending = false
     private var lastBackup: UInt64 = 0
     private var jobCount = 0
@@ -121,8 +121,8 @@ struct BackupScheduler {
         return job
     }
 
-    /// - Returns: The callback for the client, or nil if no client is waiting. In that case the caller must remove a finished
-    ///   backup file.
+    /// - Returns: The callback for the client, or nil if no client is waiting. In that case the caller must close a prepared
+    ///   backup.
     mutating func copyCompleted(_ job: Job, _ result: Result<BackupCopy, Unavailable>) -> DeferredCallback? {
         guard case .copying(let current, let backup) = phase, current.number == job.number else { return nil }
         phase = .idle

@@ -2,7 +2,7 @@ import Raft
 
 /// Exponential backoff, per member, for rejected snapshots.
 ///
-/// Each attempt copies and transfers the whole state database. A member that is too old for its schema rejects every snapshot
+/// Each attempt transfers the whole state database. A member that is too old for its schema rejects every snapshot
 /// until it is upgraded. It then reconnects, which resets the backoff.
 struct SnapshotBackoff {
     private var rejections: [MemberID: Int] = [:]

@@ -1,7 +1,7 @@
 import Codec
 import Raft
 
-/// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` makes the files.
+/// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` prepares them.
 package final class Snapshots: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
@@ -15,7 +15,7 @@ package final class Snapshots: ReplicaComponent {
 
     // MARK: Sending
 
-    func handleCopy(_ result: Result<SnapshotCopy, CopyFailure>, for member: MemberID) {
+    func handleCopy(_ result: Result<OutgoingSnapshot, CopyFailure>, for member: MemberID) {
         switch result {
         case .success(let snapshot): send(snapshot, to: member)
         case .failure(let failure):
@@ -26,8 +26,8 @@ package final class Snapshots: ReplicaComponent {
         }
     }
 
-    private func send(_ snapshot: SnapshotCopy, to member: MemberID) {
-        guard !disk.isStopping else { return files.remove(snapshot.path) }
+    private func send(_ snapshot: OutgoingSnapshot, to member: MemberID) {
+        guard !disk.isStopping else { return snapshot.source.close() }
         guard !disk.isQuarantined else { return finishSending(snapshot, to: member, .rejected("CORRUPT alarm")) }
         let start = timers.monotonic
         metrics.snapshots[member, default: .init()].sending += 1
@@ -40,8 +40,8 @@ package final class Snapshots: ReplicaComponent {
         }
     }
 
-    private func finishSending(_ snapshot: SnapshotCopy, to member: MemberID, _ outcome: SnapshotOutcome) {
-        files.remove(snapshot.path)
+    private func finishSending(_ snapshot: OutgoingSnapshot, to member: MemberID, _ outcome: SnapshotOutcome) {
+        snapshot.source.close()
         let now = timers.monotonic
         guard !disk.isStopping, transfers.recordSendOutcome(member, snapshot.position, outcome, at: now) else { return }
         raft.step(.snapshotSent(member, snapshot.position, succeeded: outcome.succeeded))

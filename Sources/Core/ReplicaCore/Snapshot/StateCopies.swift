@@ -83,10 +83,10 @@ package final class StateCopies: ReplicaComponent {
         case .success(let file):
             result = .success(
                 BackupCopy(
-                    path: file.path, size: file.size, stateHash: file.stateHash, hasWaiter: { [self] in scheduler.hasWaiter }
+                    source: file.source, stateHash: file.stateHash, hasWaiter: { [self] in scheduler.hasWaiter }
                 ) {
                     [self] in
-                    files.remove(file.path)
+                    file.source.close()
                     scheduler.backupSent()
                     work.perform { startNext() }
                 })
@@ -98,7 +98,7 @@ package final class StateCopies: ReplicaComponent {
         if let callback = scheduler.copyCompleted(job, result) {
             work.add(callback)
         } else if case .success(let file) = copy {
-            files.remove(file.path)
+            file.source.close()
         }
     }
 }

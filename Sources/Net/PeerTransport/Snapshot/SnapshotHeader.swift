@@ -11,7 +11,7 @@ package struct SnapshotHeader: Equatable, Sendable {
     package var configuration: Configuration
     /// The hash of the state, for the receiver to verify. It is opaque to the transport.
     package var stateHash: String
-    /// The file size. The sender sets it from the file.
+    /// The file size. The sender sets it from the source.
     package var bytes: UInt64
 
     package init(position: LogPosition, term: Term, configuration: Configuration, stateHash: String, bytes: UInt64 = 0) {
@@ -93,10 +93,18 @@ enum SnapshotReply {
         return writer.bytes
     }
 
-    /// Returns nil for malformed input. The result is a tuple because acceptance is nil too.
-    static func parse(_ body: [UInt8]) -> (rejection: String?, Void)? {
+    /// Accepts a header, and names the offset from which the data is wanted. Earlier versions neither send nor read the offset, so
+    /// it also tells that the receiver answers pings and can resume.
+    static func acceptance(from offset: UInt64) -> [UInt8] {
+        var writer = ByteWriter()
+        writer.write(offset)
+        return frame(nil) + writer.bytes
+    }
+
+    /// Returns nil for malformed input.
+    static func parse(_ body: [UInt8]) -> (rejection: String?, offset: UInt64?)? {
         var reader = ByteReader(body, from: 1)
         guard let status = reader.readByte(), status <= 1, let text = PeerText.read(from: &reader) else { return nil }
-        return (status == 0 ? nil : text, ())
+        return (status == 0 ? nil : text, reader.readWord())
     }
 }

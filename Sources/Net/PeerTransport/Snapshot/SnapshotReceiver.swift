@@ -3,8 +3,8 @@ import DequeModule
 import NIOCore
 import Raft
 
-/// Receives one snapshot from one connection into a file. File operations run off the event loop, one at a time. An aborted
-/// transfer leaves no file behind. Confined to the event loop.
+/// Receives one snapshot into a file. File operations run off the event loop, one at a time. If the connection breaks, the sender
+/// may continue on another for a while. An aborted transfer leaves no file behind. Confined to the event loop.
 final class SnapshotReceiver {
     private enum Phase {
         case header
@@ -34,6 +34,10 @@ final class SnapshotReceiver {
     private var unwrittenBytes = 0
     private var announcedBytes: UInt64 = 0
     private var receivedBytes: UInt64 = 0
+    /// Set by the first ping, which a sender of an earlier version does not send.
+    private var maySenderResume = false
+    /// Set while the transfer has no connection.
+    private var interruption: (reason: String, seconds: Int)?
 
     init(links: PeerLinks, connection: AcceptedConnection, from member: MemberID) {
         self.links = links
@@ -56,9 +60,16 @@ final class SnapshotReceiver {
     func handleFrame(_ kind: FrameKind, _ body: [UInt8]) {
         var reader = ByteReader(body, from: 1)
         switch (phase, kind) {
-        case (.header, .snapshotHeader):
+        case (.header, .snapshotHeader), (.header, .snapshotResume):
             guard let header = SnapshotHeader(from: &reader) else { return failTransfer("malformed snapshot header") }
-            begin(header)
+            if kind == .snapshotResume, let connection, links.receiver?.resume(header, from: member, on: connection) == true {
+                phase = .finished
+            } else {
+                begin(header)
+            }
+        case (.chunks, .ping), (.finishing, .ping), (.handedOver, .ping):
+            maySenderResume = true
+            connection?.answerPing(body)
         case (.chunks, .snapshotChunk):
             let count = body.count - 1
             guard count > 0, UInt64(count) <= announcedBytes - receivedBytes else {
@@ -80,6 +91,7 @@ final class SnapshotReceiver {
 
     private func begin(_ header: SnapshotHeader) {
         guard let directory = links.transferDirectory else { return reject("this member does not accept snapshots") }
+        links.receiver?.abandonIfInterrupted("another snapshot was offered")
         guard links.receiver == nil else { return reject("another snapshot is being received") }
         if let reason = links.handlers.snapshotOffered(header, member) { return reject(reason) }
         links.receiver = self
@@ -90,6 +102,19 @@ final class SnapshotReceiver {
         phase = .chunks
         links.logEvent(.snapshotReceiving(member, header.position, bytes: header.bytes))
         add(.create)
+    }
+
+    /// Continues on a new connection, if this is the transfer that `header` describes. The checksum at the end covers the whole
+    /// file, so parts of two different snapshots are never accepted.
+    private func resume(_ header: SnapshotHeader, from member: MemberID, on new: AcceptedConnection) -> Bool {
+        guard case .chunks = phase, maySenderResume, member == self.member, header == self.header else { return false }
+        // This side may not have noticed yet that the old connection is broken.
+        let old = connection
+        (connection, interruption) = (new, nil)
+        old?.close()
+        new.continueSnapshot(with: self)
+        new.send(Frame.wrap(SnapshotReply.acceptance(from: receivedBytes)))
+        return true
     }
 
     // MARK: File operations
@@ -124,7 +149,7 @@ final class SnapshotReceiver {
             reject("\(error)")
         case .success(let path):
             switch step {
-            case .create: connection?.send(Frame.wrap(SnapshotReply.frame(nil)))
+            case .create: connection?.send(Frame.wrap(SnapshotReply.acceptance(from: 0)))
             case .write(let bytes):
                 unwrittenBytes -= bytes.count - 1
                 if !isBacklogged { connection?.resumeReading() }
@@ -164,7 +189,28 @@ final class SnapshotReceiver {
         abandon()
     }
 
-    func connectionEnded(_ reason: String) {
+    /// Called once a second.
+    func checkDeadline() {
+        interruption?.seconds += 1
+        if let interruption, interruption.seconds > links.limits.transferResumeSeconds {
+            abandonIfInterrupted(interruption.reason)
+        }
+    }
+
+    /// Gives up a transfer that waits for its sender, and admits the next one at once.
+    func abandonIfInterrupted(_ reason: String) {
+        guard interruption != nil, case .chunks = phase else { return }
+        links.logEvent(.snapshotReceiveFailed(member, reason: reason))
+        abandon()
+        releaseSlot()
+    }
+
+    func connectionEnded(_ ended: AcceptedConnection, _ reason: String) {
+        guard ended === connection else { return }
+        if case .chunks = phase, maySenderResume {
+            (connection, interruption) = (nil, (reason, 0))
+            return
+        }
         switch phase {
         case .header, .finished, .handedOver: break
         case .chunks, .finishing: links.logEvent(.snapshotReceiveFailed(member, reason: reason))

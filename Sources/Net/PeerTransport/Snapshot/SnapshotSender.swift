@@ -1,13 +1,18 @@
 import Codec
+import DequeModule
 import HTTPTransport
 import NIOCore
 import Raft
 
-/// Sends one snapshot file to one peer: header, the peer's acceptance, chunks, end frame, the peer's final reply. The file is
-/// read off the event loop, only as fast as the peer receives it, with at most two chunks in memory. Confined to the event loop.
+/// Sends one snapshot to one peer: header, the peer's acceptance, chunks, end frame, the peer's final reply. The source is read
+/// off the event loop, only as fast as the peer receives it, with at most two chunks in memory. Confined to the event loop.
+///
+/// No deadline covers the whole transfer. It fails when the peer neither takes data nor answers pings, or when a broken connection
+/// cannot be replaced in time.
 final class SnapshotSender: DialedConnectionOwner {
     private enum Phase {
-        case opening
+        /// Before the first connection, or between two.
+        case disconnected
         case dialing(DialedConnection)
         /// The header has been sent.
         case offering(DialedConnection)
@@ -17,32 +22,51 @@ final class SnapshotSender: DialedConnectionOwner {
         case finished
     }
 
+    /// A position between two chunks, with the checksum of all bytes before it.
+    private struct Mark: Sendable {
+        var offset: UInt64 = 0
+        var checksum = CRC32C()
+    }
+
+    /// Covers far more than the sockets between two members can hold.
+    private static let maxMarks = 1024
+    private static let progressIntervalSeconds = 30
+
     private let links: PeerLinks
     private let member: MemberID
     private let urls: [HTTPURL]
-    private let file: OutgoingFile
+    private let source: CopySource
     private let bytesPerSecond: Int?
     private let chunkBytes: Int
     private let completion: (SnapshotOutcome) -> Void
     private var header: SnapshotHeader
-    private var phase = Phase.opening
+    private var phase = Phase.disconnected
     private var urlIndex = 0
     private var isReading = false
     /// Chunks that the kernel has not accepted yet.
     private var unsentChunks = 0
     private var startedAt = NIODeadline.now()
-    private var bytesSent: UInt64 = 0
+    private var sent = Mark()
+    /// The latest values of `sent`. The peer resumes at one of them.
+    private var marks: Deque<Mark> = []
+    /// False until the peer has accepted the header, and for a peer of an earlier version.
+    private var canPeerResume = false
+    /// Set from the first break of a connection until the peer has got further than it was then.
+    private var interruption: (offset: UInt64, seconds: Int)?
+    private var seconds = 0
     private var silentSeconds = 0
 
     init(
-        links: PeerLinks, to member: MemberID, urls: [HTTPURL], _ header: SnapshotHeader, path: String, bytesPerSecond: Int?,
+        links: PeerLinks, to member: MemberID, urls: [HTTPURL], _ header: SnapshotHeader, source: CopySource,
+        bytesPerSecond: Int?,
         _ completion: @escaping (SnapshotOutcome) -> Void
     ) {
         self.links = links
         self.member = member
         self.urls = urls
         self.header = header
-        file = OutgoingFile(path: path)
+        self.header.bytes = source.size
+        self.source = source
         self.bytesPerSecond = bytesPerSecond.map { max(1, $0) }
         // At least ten chunks per second, so that a throttled transfer is not mistaken for a stalled one.
         chunkBytes = bytesPerSecond.map { min(links.limits.maxChunkBytes, max(1, $0 / 10)) } ?? links.limits.maxChunkBytes
@@ -50,19 +74,6 @@ final class SnapshotSender: DialedConnectionOwner {
     }
 
     func start() {
-        let file = file
-        links.offLoop({ try file.open() }) { [self] result in
-            guard case .opening = phase else { return }
-            switch result {
-            case .failure(let error): end(.failed("\(error)"))
-            case .success(let bytes):
-                header.bytes = bytes
-                dial()
-            }
-        }
-    }
-
-    private func dial() {
         guard urls.indices.contains(urlIndex) else { return end(.failed("no URL is known for member \(member)")) }
         let connection = DialedConnection(.snapshot, to: member, at: urls[urlIndex], links: links, owner: self)
         phase = .dialing(connection)
@@ -72,62 +83,98 @@ final class SnapshotSender: DialedConnectionOwner {
     func connectionOpened(_ connection: DialedConnection) {
         phase = .offering(connection)
         silentSeconds = 0
-        links.logEvent(.snapshotSending(member, header.position, bytes: header.bytes))
-        connection.write(Frame.wrap(.snapshotHeader) { header.encode(into: &$0) })
+        if !canPeerResume { links.logEvent(.snapshotSending(member, header.position, bytes: header.bytes)) }
+        connection.write(Frame.wrap(canPeerResume ? .snapshotResume : .snapshotHeader) { header.encode(into: &$0) })
         connection.flush()
     }
 
     func handleFrame(_ kind: FrameKind, _ body: [UInt8], on connection: DialedConnection) {
+        if kind == .pong, canPeerResume {
+            silentSeconds = 0
+            return
+        }
         guard kind == .snapshotReply, let reply = SnapshotReply.parse(body) else {
             return end(.failed("malformed snapshot reply from the peer"))
         }
         silentSeconds = 0
         if let rejection = reply.rejection { return end(.rejected(rejection)) }
         switch phase {
-        case .offering:
-            phase = .streaming(connection)
-            startedAt = .now()
-            pump()
+        case .offering: stream(from: reply.offset, on: connection)
         case .awaitingReply: end(.delivered)
-        case .opening, .dialing, .streaming: end(.failed("the peer acknowledged the snapshot before it was complete"))
+        case .disconnected, .dialing, .streaming: end(.failed("the peer acknowledged the snapshot before it was complete"))
         case .finished: return
         }
     }
 
+    private func stream(from offset: UInt64?, on connection: DialedConnection) {
+        guard let mark = offset ?? 0 == 0 ? Mark() : marks.first(where: { $0.offset == offset }) else {
+            return end(.failed("the peer cannot resume the transfer"))
+        }
+        if canPeerResume {
+            links.logEvent(.snapshotResumed(member, header.position, offset: mark.offset))
+        } else {
+            startedAt = .now()
+        }
+        marks.removeAll { $0.offset > mark.offset }
+        (phase, sent, canPeerResume) = (.streaming(connection), mark, offset != nil)
+        ping(connection)
+        pump()
+    }
+
+    private func ping(_ connection: DialedConnection) {
+        guard canPeerResume else { return }
+        connection.write(Frame.wrap(.ping) { $0.write(UInt64(0)) })
+        connection.flush()
+    }
+
     /// Reads the next chunk if fewer than two are unsent.
     private func pump() {
-        guard case .streaming = phase, !isReading, unsentChunks < 2 else { return }
+        guard case .streaming(let connection) = phase, !isReading, unsentChunks < 2 else { return }
+        guard sent.offset < source.size else {
+            phase = .awaitingReply(connection)
+            silentSeconds = 0
+            connection.write(
+                Frame.wrap(.snapshotEnd) { SnapshotEnd(bytes: sent.offset, checksum: sent.checksum.value).encode(into: &$0) })
+            return connection.flush()
+        }
         isReading = true
         if let delay = throttleDelay { return resumeAfter(delay) }
-        let file = file
-        let count = chunkBytes
-        links.offLoop({ try file.next(maxBytes: count) }) { [self] result in
+        let (source, start, count) = (source, sent, Int(min(UInt64(chunkBytes), source.size - sent.offset)))
+        links.offLoop({ () throws -> (frame: ByteBuffer, end: Mark) in
+            let bytes = try source.read(start.offset, count)
+            var end = start
+            end.offset += UInt64(count)
+            end.checksum.update(bytes)
+            return (Frame.wrap([FrameKind.snapshotChunk.rawValue] + bytes), end)
+        }) { [self] result in
             isReading = false
-            guard case .streaming(let connection) = phase else { return }
+            // The transfer may have resumed elsewhere meanwhile.
+            guard case .streaming(let current) = phase, current === connection else { return pump() }
             switch result {
             case .failure(let error): end(.failed("\(error)"))
-            case .success(.end(let last)):
-                phase = .awaitingReply(connection)
-                silentSeconds = 0
-                connection.write(Frame.wrap(.snapshotEnd) { last.encode(into: &$0) })
-                connection.flush()
-            case .success(.chunk(let frame)):
-                bytesSent += UInt64(frame.readableBytes)
-                unsentChunks += 1
-                connection.send(frame) { [self] _ in
-                    unsentChunks -= 1
-                    silentSeconds = 0
-                    pump()
-                }
-                pump()
+            case .success(let chunk): send(chunk.frame, upTo: chunk.end, on: connection)
             }
         }
+    }
+
+    private func send(_ frame: ByteBuffer, upTo mark: Mark, on connection: DialedConnection) {
+        sent = mark
+        marks.append(mark)
+        if marks.count > Self.maxMarks { marks.removeFirst() }
+        if mark.offset > interruption?.offset ?? 0 { interruption = nil }
+        unsentChunks += 1
+        connection.send(frame) { [self] _ in
+            unsentChunks -= 1
+            silentSeconds = 0
+            pump()
+        }
+        pump()
     }
 
     /// The delay needed to stay within `bytesPerSecond`, if any.
     private var throttleDelay: TimeAmount? {
         guard let bytesPerSecond else { return nil }
-        let due = startedAt + .nanoseconds(Int64(Double(bytesSent) / Double(bytesPerSecond) * 1e9))
+        let due = startedAt + .nanoseconds(Int64(Double(sent.offset) / Double(bytesPerSecond) * 1e9))
         let now = NIODeadline.now()
         return due > now ? due - now : nil
     }
@@ -147,39 +194,60 @@ final class SnapshotSender: DialedConnectionOwner {
         switch phase {
         case .dialing:
             urlIndex += 1
-            if case .notConnected = reason, urlIndex < urls.count { return dial() }
+            if case .notConnected = reason, urlIndex < urls.count { return start() }
             if case .rejected(let rejection, let peerCluster, _) = reason {
                 links.logEvent(.rejectedBy(member, rejection, peerCluster: peerCluster, local: links.identity))
+                return end(.failed(reason.text))
             }
-            end(.failed(reason.text))
-        case .offering, .streaming, .awaitingReply: end(.failed(reason.text))
-        case .opening, .finished: return
+            interrupt(reason.text)
+        case .offering, .streaming, .awaitingReply: interrupt(reason.text)
+        case .disconnected, .finished: return
         }
+    }
+
+    /// Leaves it to `checkDeadline` to dial again, if the transfer can still be resumed.
+    private func interrupt(_ reason: String) {
+        guard canPeerResume, interruption?.seconds ?? 0 < links.limits.transferResumeSeconds else { return end(.failed(reason)) }
+        let broken = connection
+        (phase, urlIndex, interruption) = (.disconnected, 0, interruption ?? (sent.offset, 0))
+        broken?.abandon()
     }
 
     /// Called once a second.
     func checkDeadline() {
+        seconds += 1
         silentSeconds += 1
+        interruption?.seconds += 1
+        var timeoutSeconds = links.limits.transferIdleTimeoutSeconds
         switch phase {
-        case .awaitingReply where silentSeconds > links.limits.transferReplyTimeoutSeconds,
-            .offering where silentSeconds > links.limits.transferIdleTimeoutSeconds,
-            .streaming where silentSeconds > links.limits.transferIdleTimeoutSeconds:
-            end(.failed("timed out waiting for the peer"))
-        case .opening, .dialing, .offering, .streaming, .awaitingReply, .finished: return
+        case .disconnected: return start()
+        case .dialing, .finished: return
+        case .offering: break
+        case .streaming:
+            guard seconds.isMultiple(of: Self.progressIntervalSeconds) else { break }
+            links.logEvent(.snapshotProgress(member, header.position, sent: sent.offset, bytes: header.bytes))
+        case .awaitingReply(let connection):
+            if !canPeerResume { timeoutSeconds = links.limits.transferReplyTimeoutSeconds }
+            ping(connection)
+        }
+        if silentSeconds > timeoutSeconds { interrupt("timed out waiting for the peer") }
+    }
+
+    private var connection: DialedConnection? {
+        switch phase {
+        case .disconnected, .finished: nil
+        case .dialing(let connection), .offering(let connection), .streaming(let connection), .awaitingReply(let connection):
+            connection
         }
     }
 
     func cancel() { end(.failed("stopped")) }
 
     private func end(_ outcome: SnapshotOutcome) {
-        let previous = phase
+        if case .finished = phase { return }
+        let last = connection
         phase = .finished
-        switch previous {
-        case .finished: return
-        case .opening: break
-        case .dialing(let connection), .offering(let connection), .streaming(let connection), .awaitingReply(let connection):
-            connection.abandon()
-        }
+        last?.abandon()
         links.removeSender(self)
         links.logEvent(.snapshotSent(member, header.position, outcome))
         completion(outcome)

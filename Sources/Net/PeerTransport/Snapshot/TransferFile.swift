@@ -1,6 +1,5 @@
 import Codec
 import Glibc
-import NIOCore
 
 /// A failed file operation, described by operation, path and cause.
 struct TransferFileError: Error, CustomStringConvertible {
@@ -13,68 +12,16 @@ struct TransferFileError: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// A snapshot file that is read for sending.
+/// A snapshot file that is being received.
 ///
 /// `@unchecked Sendable`: the owner on the event loop runs one operation at a time, and only the thread that performs it touches
 /// the fields until the result is back on the event loop.
-final class OutgoingFile: @unchecked Sendable {
-    private let path: String
-    private var descriptor: Int32 = -1
-    private var size: UInt64 = 0
-    private var offset: UInt64 = 0
-    private var checksum = CRC32C()
-
-    enum ReadItem: Sendable {
-        /// A complete frame.
-        case chunk(ByteBuffer)
-        case end(SnapshotEnd)
-    }
-
-    init(path: String) { self.path = path }
-
-    deinit { if descriptor >= 0 { close(descriptor) } }
-
-    /// - Returns: The file size in bytes.
-    func open() throws -> UInt64 {
-        descriptor = Glibc.open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw TransferFileError("open", path, errno) }
-        var status = stat()
-        guard fstat(descriptor, &status) == 0, status.st_size >= 0 else { throw TransferFileError("stat", path, errno) }
-        size = UInt64(status.st_size)
-        return size
-    }
-
-    func next(maxBytes: Int) throws -> ReadItem {
-        let count = Int(min(UInt64(maxBytes), size - offset))
-        guard count > 0 else { return .end(SnapshotEnd(bytes: size, checksum: checksum.value)) }
-        var body = [UInt8](repeating: 0, count: 1 + count)
-        body[0] = FrameKind.snapshotChunk.rawValue
-        let start = offset
-        try body.withUnsafeMutableBytes { bytes in
-            var done = 0
-            while done < count {
-                let destination = UnsafeMutableRawBufferPointer(rebasing: bytes[(1 + done)...])
-                let result = pread(descriptor, destination.baseAddress, destination.count, off_t(start) + off_t(done))
-                if result < 0, errno == EINTR { continue }
-                guard result >= 0 else { throw TransferFileError("read", path, errno) }
-                guard result > 0 else { throw TransferFileError("read \(path): the file was truncated during the transfer") }
-                done += result
-            }
-            checksum.update(UnsafeRawBufferPointer(rebasing: bytes[1...]))
-        }
-        offset += UInt64(count)
-        return .chunk(Frame.wrap(body))
-    }
-}
-
-/// A snapshot file that is being received.
-///
-/// `@unchecked Sendable`: for the same reason as `OutgoingFile`.
 final class IncomingFile: @unchecked Sendable {
     private let partialPath: String
     private let completePath: String
     private var descriptor: Int32 = -1
     private var bytes: UInt64 = 0
+    private var unsyncedBytes = 0
     private var checksum = CRC32C()
     /// Whether this object created the file at `partialPath` and it still exists.
     private var isCreated = false
@@ -106,6 +53,10 @@ final class IncomingFile: @unchecked Sendable {
                 rest = UnsafeRawBufferPointer(rebasing: rest[result...])
             }
         }
+        unsyncedBytes += frame.count
+        guard unsyncedBytes >= PeerLimits.maxUnsyncedBytes else { return }
+        unsyncedBytes = 0
+        guard fdatasync(descriptor) == 0 else { throw TransferFileError("sync", partialPath, errno) }
     }
 
     /// Verifies size and checksum, fsyncs the file and renames it. Returns the final path.

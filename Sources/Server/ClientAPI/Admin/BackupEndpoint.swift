@@ -3,12 +3,6 @@ import NIOCore
 import ReplicaCore
 import ReplicaRuntime
 
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
-
 /// `GET /etclite/backup`: streams a hot backup as one file.
 final class BackupEndpoint {
     private let replica: any V2Backend
@@ -37,17 +31,9 @@ final class BackupEndpoint {
     }
 
     private static func send(_ copy: BackupCopy, on exchange: HTTPExchange) {
-        let descriptor = open(copy.path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else {
-            HTTPResponses.message(exchange, .internalServerError, "cannot open the backup: errno \(errno)")
-            return copy.done()
-        }
-        exchange.startStream(.ok, .octetStream, contentLength: copy.size) { fields in
+        exchange.startStream(.ok, .octetStream, contentLength: copy.source.size) { fields in
             fields.writeString("X-Etclite-State-Hash: \(copy.stateHash)\r\n")
         }
-        FileTransfer(descriptor, size: copy.size, on: exchange, hasWaiter: copy.hasWaiter) {
-            close(descriptor)
-            copy.done()
-        }.start()
+        FileTransfer(copy.source, on: exchange, hasWaiter: copy.hasWaiter, done: copy.done).start()
     }
 }

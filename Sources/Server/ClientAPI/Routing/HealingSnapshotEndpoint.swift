@@ -1,4 +1,4 @@
-import Glibc
+import Codec
 import HTTPTransport
 import NIOCore
 import ReplicaCore
@@ -37,7 +37,7 @@ package final class HealingSnapshotEndpoint {
         isBusy = true
         let copy = replica.makeHealingSnapshot { [self] result in
             switch result {
-            case .success(let snapshot): send(snapshot.path, on: exchange)
+            case .success(let snapshot): send(snapshot.source, on: exchange)
             case .failure(let failure):
                 isBusy = false
                 reject(exchange, .serviceUnavailable, failure.reason)
@@ -50,21 +50,18 @@ package final class HealingSnapshotEndpoint {
         String(cluster, radix: 16) + "/" + String(member, radix: 16)
     }
 
-    private func send(_ path: String, on exchange: HTTPExchange) {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        unlink(path)
-        let size = lseek(descriptor, 0, SEEK_END)
+    private func send(_ source: CopySource, on exchange: HTTPExchange) {
         let done = { [self] in
-            if descriptor >= 0 { close(descriptor) }
+            source.close()
             isBusy = false
         }
-        // This member may have been quarantined during the copy.
-        guard size > 0, !replica.isQuarantined else {
+        // This member may have been quarantined meanwhile.
+        guard !replica.isQuarantined else {
             done()
             return reject(exchange, .serviceUnavailable, "the snapshot was discarded")
         }
-        exchange.startStream(.ok, .octetStream, contentLength: UInt64(size))
-        FileTransfer(descriptor, size: UInt64(size), on: exchange, hasWaiter: { [self] in hasWaiter }, done: done).start()
+        exchange.startStream(.ok, .octetStream, contentLength: source.size)
+        FileTransfer(source, on: exchange, hasWaiter: { [self] in hasWaiter }, done: done).start()
     }
 
     private func reject(_ exchange: HTTPExchange, _ status: HTTPStatus, _ reason: String) {

@@ -1,4 +1,5 @@
 import Auth
+import Codec
 import HTTPTransport
 import NIOCore
 import ReplicaCore
@@ -231,8 +232,8 @@ extension KeysEndpoint {
             fields.writeKeysFields(index: index, status.origin, clusterID)
         }
         if isHead { return exchange.endStream() }
-        FileTransfer(file.descriptor, size: file.size, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }
-            .start()
+        let source = CopySource(descriptor: file.descriptor, size: file.size)
+        FileTransfer(source, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }.start()
     }
 
     /// Withdraws the request when its client disconnects. A client that has only half-closed may still read, and usually gets its

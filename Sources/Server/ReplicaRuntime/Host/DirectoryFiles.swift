@@ -1,19 +1,20 @@
+import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
 
-/// Makes, verifies and removes the backups and snapshots in a data directory. Each copy runs on its own thread. Confined to the
-/// event loop.
+/// Prepares the backups and snapshots of a data directory, and verifies received snapshots, each on its own thread. A copy is
+/// streamed from the frozen state database, and is made on disk only if that cannot be frozen. Confined to the event loop.
 final class DirectoryFiles: ReplicaFiles {
     let directory: DataDirectory
     let fileLock: StateFileLock
     /// Nil if the history is off. The history gives up its space for backups and snapshots.
     let archiveWorker: ArchiveWorker?
-    /// When the last backup was verified, in nanoseconds since 1970 UTC.
+    /// When the last backup was read to its end, in nanoseconds since 1970 UTC.
     private(set) var backupTime: Int64?
-    /// The source of the load by which backups are throttled.
-    var applyWorker: ApplyWorker?
+    /// Nil until the replica starts.
+    var threads: ReplicaThreads?
     var isStopping = false
     /// Called once a divergence is recorded.
     var onDiverged: () -> Void = {}
@@ -43,6 +44,8 @@ final class DirectoryFiles: ReplicaFiles {
     var memberDirectory: String { directory.member }
     var divergenceMarker: String { DivergenceMarker.path(in: directory) }
 
+    var stateBytes: Int { FileOperations.size(directory.stateDatabase) ?? 0 }
+
     var maxSnapshotBytes: UInt64? {
         // The history shrinks as the snapshot arrives.
         let history = archiveWorker?.status.bytes ?? 0
@@ -60,38 +63,84 @@ final class DirectoryFiles: ReplicaFiles {
     {
         let path = "\(directory.transfer)/backup-\(number)"
         let (statePath, identity, fileLock, cancellation) = (directory.stateDatabase, identity, fileLock, CancellationToken())
-        // Throttle the copy, most of whose work is verification. A lower priority alone still delays clients by whole time
+        // Throttle a copy on disk, most of whose work is verification. A lower priority alone still delays clients by whole time
         // slices. The p99 of PUTs during a backup was 16 to 22 ms instead of 22 to 25.
-        if isThrottled, let applyWorker { cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } } }
-        run(on: "backup") { [archiveWorker] () throws(StorageError) -> FinishedBackup in
+        if isThrottled, let applyWorker = threads?.applyWorker {
+            cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } }
+        }
+        run(on: "backup") { [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: BackupManifest) in
+            if let frozen = freezer.freeze(mayBeOlder: false, cancellation) {
+                return try BackupFile.stream(frozen, identity: identity, cancellation: cancellation)
+            }
             archiveWorker?.makeRoomForCopy()
             WorkerThread.lowerPriority()
             let manifest = try BackupFile.make(
                 stateDatabase: statePath, identity: identity, to: path, lock: fileLock, isDurable: false,
                 cancellation: cancellation)
-            return FinishedBackup(path: path, size: UInt64(FileOperations.size(path) ?? 0), stateHash: manifest.stateHash)
+            return (try CopySource(consuming: path), manifest)
         } completion: { [self] result in
-            if case .failure(let error) = result, error.isDamage(toStateOf: directory), !isStopping { fail(error) }
-            if case .success = result { backupTime = WallClock.systemTime }
-            completion(result.mapError(CopyFailure.init))
+            if case .failure(let error) = result { failIfDamaged(error) }
+            let backup = result.map { source, manifest in
+                FinishedBackup(
+                    source: observe(source) { [self] in backupTime = WallClock.systemTime }, stateHash: manifest.stateHash)
+            }
+            completion(backup.mapError(CopyFailure.init))
         }
         return cancellation
     }
 
-    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
+    /// An older state serves a lagging member as well, because the log is not compacted past a frozen state.
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
+        makeSnapshot(number: number, mayBeOlder: true, completion: completion)
+    }
+
+    func makeSnapshot(number: Int, mayBeOlder: Bool, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void)
+        -> any RunningCopy
+    {
         let path = "\(directory.transfer)/outgoing-\(number)"
         let (statePath, log, cluster, fileLock) = (directory.stateDatabase, directory.log, identity.cluster, fileLock)
         let cancellation = CancellationToken()
-        archiveWorker?.cancelBase()
-        run(on: "snapshot") { [archiveWorker] () throws(StorageError) -> SnapshotManifest in
+        run(on: "snapshot") {
+            [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: SnapshotManifest) in
+            if let frozen = freezer.freeze(mayBeOlder: mayBeOlder, cancellation) {
+                return try SnapshotFile.stream(frozen, log: log, cluster: cluster, cancellation: cancellation)
+            }
             archiveWorker?.makeRoomForCopy()
-            return try SnapshotFile.make(
+            let manifest = try SnapshotFile.make(
                 stateDatabase: statePath, log: log, cluster: cluster, to: path, lock: fileLock, cancellation: cancellation)
+            return (try CopySource(consuming: path), manifest)
         } completion: { [self] result in
             if case .failure(let error) = result, case .corrupted = error, !isStopping { fail(error) }
-            completion(result.map { SnapshotCopy(path, $0) }.mapError(CopyFailure.init))
+            let snapshot = result.map { source, manifest in
+                OutgoingSnapshot(
+                    source: observe(source), position: manifest.position, configuration: manifest.configuration,
+                    stateHash: manifest.stateHash)
+            }
+            completion(snapshot.mapError(CopyFailure.init))
         }
         return cancellation
+    }
+
+    private var freezer: StateFreezer { StateFreezer(flushWorker: threads?.flushWorker, archiveWorker: archiveWorker) }
+
+    private func failIfDamaged(_ error: StorageError) { if error.isDamage(toStateOf: directory), !isStopping { fail(error) } }
+
+    /// Reports the errors of a source's reads, and calls `onLastRead` on the loop.
+    private func observe(_ source: CopySource, onLastRead: @escaping () -> Void = {}) -> CopySource {
+        let (bound, loop, logEvent) = (NIOLoopBound((files: self, onLastRead: onLastRead), eventLoop: loop), loop, logEvent)
+        return CopySource(
+            size: source.size,
+            read: { offset, count in
+                do {
+                    let bytes = try source.read(offset, count)
+                    if offset + UInt64(count) == source.size { loop.execute { bound.value.onLastRead() } }
+                    return bytes
+                } catch let error as StorageError {
+                    logEvent(.snapshotFailed(error.description))
+                    loop.execute { bound.value.files.failIfDamaged(error) }
+                    throw error
+                }
+            }, close: source.close)
     }
 
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {

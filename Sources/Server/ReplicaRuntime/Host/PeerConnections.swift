@@ -69,12 +69,13 @@ final class PeerConnections: PeerNetwork {
     func logRejectedEntry(from member: MemberID, at index: Index) { links?.logEvent(.rejectedEntry(member, index)) }
     func close() { links?.close() }
 
-    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
-    {
+    func sendSnapshot(
+        _ snapshot: OutgoingSnapshot, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void
+    ) {
         guard let links else { return completion(.failed("not started")) }
         let header = SnapshotHeader(
             position: snapshot.position, term: term, configuration: snapshot.configuration, stateHash: snapshot.stateHash)
-        links.sendSnapshot(to: member, header, path: snapshot.path) { completion($0) }
+        links.sendSnapshot(to: member, header, source: snapshot.source) { completion($0) }
     }
 
     // MARK: Statistics

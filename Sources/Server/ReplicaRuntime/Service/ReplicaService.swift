@@ -64,7 +64,7 @@ package final class ReplicaService: @unchecked Sendable {
             let threads = ReplicaThreads(
                 opened, in: service.files.directory, historyEvents: configuration.historyEvents, fileLock: service.files.fileLock,
                 mailbox: mailbox, logEvent: logEvent, fail: fail)
-            (service.queues.threads, service.files.applyWorker) = (threads, threads.applyWorker)
+            (service.queues.threads, service.files.threads) = (threads, threads)
             service.network.start(
                 service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, limits: peerLimits,
                 tls: peerTLS, loop: loop,
@@ -89,12 +89,12 @@ package final class ReplicaService: @unchecked Sendable {
         return replica
     }
 
-    /// Makes a snapshot for a member that is healing. The caller makes one at a time, and removes the file.
+    /// Prepares a snapshot for a member that is healing. The caller asks for one at a time, and closes its source.
     ///
-    /// The log is not compacted past it meanwhile, because the copy's read transaction holds back the checkpoints.
-    package func makeHealingSnapshot(completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
-        // The replica numbers its own copies from 1.
-        files.makeSnapshot(number: 0, completion: completion)
+    /// The log is not compacted past it meanwhile, because a read transaction holds back the checkpoints.
+    package func makeHealingSnapshot(completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
+        // The replica numbers its own copies from 1. The member rejects a state from before the start of its own log.
+        files.makeSnapshot(number: 0, mayBeOlder: false, completion: completion)
     }
 
     package var archiverStatus: ArchiverStatus {

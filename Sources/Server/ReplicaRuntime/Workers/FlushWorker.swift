@@ -23,6 +23,8 @@ final class FlushWorker: @unchecked Sendable {
         /// Reclaims free space step by step, then calls the closure. Under load it is called after a short time, with only part
         /// of the space reclaimed.
         case vacuum(@Sendable () -> Void)
+        /// Calls the closure with the result of `StateWriter.freeze`.
+        case freeze(mayBeOlder: Bool, @Sendable (FrozenState?) -> Void)
         case stop
     }
 
@@ -175,6 +177,9 @@ final class FlushWorker: @unchecked Sendable {
                         try swap()
                         swapped()
                     case .vacuum(let done): vacuumWaiters.append((WallClock.monotonic + Self.vacuumWaitNanoseconds, done))
+                    case .freeze(let mayBeOlder, let done):
+                        done(try store.freeze(mayBeOlder: mayBeOlder))
+                        mailbox.post([.stateDurable(store.durable.index)])
                     case .stop: isStopping = true
                     }
                 }
@@ -201,6 +206,7 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     private func inspectSpace() throws(StorageError) {
+        store.limitFreeze(at: WallClock.monotonic)
         try measureSpace(isBlocked: false)
         // Another program may take the space of a truncated WAL, and the much larger free part of the file could never be returned.
         if store.needsVacuum { return }
@@ -231,6 +237,7 @@ final class FlushWorker: @unchecked Sendable {
                 try swap()
                 swapped()
             case .vacuum(let done): done()
+            case .freeze(_, let done): done(nil)
             case .stop: isStopping = true
             case .write, .free, .makeDurable: break
             }
@@ -329,6 +336,7 @@ final class FlushWorker: @unchecked Sendable {
         let directory = DataDirectory(path: directory)
         try closeStore()
         try open(directory.stateDatabase) { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
+        scrubber?.startPassSoon()
     }
 
     private func open(_ path: String, _ swap: () throws(StorageError) -> Void) throws(StorageError) {
@@ -393,6 +401,7 @@ final class FlushWorker: @unchecked Sendable {
             } catch {
                 guard let reason = error.writeStall else { throw error }
                 if reason == .removed { try store.rescueWAL() }
+                if reason == .diskFull { store.thaw(because: "the member's disk is full; free some space, and try again") }
                 if retry.recordFailure(reason) {
                     markStalled()
                     mailbox.post([.writeStalled(.state, reason)])

@@ -55,6 +55,12 @@ package final class Scrubber: @unchecked Sendable {
     /// Call it once the databases are open, before the flush thread starts.
     func start() {
         logFiles = FilePresence(database: logPath)
+        startPassSoon()
+    }
+
+    /// Abandons the current pass. Call it when a snapshot has replaced `tree.db`, because its keys have not been read here.
+    func startPassSoon() {
+        pass = nil
         if interval > 0 { nextSlice = WallClock.monotonic + Self.firstDelayNanoseconds }
     }
 

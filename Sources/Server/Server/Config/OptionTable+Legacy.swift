@@ -42,7 +42,7 @@ extension OptionTable {
         Option("max-learners", .signed, "1", in: .experimental, "Maximum number of learners in the cluster."),
         Option(
             "snapshot-catchup-entries", .unsigned(.uint64), "5000", in: .experimental,
-            "Number of entries that a compaction of the Raft log retains for slow followers."),
+            "Number of entries that a compaction of the Raft log retains for slow followers; a large store retains more."),
         Option(
             "set-member-localaddr", .boolean, "false", in: .experimental,
             "Connect to peers from the first IP address of --initial-advertise-peer-urls that is not a loopback address."),

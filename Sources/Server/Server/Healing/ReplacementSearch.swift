@@ -60,6 +60,10 @@ struct ReplacementSearch {
         let (identity, path, download) = (repair.identity, repair.replacementPath, SnapshotDownload(from: url, client: client))
         try client.wait { try await download.run(as: identity, isLeaderOnly: isLeaderOnly, to: path) }
         let manifest = try SnapshotFile.verify(path, cluster: identity.cluster) { replica.rejectionReason(ofClusterVersion: $0) }
+        do { try SnapshotFile.verifyPages(path, isCancelled: client.isCancelled) } catch {
+            if client.isCancelled() { throw CancellationError() }
+            throw error
+        }
         let source = "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.position.index)"
         return (try repair.accept(manifest), source)
     }

@@ -1,4 +1,5 @@
 import ClientAPI
+import Codec
 import Glibc
 import Logging
 import Recovery
@@ -7,9 +8,11 @@ import Storage
 
 /// Converts the backups that the Snapshot call sends into etcd's format, for `--snapshot-format etcd`.
 struct EtcdSnapshotFormat: SnapshotFormat {
+    /// The place for temporary files.
+    let directory: String
     private let logger = Logger(label: "etcdserver")
 
-    func convert(_ backup: String, isCancelled: @Sendable () -> Bool) -> Result<ConvertedSnapshot, SnapshotConversionError> {
+    func convert(_ backup: CopySource, isCancelled: @Sendable () -> Bool) -> Result<CopySource, SnapshotConversionError> {
         WorkerThread.lowerPriority()
         do throws(StorageError) {
             return .success(try write(backup, isCancelled: isCancelled))
@@ -19,24 +22,24 @@ struct EtcdSnapshotFormat: SnapshotFormat {
         }
     }
 
-    private func write(_ backup: String, isCancelled: () -> Bool) throws(StorageError) -> ConvertedSnapshot {
+    /// The conversion needs the backup as a file. Only one backup is sent at a time, so the names are free.
+    private func write(_ backup: CopySource, isCancelled: () -> Bool) throws(StorageError) -> CopySource {
         // Both files are on the data volume, and must not take the space that writes need.
-        let needed = StateCopy.freeBytesNeeded(toCopy: FileOperations.size(backup) ?? 0)
-        guard FileOperations.freeBytes(backup) ?? .max >= needed else {
+        let needed = StateCopy.freeBytesNeeded(toCopy: 2 * Int(backup.size))
+        guard FileOperations.freeBytes(directory) ?? .max >= needed else {
             throw .diskFull("etcd's format needs \(needed) more bytes; run `etcliteutl export` to write it to another disk")
         }
-        let path = backup + ".etcd"
-        let descriptor = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw .failed("cannot create \(path): \(FileOperations.errorText(errno))") }
-        // Without a name, the file disappears when it is closed.
-        unlink(path)
-        do throws(StorageError) {
-            let notices = try EtcdExport.convert(backup: backup, to: descriptor, isCancelled: isCancelled)
-            for notice in notices { logger.warning("snapshot in etcd's format: \(notice)") }
-            return ConvertedSnapshot(descriptor: descriptor, size: UInt64(clamping: lseek(descriptor, 0, SEEK_END)))
-        } catch {
-            close(descriptor)
-            throw error
-        }
+        let (input, output) = (directory + "/backup", directory + "/backup.etcd")
+        defer { for path in [input, output] { unlink(path) } }
+        try backup.write(to: input, isCancelled: isCancelled)
+        backup.close()
+        let descriptor = open(output, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else { throw .failed("cannot create \(output): \(FileOperations.errorText(errno))") }
+        defer { close(descriptor) }
+        // etcd trusts its snapshot, and no later check could compare the keys with the state hash.
+        _ = try BackupFile.verify(input)
+        let notices = try EtcdExport.convert(backup: input, to: descriptor, isCancelled: isCancelled)
+        for notice in notices { logger.warning("snapshot in etcd's format: \(notice)") }
+        return try CopySource(consuming: output)
     }
 }

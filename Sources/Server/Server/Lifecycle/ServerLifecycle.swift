@@ -414,7 +414,7 @@ final class ServerLifecycle: @unchecked Sendable {
         api.scrubber = scrubber
         api.hasDamagedFiles = { [path = DamageMarker(in: directory).keptPath] in FileOperations.exists(path) }
         api.setLogLevel = { LogThreshold.set(named: $0) }
-        if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat() }
+        if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer) }
         if 1..<Int(UInt32.max) ~= configuration.maxConcurrentStreams { api.v3.maxJSONCalls = configuration.maxConcurrentStreams }
         return api
     }

@@ -48,8 +48,22 @@ int etclite_page_checksum_stamp(const char *path);
 /* True when a page, as stored in the file, has the checksum that belongs to its 1-based number. */
 int etclite_page_checksum_is_valid(const unsigned char *page, int bytes, unsigned int number);
 
+/* Gives a page the checksum that belongs to its 1-based number. */
+void etclite_page_checksum_set(unsigned char *page, int bytes, unsigned int number);
+
+/* True when the database has page checksums. The connection must have read from it. */
+int etclite_page_checksum_is_present(struct sqlite3 *db);
+
 /* The 1-based number of the last page that failed its checksum on this thread; 0 if none has. */
 unsigned int etclite_page_checksum_damaged_page(void);
+
+/* --- A second VFS, "etclite-overlay" (overlay.c).
+ *
+ * It shows the main file of a database with page checksums as a private database without a WAL or a seal. It takes no locks, and
+ * keeps writes in memory. The file must not change meanwhile, and the journal mode must be MEMORY. */
+
+/* Reads that database's bytes, with its committed changes and without verifying checksums. Returns a SQLite result code. */
+int etclite_overlay_read(struct sqlite3 *db, void *buffer, int amount, long long offset);
 
 /* --- For the only connection that writes to a database in WAL mode (wal.c). --- */
 

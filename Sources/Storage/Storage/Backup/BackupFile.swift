@@ -41,7 +41,17 @@ package enum BackupFile {
         cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> BackupManifest {
         try write(to: path, identity: identity, isDurable: isDurable, cancellation) { (partial: String) throws(StorageError) in
-            try StateCopy.make(ofRunning: stateDatabase, to: partial, lock: lock, isSynced: false, cancellation: cancellation)
+            try StateCopy.make(ofRunning: stateDatabase, to: partial, lock: lock, cancellation: cancellation)
+        }
+    }
+
+    /// Makes a backup that is read from the state database while it is sent. Reading it verifies the checksum of every page.
+    package static func stream(_ frozen: FrozenState, identity: Identity, cancellation: CancellationToken = CancellationToken())
+        throws(StorageError) -> (source: CopySource, manifest: BackupManifest)
+    {
+        try StateStream.open(frozen, cancellation) { (file) throws(StorageError) in
+            try writeManifest(file, identity)
+            return try readManifest(file)
         }
     }
 
@@ -101,7 +111,9 @@ package enum BackupFile {
         do {
             try makeCopy(partial)
             Failpoint.hit("backup.copied")
-            try writeManifest(partial, identity)
+            let file = try mapErrors { () throws(SQLiteError) in try Connection(partial, as: .scratch) }
+            try writeManifest(file, identity)
+            file.close()
             return try verifyAndRename(partial, as: path, isDurable: isDurable, cancellation)
         } catch {
             for suffix in ["", "-wal", "-shm"] { try? FileOperations.remove(partial + suffix) }
@@ -141,10 +153,8 @@ package enum BackupFile {
             created TEXT NOT NULL) STRICT
         """
 
-    private static func writeManifest(_ path: String, _ identity: Identity) throws(StorageError) {
+    private static func writeManifest(_ file: Connection, _ identity: Identity) throws(StorageError) {
         try mapErrors { () throws(SQLiteError) in
-            let file = try Connection(path, as: .scratch)
-            defer { file.close() }
             try file.execute(manifestSQL)
             let row = try file.prepare(
                 """

@@ -1,4 +1,5 @@
 import Codec
+import Glibc
 import Raft
 import SQLite
 import V2Store
@@ -23,7 +24,17 @@ package struct SnapshotManifest: Equatable, Sendable {
 /// A Raft snapshot, for a peer that needs compacted entries: one SQLite file with the tables of the state database and a
 /// `snapshot` table. It does not identify the member that made it.
 package enum SnapshotFile {
-    /// Copies a consistent view of the state database while the server keeps writing both databases.
+    /// Makes a snapshot that is read from the state database while it is sent. The log still has the entry at its position,
+    /// because no checkpoint follows while the file is frozen.
+    package static func stream(
+        _ frozen: FrozenState, log: String, cluster: MemberID, cancellation: CancellationToken = CancellationToken()
+    ) throws(StorageError) -> (source: CopySource, manifest: SnapshotManifest) {
+        try StateStream.open(frozen, cancellation) { (file) throws(StorageError) in
+            try writeManifest(file, log: log, cluster: cluster)
+        }
+    }
+
+    /// Copies a consistent view of a state database that cannot be frozen, while the server keeps writing both databases.
     ///
     /// The log must not be compacted past the copy's position meanwhile, because the chain checksum is read from there.
     /// `ReplicaMachine` defers compaction while a snapshot is in flight. If the entry is gone, this throws `rejected` and the
@@ -40,12 +51,9 @@ package enum SnapshotFile {
         for suffix in suffixes { try FileOperations.remove(path + suffix) }
         do {
             try StateCopy.make(ofRunning: stateDatabase, to: path, lock: lock, cancellation: cancellation)
-            Failpoint.hit("snapshot.copied")
-            try writeManifest(path, log: log, cluster: cluster)
-            try FileOperations.synchronize(path)
-            let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .immutable) }
-            defer { connection.close() }
-            return try readManifest(connection)
+            let file = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .scratch) }
+            defer { file.close() }
+            return try writeManifest(file, log: log, cluster: cluster)
         } catch {
             for suffix in suffixes { try? FileOperations.remove(path + suffix) }
             throw error
@@ -62,9 +70,9 @@ package enum SnapshotFile {
             state_hash TEXT NOT NULL, created TEXT NOT NULL) STRICT
         """
 
-    private static func writeManifest(_ path: String, log: String, cluster: MemberID) throws(StorageError) {
-        let file = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .scratch) }
-        defer { file.close() }
+    private static func writeManifest(_ file: Connection, log: String, cluster: MemberID) throws(StorageError) -> SnapshotManifest
+    {
+        Failpoint.hit("snapshot.copied")
         let applied = try StateReader(file).state().applied
         let reader = try LogReader(log)
         defer { reader.close() }
@@ -75,7 +83,7 @@ package enum SnapshotFile {
         }
         guard link.position == applied else {
             throw .corrupted(
-                file: describeCopy(at: path), location: "table state, applied_term",
+                file: "a snapshot of tree.db", location: "table state, applied_term",
                 reason: "entry \(applied.index) has term \(link.position.term) in the log but term \(applied.term) here")
         }
         try mapErrors { () throws(SQLiteError) in
@@ -90,19 +98,21 @@ package enum SnapshotFile {
             try row.bind(2, Int64(link.checksum))
             try row.run()
         }
+        return try readManifest(file)
     }
 
-    private static func describeCopy(at path: String) -> String { "\(path), a copy of tree.db" }
-
-    /// Verifies that a received, untrusted file belongs to this cluster and matches its manifest: SQLite's structure, the schema,
-    /// every node, the state hash and the members.
+    /// Checks that a received, untrusted file belongs to this cluster and can be installed: the schema, the manifest, the
+    /// counters, the members and the users. It does not read the keys. The sender has verified their pages, the transfer has a
+    /// checksum, and the scrub reads them after the installation.
     ///
     /// - Parameter checkVersion: Returns the reason, if any, why the receiver cannot run at the given cluster version.
     package static func verify(
         _ path: String, cluster: MemberID, checkVersion: (String) -> String? = { _ in nil }
     ) throws(StorageError) -> SnapshotManifest {
         try FileOperations.requireFile(path, followLinks: false)
-        guard let connection = try ManifestDatabase.open(path, manifest: "snapshot", createdBy: manifestSQL) else {
+        guard
+            let connection = try ManifestDatabase.open(path, manifest: "snapshot", createdBy: manifestSQL, checksIntegrity: false)
+        else {
             throw .corrupted(file: path, location: "the schema", reason: "it has no table snapshot with the expected definition")
         }
         defer { connection.close() }
@@ -110,17 +120,13 @@ package enum SnapshotFile {
         guard manifest.cluster == cluster else {
             throw .rejected("\(path) is a snapshot of cluster \(manifest.cluster), not of \(cluster)")
         }
-        let contents = try ManifestDatabase.verify(connection) { found in
-            [
-                ("snapshot.index", "\(manifest.position.index)", "\(found.state.applied.index)"),
-                ("snapshot.term", "\(manifest.position.term)", "\(found.state.applied.term)"),
-                ("snapshot.schema", "\(manifest.schema)", "\(found.schema)"),
-                ("snapshot.nodes", "\(manifest.nodes)", "\(found.summary.nodes)"),
-                ("snapshot.state_hash", manifest.stateHash, found.summary.hash.hex),
-            ]
+        let reader = try StateReader(connection)
+        let state = try reader.state()
+        _ = try reader.access()
+        guard manifest.position == state.applied, manifest.schema == reader.schema, manifest.stateHash == state.hash.hex else {
+            throw .corrupted(file: path, location: "table snapshot", reason: "it does not describe the state in the file")
         }
         // Once installed, either of these would stop the member at every start.
-        let state = contents.state
         if let reason = checkVersion(state.clusterVersion) { throw .rejected("\(path): \(reason)") }
         let counters = [
             Int64(clamping: state.keysIndex), state.revisions.current, state.revisions.compacted, state.revisions.change,
@@ -129,6 +135,27 @@ package enum SnapshotFile {
             throw .corrupted(file: path, location: "table state", reason: "the v2 index or a revision is out of range")
         }
         return manifest
+    }
+
+    /// Reads the file once, in order, and throws unless each page has its checksum. For a transfer without a checksum of its own.
+    package static func verifyPages(_ path: String, isCancelled: () -> Bool = { false }) throws(StorageError) {
+        let (pageBytes, hasChecksums) = try mapErrors { () throws(SQLiteError) in
+            let connection = try Connection(path, as: .immutable)
+            defer { connection.close() }
+            _ = try connection.integer("PRAGMA page_count")
+            return (try connection.pageBytes(), connection.hasPageChecksums)
+        }
+        guard hasChecksums else { return }
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { throw FileOperations.makeError("cannot open \(path)", errno) }
+        defer { close(file) }
+        var page = [UInt8](repeating: 0, count: pageBytes)
+        for number in stride(from: 1, through: (FileOperations.size(path) ?? 0) / pageBytes, by: 1) {
+            guard !isCancelled() else { throw .failed("the verification of \(path) was cancelled") }
+            guard read(file, &page, pageBytes) == pageBytes, PageChecksum.isValid(page, number: UInt32(clamping: number)) else {
+                throw .corrupted(file: path, location: "page \(number)", reason: "its checksum is wrong")
+            }
+        }
     }
 
     /// Above any value that a restore may set, and far from overflowing.

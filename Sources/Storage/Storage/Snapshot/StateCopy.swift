@@ -6,7 +6,7 @@ import V2Store
 package enum StateCopy {
     /// Copies a consistent view of the state database from within the running server.
     static func make(
-        ofRunning database: String, to path: String, lock: StateFileLock, isSynced: Bool = true, cancellation: CancellationToken
+        ofRunning database: String, to path: String, lock: StateFileLock, cancellation: CancellationToken
     ) throws(StorageError) {
         try lock.withLock { () throws(StorageError) in
             let source = try mapErrors { () throws(SQLiteError) in try Connection(database, as: .copier) }
@@ -15,7 +15,8 @@ package enum StateCopy {
             try requireFreeSpace(for: source, in: String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
             try FileOperations.createPrivateFile(path)
             try mapErrors { () throws(SQLiteError) in
-                if !isSynced { try source.execute("PRAGMA synchronous=OFF") }
+                // The caller syncs a file that it keeps.
+                try source.execute("PRAGMA synchronous=OFF")
                 try source.copy(to: path)
             }
         }

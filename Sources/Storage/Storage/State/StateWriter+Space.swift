@@ -43,7 +43,8 @@ extension StateWriter {
                 isIdle
                 ? max(Int(total) / 16, StateWriter.spareBytesWhenIdle / 4096)
                 : max(Int(total) / 2, StateWriter.spareBytesUnderLoad / 4096)
-            guard Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
+            // A frozen file cannot shrink, and the moved pages would only lengthen its WAL.
+            guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
             Failpoint.hit("tree.give-back")
             try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages)))")
             return true
@@ -114,11 +115,13 @@ extension StateWriter {
 
     /// See `LogStore.rescueWAL`. `durable` does not advance, because the database file may be the one that was removed.
     package func rescueWAL() throws(StorageError) {
+        thaw(because: "a file of the member was removed; see its log")
         do { _ = try checkpoint(.passive) } catch { guard error.writeStall != nil else { throw error } }
     }
 
     /// Checkpoints, and truncates the WAL and the database file. Returns false if a reader blocks that.
     package func truncateWAL() throws(StorageError) -> Bool {
+        guard !isFrozen else { return false }
         let result = try checkpoint(.truncate, timeoutMilliseconds: 50)
         guard result.isComplete else { return false }
         recordCheckpoint(result)

@@ -28,6 +28,8 @@ package final class StateWriter {
     package internal(set) var budget = SpaceBudget.unlimited
     /// The frame at which a reader blocked the last checkpoint.
     private var blockedAtFrame: Int?
+    /// Set while a transfer reads the main file. No checkpoint is attempted then, so the transfer never counts as a long reader.
+    weak var frozen: FrozenState?
     /// As last committed; needed to compute `StateChecksum`.
     private var members: [Member]
     private var access: V2AuthStore
@@ -248,7 +250,7 @@ package final class StateWriter {
 
     /// Runs a checkpoint if one is due or `force` is set. Returns true if it was complete, which advances `durable`.
     package func checkpointIfDue(force: Bool = false) throws(StorageError) -> Bool {
-        guard backlog.isDue(frames.frames, every: checkpointFrames) || force else { return false }
+        guard !isFrozen, backlog.isDue(frames.frames, every: checkpointFrames) || force else { return false }
         Failpoint.hit("tree.checkpoint.begin")
         // The server's own readers are brief, so wait for them, and the next commit restarts the WAL. A reader that also blocked
         // the previous checkpoint is not one of them.
@@ -270,13 +272,17 @@ package final class StateWriter {
     package var blockedWALBytes: Int { backlog.blockedBytes(frames.frames, frameBytes: 4120) }
 
     /// Closes the database without writing to it, because its files were removed or replaced.
-    package func closeWithoutWriting() { connection.close() }
+    package func closeWithoutWriting() {
+        thaw(because: "the member has closed its state database; try again")
+        connection.close()
+    }
 
     /// Frees the page cache, which is useful only during consecutive flushes.
     package func releaseCacheMemory() { connection.releaseCacheMemory() }
 
     /// Checkpoints and closes the database. On a full disk, the data stays in the WAL.
     package func close() throws(StorageError) {
+        thaw(because: "the member has closed its state database; try again")
         do {
             let result = try checkpoint(.truncate, timeoutMilliseconds: 200)
             if result.isComplete, result.frames == 0 { try CheckpointMarker(of: connection.path).remove() }

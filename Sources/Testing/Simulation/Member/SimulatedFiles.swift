@@ -14,6 +14,7 @@ final class SimulatedFiles: ReplicaFiles {
 
     var memberDirectory: String { loop.host.directory.member }
     var divergenceMarker: String { "diverged" }
+    var stateBytes: Int { FileOperations.size(loop.host.directory.stateDatabase) ?? 0 }
     var maxSnapshotBytes: UInt64? { nil }
 
     func recordDivergence() { loop.host.isDiverged = true }
@@ -34,25 +35,52 @@ final class SimulatedFiles: ReplicaFiles {
 
     // MARK: Sending
 
-    func makeSnapshot(number: Int, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) -> any RunningCopy {
-        loop.run(after: loop.random.within(1_000...50_000)) { [self] (_) throws(StorageError) in
-            completion(try makeSnapshot(at: "\(loop.host.directory.transfer)/outgoing-\(number)"))
+    /// Freezes the state in one step and reads it in a later one, so that flushes and attempts to checkpoint come between.
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
+        loop.run(after: loop.random.within(1_000...10_000)) { [self] (member) throws(StorageError) in
+            member.frozenStates[number] = try member.stateWriter.freeze(mayBeOlder: true)
+            loop.post(.stateDurable(member.stateWriter.durable.index))
+            loop.run(after: loop.random.within(1_000...300_000)) { [self] (member) throws(StorageError) in
+                completion(try makeSnapshot(number, from: member.frozenStates.removeValue(forKey: number)))
+            }
         }
         return SimulatedLoop.Handle()
     }
 
-    private func makeSnapshot(at path: String) throws(StorageError) -> Result<SnapshotCopy, CopyFailure> {
-        let directory = loop.host.directory
+    private func makeSnapshot(_ number: Int, from frozen: FrozenState?) throws(StorageError) -> Result<
+        OutgoingSnapshot, CopyFailure
+    > {
         do {
-            let manifest = try SnapshotFile.make(
-                stateDatabase: directory.stateDatabase, log: directory.log, cluster: World.cluster, to: path)
-            return .success(SnapshotCopy(path, manifest))
+            let (bytes, manifest) = if let frozen { try stream(frozen) } else { try copy(number) }
+            let source = CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
+            return .success(
+                OutgoingSnapshot(
+                    source: source, position: manifest.position, configuration: manifest.configuration,
+                    stateHash: manifest.stateHash))
         } catch .rejected(let reason) {
             loop.world.count("snapshots abandoned")
             return .failure(CopyFailure(reason, isDiskFull: false))
         } catch .diskFull {
             return .failure(CopyFailure("the disk is full", isDiskFull: true))
         } catch { throw error }
+    }
+
+    private func stream(_ frozen: FrozenState) throws(StorageError) -> ([UInt8], SnapshotManifest) {
+        let (source, manifest) = try SnapshotFile.stream(frozen, log: loop.host.directory.log, cluster: World.cluster)
+        loop.world.count("snapshots streamed")
+        do { return (try source.read(0, Int(source.size)), manifest) } catch {
+            throw error as? StorageError ?? .failed("\(error)")
+        }
+    }
+
+    private func copy(_ number: Int) throws(StorageError) -> ([UInt8], SnapshotManifest) {
+        let directory = loop.host.directory
+        let path = "\(directory.transfer)/outgoing-\(number)"
+        defer { try? FileOperations.remove(path) }
+        let manifest = try SnapshotFile.make(
+            stateDatabase: directory.stateDatabase, log: directory.log, cluster: World.cluster, to: path)
+        guard let bytes = SimulatedDisk.files.read(path, 0, FileOperations.size(path) ?? 0) else { throw .rejected("unreadable") }
+        return (bytes, manifest)
     }
 
     // MARK: Receiving
@@ -78,6 +106,8 @@ final class SimulatedFiles: ReplicaFiles {
         }
         try FileOperations.synchronize(path)
         verified[path] = try SnapshotFile.verify(path, cluster: World.cluster)
+        // The server leaves the keys to the scrub. Here they show whether the stream was one consistent state.
+        try Verification.requireStateHash(of: StateReader(path: path, as: .immutable), at: path)
         loop.world.count("snapshots received")
         loop.host.history.gapEnds.insert(sent.position.index.value)
         let announced = SnapshotCopy(

@@ -45,6 +45,7 @@ final class SimulatedFlushThread {
             try flush(machine, writer, archiver)
             try maintain(writer)
         } catch .diskFull {
+            writer.thaw(because: "the disk is full")
             if try writer.reclaimSpace() { loop.post(.stateDurable(writer.durable.index)) }
             if buffer != nil { report(isDiskFull: true) }
             schedule(after: 250_000)

@@ -81,9 +81,10 @@ final class SimulatedLinks: PeerNetwork {
         peer.loop.run(after: delay, onArrival)
     }
 
-    func sendSnapshot(_ snapshot: SnapshotCopy, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
-    {
-        guard let size = FileOperations.size(snapshot.path), let bytes = SimulatedDisk.files.read(snapshot.path, 0, size) else {
+    func sendSnapshot(
+        _ snapshot: OutgoingSnapshot, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void
+    ) {
+        guard let bytes = try? snapshot.source.read(0, Int(snapshot.source.size)) else {
             return completion(.failed("unreadable"))
         }
         world.count("snapshots sent")

@@ -32,6 +32,8 @@ final class SimulatedMember {
     private(set) var isPublished = false
     /// See `FaultKind.longReader`.
     var outsideReader: ReadTransaction?
+    /// The states that snapshots are about to be read from, by their numbers.
+    var frozenStates: [Int: FrozenState] = [:]
     var pausedUntil: UInt64 = 0
     private var committedSeen: Index = 0
     /// The number of different milliseconds in a row at which the machine's deadline had passed, and the last of them.

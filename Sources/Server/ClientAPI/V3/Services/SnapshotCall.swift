@@ -1,15 +1,10 @@
+import Codec
 import Crypto
 import NIOCore
 import NIOPosix
 import ReplicaCore
 import ReplicaRuntime
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// `Maintenance.Snapshot`: streams a hot backup in chunks, followed by the SHA-256 of all data, as etcd does. Each chunk is read
 /// on the thread pool after the client has accepted the previous one.
@@ -19,9 +14,8 @@ final class SnapshotCall: RequestStream {
     private let responseStream: any ResponseStream
     private var token: RequestToken?
     private var copy: BackupCopy?
-    private var descriptor: Int32 = -1
-    /// The size of the file that is sent.
-    private var size: UInt64 = 0
+    /// The backup, or its conversion.
+    private var source: CopySource?
     private var sentBytes: UInt64 = 0
     private var digest = SHA256()
     private var isStarted = false
@@ -36,7 +30,7 @@ final class SnapshotCall: RequestStream {
     }
 
     static let accessRule = AccessRule.root(.local)
-    private static let chunkBytes = 64 << 10
+    private static let chunkBytes = 256 << 10
 
     init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
         self.context = context
@@ -72,57 +66,51 @@ final class SnapshotCall: RequestStream {
             return responseStream.finish(V3Error.permissionDenied.untranslated)
         }
         self.copy = copy
-        if let format = context.limits.snapshotFormat { return convert(copy.path, to: format) }
-        descriptor = open(copy.path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return fail("cannot open the snapshot: errno \(errno)") }
-        startSending(size: copy.size)
+        if let format = context.limits.snapshotFormat { return convert(copy.source, to: format) }
+        source = copy.source
+        startSending()
     }
 
     /// No other backup starts until this one is done, so there is at most one such thread.
-    private func convert(_ path: String, to format: any SnapshotFormat) {
+    private func convert(_ backup: CopySource, to format: any SnapshotFormat) {
         isReading = true
         let (call, loop, cancellation) = (NIOLoopBound(self, eventLoop: context.loop), context.loop, cancellation)
         WorkerThread(name: "convert") {
-            let result = format.convert(path) { cancellation.isCancelled.load(ordering: .relaxed) }
+            let result = format.convert(backup) { cancellation.isCancelled.load(ordering: .relaxed) }
             loop.execute { call.value.handleConversion(result) }
         }.detach()
     }
 
-    private func handleConversion(_ result: Result<ConvertedSnapshot, SnapshotConversionError>) {
+    private func handleConversion(_ result: Result<CopySource, SnapshotConversionError>) {
         isReading = false
-        if case .success(let file) = result { descriptor = file.descriptor }
+        if case .success(let converted) = result { source = converted }
         if caller.isCancelled { return end() }
         switch result {
-        case .success(let file): startSending(size: file.size)
+        case .success: startSending()
         case .failure(let error): fail(error.message)
         }
     }
 
-    private func startSending(size: UInt64) {
-        self.size = size
+    private func startSending() {
         let call = NIOLoopBound(self, eventLoop: context.loop)
         task = context.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in call.value.evictIfSlow() }
         sendNext()
     }
 
     private func sendNext() {
-        guard copy != nil, !isReading, responseStream.isWritable else { return }
-        guard sentBytes < size else { return sendDigest() }
+        guard let source, !isReading, responseStream.isWritable else { return }
+        guard sentBytes < source.size else { return sendDigest() }
         isReading = true
         let call = NIOLoopBound(self, eventLoop: context.loop)
-        let (descriptor, offset, digest) = (descriptor, sentBytes, digest)
-        let length = Int(min(UInt64(Self.chunkBytes), size - sentBytes))
-        NIOThreadPool.singleton.runIfActive(eventLoop: context.loop) {
-            var chunk = ByteBufferAllocator().buffer(capacity: length)
-            chunk.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { bytes in
-                max(0, pread(descriptor, bytes.baseAddress, length, off_t(offset)))
-            }
+        let (offset, digest) = (sentBytes, digest)
+        let length = Int(min(UInt64(Self.chunkBytes), source.size - sentBytes))
+        NIOThreadPool.singleton.runIfActive(eventLoop: context.loop) { () throws -> (chunk: ByteBuffer, digest: SHA256) in
+            let chunk = ByteBuffer(bytes: try source.read(offset, length))
             var digest = digest
             chunk.withUnsafeReadableBytes { digest.update(bufferPointer: $0) }
             return (chunk, digest)
         }.whenComplete { result in
-            // If the pool has shut down, treat it as a failed read.
-            call.value.handleChunk(try? result.get())
+            call.value.handleChunk(result, of: source.size)
         }
     }
 
@@ -135,10 +123,11 @@ final class SnapshotCall: RequestStream {
         caller.cancel()
     }
 
-    private func handleChunk(_ read: (chunk: ByteBuffer, digest: SHA256)?) {
+    private func handleChunk(_ result: Result<(chunk: ByteBuffer, digest: SHA256), any Error>, of size: UInt64) {
         isReading = false
         if caller.isCancelled { return end() }
-        guard copy != nil, let read, read.chunk.readableBytes > 0 else { return fail("cannot read the snapshot") }
+        let read: (chunk: ByteBuffer, digest: SHA256)
+        do { read = try result.get() } catch { return fail("cannot read the snapshot: \(error)") }
         digest = read.digest
         sentBytes += UInt64(read.chunk.readableBytes)
         send(read.chunk, remaining: size - min(size, sentBytes))
@@ -169,8 +158,8 @@ final class SnapshotCall: RequestStream {
     private func end() {
         task?.cancel()
         task = nil
-        if descriptor >= 0 { close(descriptor) }
-        descriptor = -1
+        source?.close()
+        source = nil
         copy?.done()
         copy = nil
     }
