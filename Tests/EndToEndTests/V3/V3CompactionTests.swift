@@ -41,6 +41,33 @@ struct V3CompactionTests {
         #expect(last.succeeded, "\(last.text)")
     }
 
+    @Test("A compaction that frees much of the file keeps the freelist short, and finishes")
+    func compactionWaitsForVacuum() throws {
+        let testDir = try TestDirectory()
+        let sparePages = 1100
+        let server = try Server(testDir("data"), environment: ["ETCLITE_TREE_SPARE_BYTES": "\(sparePages * 4096)"])
+        let client = V3JSONClient(port: server.port)
+        // With two changes in a page, a step of the compaction frees fewer pages than are spare.
+        let value = V3JSONClient.base64(String(repeating: "v", count: 1500))
+        var revision: Int64 = 0
+        for _ in 1...90 {
+            let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": value]] }
+            revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
+        }
+        try #require(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
+        var longest = 0
+        let isSwept = eventually(within: 120) {
+            let sql = "SELECT (SELECT count(*) FROM revisions), freelist_count FROM pragma_freelist_count"
+            let text = (try? Program.sqlite3(testDir("data/member/tree.db"), sql).text) ?? ""
+            let numbers = text.split { !$0.isNumber }.compactMap { Int($0) }
+            guard numbers.count == 2 else { return false }
+            longest = max(longest, numbers[1])
+            return numbers[0] == 100
+        }
+        #expect(isSwept && longest <= 2 * sparePages, "\(longest) free pages")
+        #expect(try client.range("/k/").states.count == 100)
+    }
+
     @Test("A revision that is being read stays readable until the response is complete, and is removed afterwards")
     func compactionWaitsForReadsInProgress() throws {
         let testDir = try TestDirectory()

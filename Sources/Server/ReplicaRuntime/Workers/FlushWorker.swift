@@ -9,7 +9,8 @@ import V2Store
 /// compacts and vacuums the file.
 ///
 /// `@unchecked Sendable`: `store`, `files`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
-/// `isCompacting`, `isHistoryPinned` and `vacuumWaiters` are confined to its thread; the rest is Sendable itself.
+/// `isCompacting`, `isHistoryPinned`, `compactionDebt`, the step sizes and `vacuumWaiters` are confined to its thread; the rest is
+/// Sendable itself.
 final class FlushWorker: @unchecked Sendable {
     enum Item: Sendable {
         case write(WriteBuffer)
@@ -71,6 +72,11 @@ final class FlushWorker: @unchecked Sendable {
     private var isCompacting = true
     /// Whether a chunked read still pins some of those rows.
     private var isHistoryPinned = false
+    /// The nanoseconds of work that the compaction is still owed for the last flush.
+    private var compactionDebt: Int64 = 0
+    private static let maxCompactionDebt: Int64 = 1_000_000_000
+    private var compactionStep = StepSize(16...2000)
+    private var vacuumPages = StepSize(1...256)
 
     /// The callers that wait for a vacuum, with their deadlines in monotonic nanoseconds.
     private var vacuumWaiters: [(until: Int64, done: @Sendable () -> Void)] = []
@@ -165,8 +171,9 @@ final class FlushWorker: @unchecked Sendable {
                 for item in items {
                     switch item {
                     case .write(let buffer):
+                        let start = WallClock.monotonic
                         try write(buffer)
-                        try compact()
+                        try compact(afterFlushOf: WallClock.monotonic - start)
                         try vacuumStep(isIdle: false)
                         try checkpoint(force: durabilityTarget != nil)
                     case .free: break
@@ -284,14 +291,28 @@ final class FlushWorker: @unchecked Sendable {
         return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil
     }
 
+    /// Gives a compaction as much time as the flushes take. It normally gets that in the pauses between them; without pauses, it
+    /// would fall further and further behind.
+    private func compact(afterFlushOf nanoseconds: Int64) throws(StorageError) {
+        repeat { try compact() } while isCompacting && compactionDebt > 0 && !mustAbandonWrite
+        compactionDebt = isCompacting ? min(nanoseconds, Self.maxCompactionDebt) : 0
+    }
+
     /// Deletes one slice of compacted rows between flushes, so that a flush never waits for long.
     private func compact() throws(StorageError) {
+        let begin = WallClock.monotonic
+        defer { compactionDebt -= WallClock.monotonic - begin }
         do throws(StorageError) {
+            if isCompacting, try store.isCompactionAheadOfVacuum(), try vacuumStep(isIdle: false) {
+                try checkpoint(force: false)
+                if try store.isCompactionAheadOfVacuum() { return }
+            }
             let compacted = store.state.revisions.compacted
             let (start, rows) = (WallClock.monotonic, store.compactedRows)
             let removable = revisionPins.claimRemovable(of: compacted, at: start)
             isHistoryPinned = removable < compacted
-            isCompacting = try store.compactStep(upTo: removable)
+            isCompacting = try store.compactStep(upTo: removable, maxChanges: compactionStep.count)
+            if isCompacting { compactionStep.record(nanoseconds: WallClock.monotonic - start) }
             compactionReport.recordStep(
                 of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !isHistoryPinned)
             if isCompacting { try checkpoint(force: false) }
@@ -326,7 +347,12 @@ final class FlushWorker: @unchecked Sendable {
             total.store(store.bytes, ordering: .relaxed)
             free.store(store.bytesFree, ordering: .relaxed)
         }
-        do { return try store.vacuumStep(isIdle: isIdle) } catch {
+        do {
+            let start = WallClock.monotonic
+            let hasMoved = try store.vacuumStep(isIdle: isIdle, maxPages: vacuumPages.count)
+            if hasMoved { vacuumPages.record(nanoseconds: WallClock.monotonic - start) }
+            return hasMoved
+        } catch {
             guard error.writeStall != nil else { throw error }
             return false
         }

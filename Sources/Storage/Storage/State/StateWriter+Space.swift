@@ -4,6 +4,9 @@ import SQLite
 ///
 /// Freed pages go to the freelist and are reused. With `auto_vacuum=INCREMENTAL`, a step moves pages from the end of the file
 /// into free slots, and a checkpoint then truncates the file (sqlite.org/pragma.html#pragma_incremental_vacuum).
+///
+/// For each page, SQLite searches the freelist from its start, so emptying a freelist takes time quadratic in its length: 0.5 ms a
+/// page were measured at 1 GiB. The freelist is therefore kept short (`maxSpareBytes`, `isCompactionAheadOfVacuum`).
 extension StateWriter {
     /// A file created without incremental vacuum is rebuilt on opening, up to this size, which takes a few seconds.
     static let maxConversionBytes = 1 << 30
@@ -15,6 +18,11 @@ extension StateWriter {
     /// A step must be short. On a full disk it must also fit in the existing WAL file, together with the pages that refer to the
     /// moved ones.
     private var stepPages: Int { min(256, budget.walBytes / 4096 / 8) }
+
+    /// The free space that stays in the file.
+    private func spareBytes(isIdle: Bool) -> Int {
+        min(maxSpareBytes, isIdle ? max(bytes / 16, Self.spareBytesWhenIdle) : max(bytes / 2, Self.spareBytesUnderLoad))
+    }
 
     static func enableIncrementalVacuum(_ connection: Connection) throws(SQLiteError) {
         guard try connection.integer("PRAGMA auto_vacuum") != 2,
@@ -30,8 +38,15 @@ extension StateWriter {
         }
     }
 
+    /// Whether a compaction should wait for vacuum steps, or for writes, to take pages off the freelist. The file does not grow
+    /// meanwhile. Waiting gains nothing if the list is far too long already, as an earlier version may have left it.
+    package func isCompactionAheadOfVacuum() throws(StorageError) -> Bool {
+        let free = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") }
+        return (1...maxSpareBytes).contains(Int(free ?? 0) * 4096 - maxSpareBytes)
+    }
+
     /// Runs one incremental vacuum step in its own transaction. Returns false if too few pages are free.
-    package func vacuumStep(isIdle: Bool) throws(StorageError) -> Bool {
+    package func vacuumStep(isIdle: Bool, maxPages: Int = .max) throws(StorageError) -> Bool {
         try mapErrors { () throws(SQLiteError) in
             guard let total = try connection.integer("PRAGMA page_count"),
                 let free = try connection.integer("PRAGMA freelist_count")
@@ -39,14 +54,11 @@ extension StateWriter {
                 return false
             }
             (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
-            let spare =
-                isIdle
-                ? max(Int(total) / 16, StateWriter.spareBytesWhenIdle / 4096)
-                : max(Int(total) / 2, StateWriter.spareBytesUnderLoad / 4096)
+            let spare = spareBytes(isIdle: isIdle) / 4096
             // A frozen file cannot shrink, and the moved pages would only lengthen its WAL.
             guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
             Failpoint.hit("tree.give-back")
-            try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages)))")
+            try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages, maxPages)))")
             return true
         }
     }
@@ -102,7 +114,7 @@ extension StateWriter {
     private var maxWALFileBytes: Int { min(2 * budget.walBytes, 64 << 20) }
 
     /// Whether free pages are waiting to be returned to the file system, which takes space in the WAL.
-    package var needsVacuum: Bool { bytesFree > max(bytes / 16, StateWriter.spareBytesWhenIdle) }
+    package var needsVacuum: Bool { bytesFree > spareBytes(isIdle: true) }
 
     package var isWALFileTooLong: Bool { (FileOperations.size(connection.path + "-wal") ?? 0) > maxWALFileBytes }
 

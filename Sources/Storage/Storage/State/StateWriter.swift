@@ -18,6 +18,8 @@ package final class StateWriter {
     /// The size of all pages and of the free ones, as last measured by `vacuumStep`.
     package internal(set) var bytes = 0
     package internal(set) var bytesFree = 0
+    /// The most free space that is kept for reuse, however large the file is.
+    let maxSpareBytes = FileSystem.simulated == nil ? Failpoint.limit("ETCLITE_TREE_SPARE_BYTES", otherwise: 1 << 30) : 16 * 4096
     /// Receives each buffer before it is written. The state machine must be recording.
     package var history: HistoryWriter? { didSet { updateHistory() } }
     let stored: StateReader
