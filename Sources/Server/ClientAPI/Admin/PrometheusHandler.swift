@@ -18,6 +18,8 @@ final class PrometheusHandler {
     var messageBytes: () -> (received: UInt64, sent: UInt64) = { (0, 0) }
     /// The key counts that this handler has requested, which are excluded from `etcd_mvcc_range_total`.
     private var ownCountRequests: UInt64 = 0
+    /// The scrapes that wait for the count in progress; nil if there is none.
+    private var awaitingCount: [Once]?
     let requests: RequestMetrics
     let health: HealthProbe
     let configuration: ClientAPIConfiguration
@@ -34,17 +36,17 @@ final class PrometheusHandler {
         guard let services else { return respond(keys: nil, on: exchange) }
         // Only the apply thread can count the keys. If it is busy, respond without that metric.
         let once = NIOLoopBound(Once { [self] in respond(keys: $0, on: exchange) }, eventLoop: exchange.eventLoop)
-        let timer = exchange.eventLoop.scheduleTask(in: Self.keyCountTimeout) { once.value.complete(nil) }
+        once.value.timer = exchange.eventLoop.scheduleTask(in: Self.keyCountTimeout) { once.value.complete(nil) }
+        // The first count of a large store takes minutes, and the scrapes meanwhile must not start further ones.
+        let isCounting = awaitingCount != nil
+        awaitingCount = (awaitingCount ?? []).filter(\.isPending) + [once.value]
+        if isCounting { return }
         var all = RangeRequest(KeyRange([], .open))
         all.isCountOnly = true
         ownCountRequests += 1
-        services.context.kv.read(.range(all), isSerializable: true) { result in
-            timer.cancel()
-            if case .done(.range(let counted), _) = result {
-                once.value.complete(UInt64(counted.count))
-            } else {
-                once.value.complete(nil)
-            }
+        services.context.kv.read(.range(all), isSerializable: true) { [self] result in
+            let keys: UInt64? = if case .done(.range(let counted), _) = result { UInt64(counted.count) } else { nil }
+            for scrape in awaitingCount.take() ?? [] { scrape.complete(keys) }
         }
     }
 
@@ -53,12 +55,15 @@ final class PrometheusHandler {
     /// Calls its completion with the first result and ignores later ones.
     private final class Once {
         private var completion: ((UInt64?) -> Void)?
+        var timer: Scheduled<Void>?
+        var isPending: Bool { completion != nil }
 
         init(_ completion: @escaping (UInt64?) -> Void) { self.completion = completion }
 
         func complete(_ keys: UInt64?) {
             let pending = completion
             completion = nil
+            timer.take()?.cancel()
             pending?(keys)
         }
     }
