@@ -56,6 +56,20 @@ struct KeyExistenceFilterTests {
         #expect(overflowed.mayContain(key(0)))
     }
 
+    @Test(arguments: [false, true])
+    func filterGrowsFurtherOnlyWhileItsKeysExist(areDeleted: Bool) throws {
+        var keys = KeyExistenceFilter(maxSegments: 2, freeSegments: 1)
+        try keys.recordMiss { _, _ in [] }
+        for number in 1...10_000 {
+            keys.insert(key(number))
+            if areDeleted { keys.recordDeletions(1) }
+        }
+        #expect((-100..<0).allSatisfy { keys.mayContain(key($0)) } == areDeleted)
+        keys.resetIfFull()
+        try keys.recordMiss { _, _ in [] }
+        #expect(keys.mayContain(key(1)) != areDeleted)
+    }
+
     @Test("After a restart, a stored node is never treated as new, at any stage of loading")
     func storedNodeIsNeverTreatedAsNewAfterRestart() throws {
         let directory = try TemporaryDirectory()

@@ -26,20 +26,26 @@ package struct BloomFilter {
     private static let firstSegmentKeys = 1 << 13
     private let maxSegments: Int
 
-    /// - Parameter maxSegments: Five segments hold 2,800,000 keys in 4 MB.
+    /// - Parameter maxSegments: Five segments hold 2,800,000 keys in 4 MB, and seven 44,700,000 in 67 MB.
     package init(maxSegments: Int = 5) { self.maxSegments = maxSegments }
 
-    package var isFull: Bool { segments.count == maxSegments && segments.last?.remainingKeys == 0 }
+    /// The number of inserted keys.
+    package private(set) var count = 0
+    package var segmentCount: Int { segments.count }
+    /// Whether the next key needs another segment.
+    package var mustGrow: Bool { segments.last?.remainingKeys ?? 0 == 0 }
+    package var isFull: Bool { segments.count == maxSegments && mustGrow }
 
     /// - Precondition: The filter is not full.
     package mutating func insert(_ key: [UInt8]) {
-        if segments.last?.remainingKeys ?? 0 == 0 {
+        if mustGrow {
             segments.append(Segment(keys: Self.firstSegmentKeys << (2 * segments.count)))
         }
         let hash = StateHash.sum(of: key)
         let last = segments.count - 1
         segments[last].blocks[Self.blockIndex(of: hash, among: segments[last].blocks.count)] |= Self.bits(of: hash)
         segments[last].remainingKeys -= 1
+        count += 1
     }
 
     package func mayContain(_ key: [UInt8]) -> Bool {

@@ -29,7 +29,7 @@ package final class BufferedMVCCTable: MVCCTable {
 
     let reader: StateReader
     let rows: MVCCReader?
-    private var existenceFilter = KeyExistenceFilter()
+    var existenceFilter = KeyExistenceFilter(maxSegments: 7)
     private var cache = BufferCache<KeyCache>()
     /// The last lookup, even if it did not fit in the cache: usually that key is changed next.
     private var lastRead: LastRead?
@@ -159,6 +159,7 @@ package final class BufferedMVCCTable: MVCCTable {
     private func append(_ change: consuming MVCCChange, over read: LastRead, _ cached: consuming CachedKey) {
         let (existed, exists) = (read.cached.exists, cached.exists)
         if !existed, exists { existenceFilter.insert(change.key.bytes) }
+        if existed, !exists { existenceFilter.recordDeletions(1) }
         if read.cached.bufferNumber != cache.bufferNumber {
             active.touch(change.key, existed: existed, lease: read.cached.state?.lease ?? 0)
         }
@@ -172,6 +173,7 @@ package final class BufferedMVCCTable: MVCCTable {
     func add(_ tombstone: RangeTombstone) {
         active.append(tombstone)
         tombstones.append(tombstone)
+        existenceFilter.recordDeletions(Int(tombstone.end - tombstone.first))
         cache.young.delete(tombstone.target)
         cache.old.delete(tombstone.target)
         countIndex = RangeCountIndex(keysPerBucket: countIndex.keysPerBucket)
