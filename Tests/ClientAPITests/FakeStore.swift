@@ -116,7 +116,7 @@ extension FakeReplica: KVBackend {
         return .completed
     }
 
-    var leases: [Int64] { store.store.table.leases.map(\.id) }
+    func listLeases(completion: @escaping ([Int64]) -> Void) { completion(store.store.table.leases.map(\.id)) }
 
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         if store.heldKeepAlives?.append(completion) != nil { return }

@@ -84,7 +84,7 @@ struct LongReadTests {
                         switch result.outcome {
                         case .listed(let file): "listed \(self.text(file).split(separator: "\n").count)"
                         case .unavailable(let reason): "\(reason)"
-                        case .found, .refused: "\(result.outcome)"
+                        case .found, .encoded, .refused: "\(result.outcome)"
                         }
                     responses.change { $0.append(text) }
                 }

@@ -60,6 +60,10 @@ final class Child: Sendable {
         }
         // Few end-to-end tests depend on the cost of a password hash.
         variables["ETCLITE_BCRYPT_COST"] = "4"
+        // The server rejects a setting that is both a flag and a variable.
+        if !arguments.contains(where: { $0.hasPrefix("--io-threads") }) {
+            variables["ETCD_IO_THREADS"] = ProcessInfo.processInfo.environment["ETCLITE_TEST_IO_THREADS"]
+        }
         variables.merge(environment) { $1 }
         let argv = ([program] + arguments).map { strdup($0) } + [nil]
         let envp = variables.map { strdup("\($0.key)=\($0.value)") } + [nil]

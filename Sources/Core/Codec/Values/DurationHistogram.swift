@@ -37,6 +37,12 @@ package struct DurationHistogram: Equatable, Sendable {
         sumNanoseconds &+= nanoseconds &* times
     }
 
+    /// Adds the observations of a histogram with the same buckets.
+    package mutating func add(_ other: DurationHistogram) {
+        counts = zip(counts, other.counts).map(&+)
+        sumNanoseconds &+= other.sumNanoseconds
+    }
+
     package var isEmpty: Bool { counts.allSatisfy { $0 == 0 } }
 
     /// The upper bounds in seconds.

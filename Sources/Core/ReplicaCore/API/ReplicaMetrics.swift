@@ -149,6 +149,11 @@ package struct OutcomeDurations: Sendable {
 
     package init(_ buckets: DurationMetrics) { (successes, failures) = (buckets, buckets) }
 
+    package mutating func add(_ other: OutcomeDurations) {
+        successes.add(other.successes)
+        failures.add(other.failures)
+    }
+
     package mutating func record(nanoseconds: Int64, succeeded: Bool) {
         let nanoseconds = UInt64(clamping: nanoseconds)
         if succeeded { successes.record(nanoseconds: nanoseconds) } else { failures.record(nanoseconds: nanoseconds) }

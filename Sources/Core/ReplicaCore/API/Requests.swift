@@ -35,6 +35,8 @@ package enum RequestToken: Hashable, Sendable {
     case proposal(UInt64)
     case read(UInt64)
     case backup(UInt64)
+    /// Any request of a connection loop, whose proxy keeps the real token.
+    case proxied(UInt64)
 }
 
 /// The result of a change of users or roles.

@@ -22,6 +22,8 @@ package struct ReadResult: Sendable {
         case found(GetResult)
         /// A large listing, encoded.
         case listed(ListingFile)
+        /// A listing from the cache, for a connection loop.
+        case encoded(any EncodedBytes)
         case refused(V2StoreError)
         case unavailable(Unavailable)
     }

@@ -13,16 +13,16 @@ package final class Accounts: ReplicaComponent {
     package var onChange: (() -> Void)?
     /// Called after `store.v3` has changed.
     package var onV3Change: (() -> Void)?
+    package var tokens: any SimpleTokenHolder
     private let membership: Membership
     private let proposals: Proposals
-    private var tokens: SimpleTokenStore
 
     init(_ context: ReplicaContext, _ store: V2AuthStore, _ membership: Membership, _ proposals: Proposals) {
         self.context = context
         self.store = store
         self.membership = membership
         self.proposals = proposals
-        tokens = SimpleTokenStore(timeToLive: Int64(context.configuration.tokenSeconds) * 1_000_000_000)
+        tokens = UnsharedTokens(SimpleTokenStore(timeToLive: Int64(context.configuration.tokenSeconds) * 1_000_000_000))
     }
 
     // Every request checks these, and reading them through `store` from another module would copy it.
@@ -32,7 +32,7 @@ package final class Accounts: ReplicaComponent {
 
     package func user(ofToken digest: [UInt8]) -> AuthName? {
         let now = timers.monotonic
-        return tokens.user(digest, store.v3, at: now)
+        return tokens.withTokens { $0.user(digest, store.v3, version: version, at: now) }
     }
 
     // MARK: Changes
@@ -106,7 +106,7 @@ package final class Accounts: ReplicaComponent {
         for index in batch.results.indices {
             guard case .rangeAccess(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else { continue }
             let now = timers.monotonic
-            tokens.add(user, digest: digest, at: now)
+            tokens.withTokens { $0.add(user, digest: digest, version: version, at: now) }
         }
     }
 
@@ -117,7 +117,7 @@ package final class Accounts: ReplicaComponent {
         version += 1
         if new.v3 != old.v3 {
             if new.v3.isEnabled != old.v3.isEnabled {
-                tokens.removeAll()
+                tokens.withTokens { $0.removeAll() }
                 logEvent(new.v3.isEnabled ? .v3AuthEnabled : .v3AuthDisabled)
             }
             if let onV3Change { work.add(.other(onV3Change)) }

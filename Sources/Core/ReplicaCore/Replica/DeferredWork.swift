@@ -16,6 +16,8 @@ final class DeferredWork {
     weak var v3Watches: V3Watches?
     /// The timing of the request whose callback is running.
     var timing: RequestTiming?
+    /// Called between phases 3 and 4.
+    var onUpdate: (() -> Void)?
     private let network: any PeerNetwork
     private var isUpdating = false
     private var isRunningCallbacks = false
@@ -27,7 +29,9 @@ final class DeferredWork {
     /// Runs `body` as an update, or as part of the update in progress.
     func perform(_ body: () -> Void) {
         performWithoutFlush(body)
-        if !isUpdating { network.flush() }
+        guard !isUpdating else { return }
+        onUpdate?()
+        network.flush()
     }
 
     /// Runs phases 1 to 3 of an update.

@@ -62,7 +62,7 @@ final class NodeMetrics {
 
     func count(_ result: ReadResult) {
         switch result.outcome {
-        case .found, .listed: store.gets.success += 1
+        case .found, .listed, .encoded: store.gets.success += 1
         case .refused: store.gets.fail += 1
         case .unavailable: break
         }

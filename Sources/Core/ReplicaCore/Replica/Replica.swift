@@ -69,6 +69,9 @@ package final class Replica: ReplicaComponent {
 
     package var node: RaftNode { raft }
 
+    /// Calls `observer` after each update, before its messages are sent to the peers.
+    package func observeUpdates(_ observer: @escaping () -> Void) { work.onUpdate = observer }
+
     /// - Parameter onPublished: Called once, when clients may be served.
     package func start(onPublished: @escaping () -> Void) {
         membership.connect()
@@ -104,7 +107,7 @@ package final class Replica: ReplicaComponent {
     /// Withdraws a request whose client has disconnected.
     package func withdraw(_ token: RequestToken) {
         switch token {
-        case .completed: break
+        case .completed, .proxied: break
         case .proposal(let request): proposals.withdraw(request)
         case .read(let number): reads.withdraw(number)
         case .backup(let number): copies.withdraw(number)

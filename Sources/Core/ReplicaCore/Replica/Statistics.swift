@@ -25,6 +25,8 @@ package final class Statistics: ReplicaComponent {
     }
 
     package var appliedIndex: UInt64 { raft.applied.index.value }
+    package var keysIndex: UInt64 { reads.keysIndex }
+    package var leader: UInt64 { raft.leader.value }
 
     package var status: ReplicaStatus {
         var status = ReplicaStatus()

@@ -74,7 +74,7 @@ extension V3WatchHub {
         largeReads = []
     }
 
-    private func endHolding(_ watch: V3Watcher, sending: Bool, into callbacks: inout [DeferredCallback]) {
+    func endHolding(_ watch: V3Watcher, sending: Bool, into callbacks: inout [DeferredCallback]) {
         guard watch.heldBytes > 0 else { return }
         watch.heldBytes = 0
         let (stream, revision) = (watch.stream, sending && !watch.isClosed ? revisions.current : nil)

@@ -179,6 +179,15 @@ struct V3WatchHub {
         return affected
     }
 
+    /// Records that the stream has dropped a watcher's events from `revision` on. The query in flight is abandoned, because the
+    /// watcher may now want pieces of a large revision that have already passed.
+    mutating func rewind(_ id: Int64, of token: WatchStreamToken, to revision: Int64, into callbacks: inout [DeferredCallback]) {
+        guard let stream = streams[token.number], let watch = stream.watches[id] else { return }
+        for queried in stream.queried { endHolding(queried, sending: false, into: &callbacks) }
+        (stream.queried, stream.queryNumber) = ([], nil)
+        markUnsynced(watch, at: revision)
+    }
+
     /// Returns the query for the stream's unsynced watchers, or nil if there are none or a query is in flight. Cancels watchers
     /// whose next revision has been compacted.
     mutating func nextHistoryQuery(of number: UInt64, into callbacks: inout [DeferredCallback]) -> HistoryQuery? {

@@ -39,6 +39,11 @@ package final class V3Watches: ReplicaComponent {
 
     package func resume(_ stream: WatchStreamToken) { work.performOrDefer { [self] in requestHistory(stream.number) } }
 
+    /// Takes back the events from `revision` on, which the sink has dropped after accepting them. It must call `resume` later.
+    package func rewind(watch: Int64, of stream: WatchStreamToken, to revision: Int64) {
+        work.performOrDefer { [self] in hub.rewind(watch, of: stream, to: revision, into: &work.callbacks) }
+    }
+
     package func close(_ stream: WatchStreamToken) { work.performOrDefer { [self] in withWatchRemoval { hub.close(stream) } } }
 
     // MARK: Events

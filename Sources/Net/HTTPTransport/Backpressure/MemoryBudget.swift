@@ -6,7 +6,8 @@ import NIOCore
 /// `MemoryReservation` first, and waits in a queue if it does not fit. When the budget is exhausted, large requests and responses
 /// are refused, streams pause, and the connections responsible are closed. Small requests are served throughout.
 ///
-/// Confined to the event loop, except for `init`.
+/// Confined to the event loop, except for `init`. With several loops, each has a budget of the full size, and counts what the
+/// others use through a `MemoryPool`.
 package final class MemoryBudget {
     package static let defaultMaxBytes = 256 << 20
     package static let defaultMaxBodyBytes = 32 << 20
@@ -19,11 +20,15 @@ package final class MemoryBudget {
     /// Connections closed to free memory since the start.
     package private(set) var evictedTotal: UInt64 = 0
 
-    package var usedBytes: Int { bufferedBytes + stateBytes + reservedBytes }
+    /// On this loop.
+    package var ownUsedBytes: Int { bufferedBytes + stateBytes + reservedBytes }
+    /// On all loops.
+    package var usedBytes: Int { ownUsedBytes + (pool?.othersUsedBytes ?? 0) }
     package var isExhausted: Bool { usedBytes > maxBytes }
 
     private let loop: any EventLoop
     private let maxBodyBytes: Int
+    private var pool: MemoryPool.Membership?
     private var reservedBytes = 0
     private var accounts: [ObjectIdentifier: MemoryAccount] = [:]
     /// Large buffers that several connections may be sending, by address. Each is counted once.
@@ -40,6 +45,7 @@ package final class MemoryBudget {
 
     private struct Waiter {
         let bytes: Int
+        let since: NIODeadline
         let deadline: NIODeadline
         let isWanted: () -> Bool
         let resume: (MemoryReservation?) -> Void
@@ -62,6 +68,36 @@ package final class MemoryBudget {
     /// The charge for a single response. It is capped, so that one client that steadily reads a huge list blocks no other.
     package func cappedCharge(_ bytes: Int) -> Int { min(bytes, maxBytes / 2) }
 
+    // MARK: Other loops
+
+    /// Shares the limit with the other budgets of `pool`, for the life of the process.
+    package func join(_ pool: MemoryPool) {
+        let (budget, loop) = (NIOLoopBound(self, eventLoop: loop), loop)
+        self.pool = MemoryPool.Membership(of: pool) { loop.execute { budget.value.handleWakeUp() } }
+    }
+
+    /// Empty without a pool.
+    private var others: [MemoryPool.Usage] { pool?.others ?? [] }
+
+    private func report() {
+        guard pool != nil else { return }
+        let usage = MemoryPool.Usage(
+            bufferedBytes: bufferedBytes, stateBytes: stateBytes, grantedBytes: queues.map(\.grantedBytes),
+            waitingSince: queues.map { $0.waiters.first?.since ?? .distantFuture })
+        pool?.report(usage)
+    }
+
+    private func reportIfDue() { if pool?.isReportDue(chargedBytes: bufferedBytes + stateBytes) == true { report() } }
+
+    private func wakeWaitingLoops(for purpose: MemoryReservation.Purpose) {
+        pool?.wakeOthers { $0.waitingSince[purpose.rawValue] != .distantFuture }
+    }
+
+    private func handleWakeUp() {
+        admitWaiters()
+        checkPressure(wakesOthers: false)
+    }
+
     // MARK: Accounts
 
     /// - Parameter evict: closes the connection at once, which must close the account.
@@ -74,11 +110,13 @@ package final class MemoryBudget {
 
     func addBuffered(_ bytes: Int) {
         bufferedBytes += bytes
+        reportIfDue()
         if bytes > 0 { checkPressure() }
     }
 
     func addState(_ bytes: Int) {
         stateBytes += bytes
+        reportIfDue()
         if bytes > 0 { checkPressure() }
     }
 
@@ -91,7 +129,7 @@ package final class MemoryBudget {
     func releaseShared(at address: UInt) {
         guard let entry = sharedBuffers[address] else { return }
         sharedBuffers[address] = entry.holders > 1 ? (entry.holders - 1, entry.bytes) : nil
-        if entry.holders == 1 { bufferedBytes -= entry.bytes }
+        if entry.holders == 1 { addBuffered(-entry.bytes) }
     }
 
     /// Calls `body` once after a short pause, for a stream that the budget has paused.
@@ -111,26 +149,47 @@ package final class MemoryBudget {
         _ bytes: Int, for purpose: MemoryReservation.Purpose, timeout: TimeAmount = .seconds(10),
         isWanted: @escaping () -> Bool, resume: @escaping (MemoryReservation?) -> Void
     ) -> MemoryReservation? {
-        if !hasWaiters(for: purpose), fits(bytes, purpose) { return MemoryReservation(self, purpose, bytes: bytes) }
-        let waiter = Waiter(bytes: bytes, deadline: loop.now + timeout, isWanted: isWanted, resume: resume)
+        if queues[purpose.rawValue].waiters.isEmpty, let reservation = grant(bytes, for: purpose, since: .distantFuture) {
+            return reservation
+        }
+        let waiter = Waiter(bytes: bytes, since: loop.now, deadline: loop.now + timeout, isWanted: isWanted, resume: resume)
         queues[purpose.rawValue].waiters.append(waiter)
+        report()
         schedulePoll()
         return nil
     }
 
-    func hasWaiters(for purpose: MemoryReservation.Purpose) -> Bool { !queues[purpose.rawValue].waiters.isEmpty }
+    /// Returns nil if the bytes do not fit, or if a request on another loop has waited since before `since`.
+    private func grant(_ bytes: Int, for purpose: MemoryReservation.Purpose, since: NIODeadline) -> MemoryReservation? {
+        var reservation: MemoryReservation?
+        func attempt() {
+            guard others.allSatisfy({ $0.waitingSince[purpose.rawValue] >= since }), fits(bytes, purpose) else { return }
+            reservation = MemoryReservation(self, purpose, bytes: bytes)
+        }
+        if let pool { pool.admitting(attempt) } else { attempt() }
+        return reservation
+    }
+
+    /// On any loop.
+    func hasWaiters(for purpose: MemoryReservation.Purpose) -> Bool {
+        !queues[purpose.rawValue].waiters.isEmpty || others.contains { $0.waitingSince[purpose.rawValue] != .distantFuture }
+    }
 
     /// The memory reserved for responses that are being built.
     var responseBytes: Int { grantedBytes(.response) + grantedBytes(.largeResponse) }
 
-    private func grantedBytes(_ purpose: MemoryReservation.Purpose) -> Int { queues[purpose.rawValue].grantedBytes }
+    private func grantedBytes(_ purpose: MemoryReservation.Purpose) -> Int {
+        others.reduce(queues[purpose.rawValue].grantedBytes) { $0 + $1.grantedBytes[purpose.rawValue] }
+    }
 
     func addReserved(_ bytes: Int, for purpose: MemoryReservation.Purpose) {
         reservedBytes += bytes
         queues[purpose.rawValue].grantedBytes += bytes
+        report()
         if bytes > 0 { return checkPressure() }
+        wakeWaitingLoops(for: purpose)
         // Deferred to a later event-loop tick, because a release can happen inside any other operation.
-        guard hasWaiters(for: purpose), !isAdmissionScheduled else { return }
+        guard !queues[purpose.rawValue].waiters.isEmpty, !isAdmissionScheduled else { return }
         isAdmissionScheduled = true
         schedule(in: .zero) { budget in
             budget.isAdmissionScheduled = false
@@ -155,9 +214,12 @@ package final class MemoryBudget {
         for purpose in MemoryReservation.Purpose.allCases {
             while let next = queues[purpose.rawValue].waiters.first {
                 let isWanted = next.isWanted()
-                if isWanted, !fits(next.bytes, purpose) { break }
+                let reservation = isWanted ? grant(next.bytes, for: purpose, since: next.since) : nil
+                if isWanted, reservation == nil { break }
                 queues[purpose.rawValue].waiters.removeFirst()
-                if isWanted { next.resume(MemoryReservation(self, purpose, bytes: next.bytes)) }
+                report()
+                wakeWaitingLoops(for: purpose)
+                if let reservation { next.resume(reservation) }
             }
         }
     }
@@ -180,6 +242,7 @@ package final class MemoryBudget {
             queues[index].waiters = CircularBuffer(wanted.filter { $0.deadline > now })
             for waiter in wanted where waiter.deadline <= now { waiter.resume(nil) }
         }
+        report()
         let due = retries
         retries = []
         for retry in due { retry() }
@@ -190,16 +253,20 @@ package final class MemoryBudget {
 
     /// Calls and watches may take this much while memory is short. It leaves large responses below their ceiling.
     private var maxStateBytes: Int { maxBytes / 3 * 2 }
+    private var totalStateBytes: Int { others.reduce(stateBytes) { $0 + $1.stateBytes } }
+    private var totalChargedBytes: Int { others.reduce(bufferedBytes + stateBytes) { $0 + $1.bufferedBytes + $1.stateBytes } }
 
-    private func checkPressure() {
+    /// - Parameter wakesOthers: Their connections may be the cause, and need not have changed since memory became short.
+    private func checkPressure(wakesOthers: Bool = true) {
         guard usedBytes > maxBytes / 2 else { return }
         if !isMonitoring {
             isMonitoring = true
+            if wakesOthers { pool?.wakeOthers() }
             for account in accounts.values { account.resetProgress() }
             schedule(in: .seconds(1)) { $0.monitor() }
         }
         // Small requests create state too quickly to wait for the monitor.
-        guard isExhausted, stateBytes > maxStateBytes, !isEvictionScheduled else { return }
+        guard isExhausted, !isEvictionScheduled, totalStateBytes > maxStateBytes else { return }
         isEvictionScheduled = true
         schedule(in: .zero) { budget in
             budget.isEvictionScheduled = false
@@ -213,7 +280,9 @@ package final class MemoryBudget {
         // Two responses with the capped charge fill the budget exactly.
         if usedBytes >= maxBytes || hasWaiters(for: .response) || hasWaiters(for: .largeResponse) { evict() }
         isMonitoring = usedBytes > maxBytes / 2
-        if isMonitoring { schedule(in: .seconds(1)) { $0.monitor() } }
+        guard isMonitoring else { return }
+        schedule(in: .seconds(1)) { $0.monitor() }
+        pool?.wakeOthers()
     }
 
     /// Closes stalled connections until half of the budget is free, then those with the most state; the largest first.
@@ -223,10 +292,16 @@ package final class MemoryBudget {
             account.evict?()
         }
         let stalled = accounts.values.filter(\.isStalled).sorted { $0.backlogBytes > $1.backlogBytes }
-        for account in stalled where bufferedBytes + stateBytes > maxBytes / 2 { close(account) }
-        guard stateBytes > maxStateBytes else { return }
+        for account in stalled where totalChargedBytes > maxBytes / 2 { close(account) }
+        guard totalStateBytes > maxStateBytes else { return }
+        // Only the loop with the most state closes connections, so that those of well-behaved clients on the others stay.
+        report()
+        var hasMostState: Bool { others.allSatisfy { $0.stateBytes <= stateBytes } }
+        guard hasMostState else { return }
         let largest = accounts.values.filter { $0.stateBytes > 0 }.sorted { $0.stateBytes > $1.stateBytes }
-        for account in largest where stateBytes > maxStateBytes { close(account) }
+        for account in largest where totalStateBytes > maxStateBytes && hasMostState { close(account) }
+        report()
+        if totalStateBytes > maxStateBytes, !hasMostState { pool?.wakeOthers() }
     }
 
     private func schedule(in delay: TimeAmount, _ body: @escaping (MemoryBudget) -> Void) {

@@ -38,8 +38,8 @@ extension Listener {
     }
 
     private func bootstrap(_ security: PortSecurity) -> ServerBootstrap {
-        let listener = NIOLoopBound(self, eventLoop: loop)
-        return ServerBootstrap(group: loop, childGroup: loop)
+        let (listener, group) = (NIOLoopBound(self, eventLoop: loop), group)
+        return ServerBootstrap(group: loop, childGroup: group?.loops ?? loop)
             .serverChannelOption(.backlog, value: 4096)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelInitializer { channel in
@@ -53,7 +53,7 @@ extension Listener {
             // With a low watermark of 1, the channel becomes writable again only when everything is sent.
             .childChannelOption(.writeBufferWaterMark, value: .init(low: 1, high: HTTPServerLimits.writeHighWatermark))
             .childChannelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try listener.value.adopt(channel, security) }
+                channel.eventLoop.makeCompletedFuture { try (group?.current ?? listener.value).adopt(channel, security) }
             }
     }
 }

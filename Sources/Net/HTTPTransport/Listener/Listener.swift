@@ -12,7 +12,7 @@ import TLS
 /// Accepts client connections on any number of addresses and enforces their limits and deadlines.
 ///
 /// Sockets, parsing and the responder all run on one event loop. One task per second checks the deadlines of all connections, so
-/// connections need no timers. Confined to `loop`, except for `init`.
+/// connections need no timers. A `ListenerGroup` spreads a port over several loops. Confined to `loop`, except for `init`.
 package final class Listener {
     package enum Address: Sendable, Equatable {
         case tcp(host: String, port: Int)
@@ -42,6 +42,10 @@ package final class Listener {
     /// A protocol that shares the port with HTTP/1.1; nil disables protocol sniffing. A change affects only new connections.
     package var secondaryProtocol: SecondaryProtocol?
 
+    /// Is given the handling of each read from a socket, and must run it. Only a listener in a group calls it.
+    package var aroundInput: (() -> Void) -> Void = { $0() }
+
+    private(set) var group: ListenerGroup?
     let responder: any HTTPResponder
     /// Whole seconds since the listener was created, as of the last tick. The current second is partly over, so a timeout expires
     /// only when this value exceeds its start plus its length. No client gets less time than the limit.
@@ -83,6 +87,13 @@ package final class Listener {
         scratch = ByteBufferAllocator().buffer(capacity: 2048)
     }
 
+    /// Takes the connections that `group` assigns to this loop. Each of its loops needs a listener before one of them binds.
+    package func join(_ group: ListenerGroup) {
+        self.group = group
+        group.add(self)
+        startTimer()
+    }
+
     /// Starts accepting connections. The future fails with the system's `IOError` if the address cannot be bound.
     ///
     /// - Returns: The bound port, which the system chooses for port 0; nil for a Unix domain socket.
@@ -98,10 +109,11 @@ package final class Listener {
 
     /// Sets up the pipeline of a new connection, starting with TLS negotiation if the port uses TLS.
     func adopt(_ channel: any Channel, _ security: PortSecurity) throws {
-        guard !isDraining, connectionCount < limits.maxConnections || evictForNewConnection() else {
+        guard !isDraining, admitConnection(channel) else {
             recordRefusedConnection()
             throw ChannelError.operationUnsupported
         }
+        if group != nil { try channel.pipeline.syncOperations.addHandler(InputObserver(self)) }
         switch security {
         case .plaintext: try startProtocol(channel, tlsSession: nil, after: nil)
         case .encrypted(let policy):
@@ -111,8 +123,18 @@ package final class Listener {
         }
     }
 
+    private func admitConnection(_ channel: any Channel) -> Bool {
+        group?.connections.admit(channel, limit: limits.maxConnections, orIf: evictForNewConnection)
+            ?? (connectionCount < limits.maxConnections || evictForNewConnection())
+    }
+
+    private func admitStream(_ channel: any Channel, isExempt: Bool) -> Bool {
+        group?.streams.admit(channel, limit: limits.maxConnections) { isExempt }
+            ?? (isExempt || streams.count < limits.maxConnections)
+    }
+
     private func startTLSNegotiation(_ channel: any Channel, with negotiator: TLSNegotiator) throws {
-        if let oldest = handshakes.evictionCandidate(limit: limits.maxHandshakes) {
+        if let oldest = handshakes.evictionCandidate(limit: max(1, limits.maxHandshakes / (group?.loopCount ?? 1))) {
             // Remove before closing, as in `evictForNewConnection`.
             remove(oldest)
             oldest.close()
@@ -169,7 +191,7 @@ package final class Listener {
     ///     connection can reach.
     /// - Throws: If the listener is draining or has too many such requests.
     package func adoptStream(_ channel: any Channel, of socket: AcceptedSocket, mustYield: Bool, isOnlyStream: Bool) throws {
-        guard !isDraining, isOnlyStream || streams.count < limits.maxConnections else { throw ChannelError.operationUnsupported }
+        guard !isDraining, admitStream(channel, isExempt: isOnlyStream) else { throw ChannelError.operationUnsupported }
         let connection = HTTPConnection(listener: self, carrier: socket)
         try add(connection, to: channel, after: nil)
         streams.add(connection)

@@ -7,8 +7,9 @@ import ReplicaCore
 /// The `grpc_server_*` series exist from the start, as in etcd: dashboards subtract handled from started calls, and a
 /// subtraction with a missing series has no result.
 struct CallMetricsWriter {
-    let methods: [CallMetrics]
-    let shared: V3Metrics
+    let methods: [CallCounts]
+    let shared: V3Counts
+    let slowRequests: UInt64
 
     private static let codeNames = (0..<17).map { GRPCCode(rawValue: $0)?.goName ?? "" }
 
@@ -33,12 +34,12 @@ struct CallMetricsWriter {
             "etcd_disk_defrag_inflight", .gauge, methods.contains { $0.path.hasSuffix("/Defragment") && $0.inFlight > 0 } ? 1 : 0,
             help: "Whether a Defragment call is in progress (1) or not (0).")
         page.writeMetric(
-            "etclite_slow_requests_total", .counter, shared.slowRequests.total,
+            "etclite_slow_requests_total", .counter, slowRequests,
             help: "Number of requests that exceeded a threshold of the slow-request log.")
     }
 
     private func writeGRPC(into page: inout ByteBuffer) {
-        func write(_ name: String, help: String, _ value: (CallMetrics) -> UInt64) {
+        func write(_ name: String, help: String, _ value: (CallCounts) -> UInt64) {
             page.writeMetricHeader(name, .counter, help: help)
             for method in methods { page.writeString("\(name){\(method.labels)} \(value(method))\n") }
         }
@@ -54,7 +55,7 @@ struct CallMetricsWriter {
         let timed = methods.filter { !$0.durations.isEmpty }
         if timed.isEmpty { return }
         page.writeMetricHeader("grpc_server_handling_seconds", .histogram, help: "Duration of v3 calls, in seconds.")
-        let bounds = CallMetrics.bounds.map { Double($0) / 1000 }
+        let bounds = CallCounts.bounds.map { Double($0) / 1000 }
         for method in timed {
             page.writeHistogram("grpc_server_handling_seconds", method.labels, bounds, method.durations, method.nanoseconds)
         }

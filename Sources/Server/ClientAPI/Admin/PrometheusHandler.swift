@@ -1,8 +1,10 @@
+import GRPCTransport
 import HTTPTransport
 import MVCC
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
+import Synchronization
 
 /// Serves `/metrics` in the Prometheus text format. A metric with one of etcd's names has etcd's meaning, type, labels and buckets.
 /// docs/metrics.md lists them all.
@@ -13,18 +15,21 @@ final class PrometheusHandler {
     var services: V3Services?
     weak var listener: Listener?
     var readiness: ReadinessHandler?
-    var bufferedBytes: () -> Int = { 0 }
-    /// The total size of gRPC messages.
-    var messageBytes: () -> (received: UInt64, sent: UInt64) = { (0, 0) }
-    /// The key counts that this handler has requested, which are excluded from `etcd_mvcc_range_total`.
-    private var ownCountRequests: UInt64 = 0
+
     /// The scrapes that wait for the count in progress; nil if there is none.
     private var awaitingCount: [Once]?
+    var grpc: GRPCRouter?
+    private var keyCountRequests: UInt64 = 0
+    /// The metrics of all loops, for the page that is being written.
+    private var totals = LoopMetrics()
+    private let shared: SharedClientState
+
     let requests: RequestMetrics
     let health: HealthProbe
     let configuration: ClientAPIConfiguration
 
-    init(requests: RequestMetrics, health: HealthProbe, configuration: ClientAPIConfiguration) {
+    init(requests: RequestMetrics, health: HealthProbe, configuration: ClientAPIConfiguration, shared: SharedClientState) {
+        self.shared = shared
         self.requests = requests
         self.health = health
         self.configuration = configuration
@@ -33,20 +38,31 @@ final class PrometheusHandler {
     private static let requestBounds = DurationMetrics(first: 500_000, bounds: RequestMetrics.bucketCount).bounds
 
     func respond(on exchange: HTTPExchange) {
-        guard let services else { return respond(keys: nil, on: exchange) }
+        guard let counter = shared.firstHandler else {
+            return countKeys(on: exchange.eventLoop) { [self] in respond(keys: $0, on: exchange) }
+        }
+        // One loop counts for all, so that only one count runs at a time.
+        let keys = exchange.eventLoop.makePromise(of: UInt64?.self)
+        keys.futureResult.assumeIsolated().whenSuccess { [self] in respond(keys: $0, on: exchange) }
+        counter.eventLoop.execute { counter.value.countKeys(on: counter.eventLoop) { keys.succeed($0) } }
+    }
+
+    private func countKeys(on loop: any EventLoop, completion: @escaping (UInt64?) -> Void) {
+        guard let services else { return completion(nil) }
         // Only the apply thread can count the keys. If it is busy, respond without that metric.
-        let once = NIOLoopBound(Once { [self] in respond(keys: $0, on: exchange) }, eventLoop: exchange.eventLoop)
-        once.value.timer = exchange.eventLoop.scheduleTask(in: Self.keyCountTimeout) { once.value.complete(nil) }
+        let once = NIOLoopBound(Once(completion), eventLoop: loop)
+        once.value.timer = loop.scheduleTask(in: Self.keyCountTimeout) { once.value.complete(nil) }
         // The first count of a large store takes minutes, and the scrapes meanwhile must not start further ones.
         let isCounting = awaitingCount != nil
         awaitingCount = (awaitingCount ?? []).filter(\.isPending) + [once.value]
         if isCounting { return }
         var all = RangeRequest(KeyRange([], .open))
         all.isCountOnly = true
-        ownCountRequests += 1
+        keyCountRequests += 1
         services.context.kv.read(.range(all), isSerializable: true) { [self] result in
             let keys: UInt64? = if case .done(.range(let counted), _) = result { UInt64(counted.count) } else { nil }
             for scrape in awaitingCount.take() ?? [] { scrape.complete(keys) }
+
         }
     }
 
@@ -68,7 +84,40 @@ final class PrometheusHandler {
         }
     }
 
+    var ownMetrics: LoopMetrics {
+        var own = LoopMetrics(v2Requests: requests.byMethod, checks: readiness?.outcomes ?? [:])
+        (own.healthSuccesses, own.healthFailures, own.keyCountRequests) = (health.successes, health.failures, keyCountRequests)
+        if let services {
+            let metrics = services.context.metrics
+            (own.methods, own.v3) = (services.metrics.map(\.counts), metrics.counts)
+            (own.slowRequests, own.slowReads) = (metrics.slowRequests.total, metrics.slowRequests.slowReads)
+        }
+        if let listener {
+            (own.connections, own.handshakes) = (UInt64(listener.connectionCount), UInt64(listener.handshakesInProgress))
+            (own.refusedConnections, own.evictedConnections) = (
+                listener.refusedConnectionsTotal, listener.evictedConnectionsTotal
+            )
+            (own.rejectedHandshakes, own.bufferedBytes) = (
+                listener.rejectedHandshakesTotal, UInt64(clamping: listener.budget.ownUsedBytes)
+            )
+        }
+        if let server = grpc?.server { (own.receivedBytes, own.sentBytes) = (server.receivedBytes, server.sentBytes) }
+        return own
+    }
+
     private func respond(keys: UInt64?, on exchange: HTTPExchange) {
+        shared.metrics(ofLoopsOtherThan: exchange.eventLoop).assumeIsolated().whenSuccess { [self] others in
+            let write = { [self] in
+                guard exchange.isOpen else { return }
+                totals = ownMetrics
+                totals.add(others)
+                writePage(keys: keys, on: exchange)
+            }
+            if let replica { replica.refreshStatistics(completion: write) } else { write() }
+        }
+    }
+
+    private func writePage(keys: UInt64?, on exchange: HTTPExchange) {
         var page = ByteBuffer()
         writeServer(into: &page)
         writeDisk(into: &page)
@@ -79,7 +128,7 @@ final class PrometheusHandler {
         writeStore(into: &page)
         writeMVCC(keys: keys, into: &page)
         writeIntegrity(into: &page)
-        if let status = (replica as? ReplicaService)?.archiverStatus { HistoryMetrics(status: status).write(into: &page) }
+        if let status = (replica as? any InspectionBackend)?.archiverStatus { HistoryMetrics(status: status).write(into: &page) }
         writeProcess(into: &page)
         exchange.respond(.ok, .prometheus, body: page)
     }
@@ -124,14 +173,16 @@ final class PrometheusHandler {
             help: "Number of heartbeat rounds that started more than one heartbeat interval late.")
         page.writeMetric(
             "etcd_server_slow_apply_total", .counter,
-            counters.slowApplies + (services?.context.metrics.slowRequests.slowReads ?? 0),
+            counters.slowApplies + totals.slowReads,
             help: "Number of log entries and reads that took longer than --warning-apply-duration.")
         page.writeMetric(
             "etcd_server_snapshot_apply_in_progress_total", .gauge, counters.isInstalling ? 1 : 0,
             help: "Whether a snapshot is being installed (1) or not (0).")
-        page.writeMetric("etcd_server_health_success", .counter, health.successes, help: "Number of health checks that passed.")
-        page.writeMetric("etcd_server_health_failures", .counter, health.failures, help: "Number of health checks that failed.")
-        readiness?.writeMetrics(into: &page)
+        page.writeMetric(
+            "etcd_server_health_success", .counter, totals.healthSuccesses, help: "Number of health checks that passed.")
+        page.writeMetric(
+            "etcd_server_health_failures", .counter, totals.healthFailures, help: "Number of health checks that failed.")
+        ReadinessHandler.writeMetrics(totals.checks, into: &page)
         page.writeMetric(
             "etcd_server_version", .gauge, [("server_version", configuration.serverVersion, "1")],
             help: "Always 1, with the etcd version reported to clients as a label.")
@@ -193,7 +244,7 @@ final class PrometheusHandler {
     }
 
     private func writeRequests(into page: inout ByteBuffer) {
-        let methods = RequestMetrics.Method.allCases.map { ($0.name, requests.byMethod[$0.rawValue]) }
+        let methods = RequestMetrics.Method.allCases.map { ($0.name, totals.v2Requests[$0.rawValue]) }
         page.writeMetric(
             "etcd_http_received_total", .counter, methods.map { ("method", $0.0, String($0.1.received)) },
             help: "Number of v2 key requests received, excluding watches.")
@@ -217,18 +268,18 @@ final class PrometheusHandler {
     private func writeConnections(into page: inout ByteBuffer) {
         guard let listener else { return }
         page.writeMetric(
-            "etclite_client_connections", .gauge, UInt64(listener.connectionCount), help: "Number of open client connections.")
+            "etclite_client_connections", .gauge, totals.connections, help: "Number of open client connections.")
         page.writeMetric(
             "etclite_client_connections_max", .gauge, UInt64(listener.limits.maxConnections),
             help: "Maximum number of concurrent client connections.")
         page.writeMetric(
-            "etclite_client_connections_refused_total", .counter, listener.refusedConnectionsTotal,
+            "etclite_client_connections_refused_total", .counter, totals.refusedConnections,
             help: "Number of client connections refused at the connection limit.")
         page.writeMetric(
-            "etclite_client_connections_evicted_total", .counter, listener.evictedConnectionsTotal,
+            "etclite_client_connections_evicted_total", .counter, totals.evictedConnections,
             help: "Number of connections closed to stay within the memory budget.")
         page.writeMetric(
-            "etclite_client_buffered_bytes", .gauge, UInt64(max(0, bufferedBytes())),
+            "etclite_client_buffered_bytes", .gauge, totals.bufferedBytes,
             help: "Memory charged to the budget for client connections, in bytes.")
     }
 
@@ -252,12 +303,12 @@ final class PrometheusHandler {
         page.writeMetric(
             "etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.failures)) },
             help: "Number of reloads that found invalid TLS files.")
-        if let listener {
+        if listener != nil {
             page.writeMetric(
-                "etclite_client_handshakes_rejected_total", .counter, listener.rejectedHandshakesTotal,
+                "etclite_client_handshakes_rejected_total", .counter, totals.rejectedHandshakes,
                 help: "Number of client connections rejected in the TLS handshake.")
             page.writeMetric(
-                "etclite_client_handshakes_in_progress", .gauge, UInt64(listener.handshakesInProgress),
+                "etclite_client_handshakes_in_progress", .gauge, totals.handshakes,
                 help: "Number of TLS handshakes with clients in progress.")
         }
     }
@@ -301,10 +352,13 @@ final class PrometheusHandler {
             help: "Size limit of the state database, set by the quota or else by the disk, in bytes.")
         if let keys { page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys, help: "Number of keys in the v3 store.") }
         let counters = replica?.counters.mvcc ?? MVCCMetrics()
+        let ranges = shared.reportedRanges.max(
+            counters.ranges - min(counters.ranges, totals.keyCountRequests), ordering: .relaxed
+        ).newValue
         // Monitoring templates for etcd 3.4 still use the second name.
         for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
             page.writeMetric(
-                prefix + "range_total", .counter, counters.ranges - min(counters.ranges, ownCountRequests),
+                prefix + "range_total", .counter, ranges,
                 help: "Number of v3 range operations, including those in transactions.")
             page.writeMetric(
                 prefix + "put_total", .counter, counters.puts,
@@ -323,7 +377,7 @@ final class PrometheusHandler {
             "etcd_debugging_mvcc_db_compaction_keys_total", .counter, counters.compactedRows,
             help: "Number of key versions that compactions have deleted.")
         page.writeMetric(
-            "etcd_debugging_mvcc_events_total", .counter, context.metrics.eventsSent, help: "Number of events sent to v3 watches."
+            "etcd_debugging_mvcc_events_total", .counter, totals.v3.eventsSent, help: "Number of events sent to v3 watches."
         )
         page.writeMetric(
             "etcd_debugging_mvcc_pending_events_total", .gauge, 0,
@@ -349,14 +403,13 @@ final class PrometheusHandler {
         page.writeMetric(
             "etcd_debugging_server_lease_expired_total", .counter, counters.leasesExpired,
             help: "Number of leases that this member found expired as the leader.")
-        let bytes = messageBytes()
         page.writeMetric(
-            "etcd_network_client_grpc_received_bytes_total", .counter, bytes.received,
+            "etcd_network_client_grpc_received_bytes_total", .counter, totals.receivedBytes,
             help: "Size of all gRPC messages received from clients, in bytes.")
         page.writeMetric(
-            "etcd_network_client_grpc_sent_bytes_total", .counter, bytes.sent,
+            "etcd_network_client_grpc_sent_bytes_total", .counter, totals.sentBytes,
             help: "Size of all gRPC messages sent to clients, in bytes.")
-        CallMetricsWriter(methods: services.metrics, shared: context.metrics).write(into: &page)
+        CallMetricsWriter(methods: totals.methods, shared: totals.v3, slowRequests: totals.slowRequests).write(into: &page)
     }
 
     private func writeProcess(into page: inout ByteBuffer) {

@@ -3,7 +3,7 @@ import NIOCore
 
 extension ReadinessHandler {
     /// Writes the outcomes of the checks that have run, as etcd does.
-    func writeMetrics(into page: inout ByteBuffer) {
+    static func writeMetrics(_ outcomes: [Probe: Outcomes], into page: inout ByteBuffer) {
         let rows = Probe.all.compactMap { probe -> (name: String, type: String, counts: Outcomes)? in
             guard let check = probe.check, let counts = outcomes[probe] else { return nil }
             return (check.rawValue, probe.endpoint.rawValue, counts)

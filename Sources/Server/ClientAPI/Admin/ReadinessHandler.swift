@@ -40,6 +40,13 @@ final class ReadinessHandler {
         var successes: UInt64 = 0
         var failures: UInt64 = 0
         var isPassing = false
+        var lastRun = NIODeadline.distantPast
+
+        func adding(_ other: Outcomes) -> Outcomes {
+            var sum = lastRun < other.lastRun ? other : self
+            (sum.successes, sum.failures) = (successes &+ other.successes, failures &+ other.failures)
+            return sum
+        }
     }
 
     private(set) var outcomes: [Probe: Outcomes] = [:]
@@ -62,7 +69,7 @@ final class ReadinessHandler {
     private func record(_ probe: Probe, hasPassed: Bool) {
         var counts = outcomes[probe] ?? Outcomes()
         if hasPassed { counts.successes &+= 1 } else { counts.failures &+= 1 }
-        counts.isPassing = hasPassed
+        (counts.isPassing, counts.lastRun) = (hasPassed, .now())
         outcomes[probe] = counts
     }
 

@@ -37,6 +37,21 @@ final class RequestMetrics {
         var nanoseconds: UInt64 = 0
         var received: UInt64 = 0
         var failed: [(code: UInt16, count: UInt64)] = []
+
+        mutating func add(_ other: MethodMetrics) {
+            durations.merge(other.durations) { $0 &+= $1 }
+            nanoseconds &+= other.nanoseconds
+            received &+= other.received
+            for (code, count) in other.failed { addFailures(count, code: code) }
+        }
+
+        mutating func addFailures(_ count: UInt64, code: UInt16) {
+            if let index = failed.firstIndex(where: { $0.code == code }) {
+                failed[index].count &+= count
+            } else {
+                failed.append((code, count))
+            }
+        }
     }
 
     static let bucketCount = 13
@@ -66,12 +81,7 @@ final class RequestMetrics {
 
     func end(_ timing: Timing, failedWith status: HTTPStatus) {
         logIfSlow(timing, failedWith: status, at: WallClock.monotonic)
-        let method = timing.method.rawValue
-        if let index = byMethod[method].failed.firstIndex(where: { $0.code == status.code }) {
-            byMethod[method].failed[index].count &+= 1
-        } else {
-            byMethod[method].failed.append((status.code, 1))
-        }
+        byMethod[timing.method.rawValue].addFailures(1, code: status.code)
     }
 
     /// The response does not exist yet, so the line has neither its size nor the time to send it.

@@ -2,7 +2,7 @@ import Auth
 import ReplicaCore
 
 /// Authenticates a request of either API and applies `AccessPolicy` to it before its handler runs.
-/// Confined to the replica's loop.
+/// Confined to the event loop.
 ///
 /// A caller authenticates with HTTP Basic credentials (a user of either API), a v3 token or a client certificate.
 final class AccessGate {

@@ -2,7 +2,7 @@ import Auth
 import HTTPTransport
 import ReplicaRuntime
 
-/// Maps a request's `Authorization` header or client certificate to a v2 user. Confined to the replica's event loop.
+/// Maps a request's `Authorization` header or client certificate to a v2 user. Confined to the event loop.
 final class Authenticator {
     enum Verdict {
         /// The request has no credentials.

@@ -5,7 +5,7 @@ import Synchronization
 /// Verifies passwords and caches the results.
 ///
 /// A result is cached under an HMAC of the credentials until the user's password changes. Failures are cached too, for clients
-/// that keep retrying the same password. Confined to the replica's event loop.
+/// that keep retrying the same password. Confined to the event loop.
 final class CredentialCache {
     enum Verdict {
         case valid
@@ -52,7 +52,7 @@ final class CredentialCache {
         // Queued checks retain their names and passwords even after their clients disconnect. Long ones may use only half the
         // budget.
         let bytes = user.count + password.count + Self.checkOverheadBytes
-        let maxBytes = bytes > 2 * Self.checkOverheadBytes ? Self.maxWaitingBytes / 2 : Self.maxWaitingBytes
+        let maxBytes = Self.maxWaitingBytes / hasher.shared.loopCount / (bytes > 2 * Self.checkOverheadBytes ? 2 : 1)
         guard waitingBytes + bytes <= maxBytes else { return then(.busy) }
         waitingBytes += bytes
         let finish = { [weak self] (verdict: Verdict) in

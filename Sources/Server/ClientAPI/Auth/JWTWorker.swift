@@ -14,6 +14,7 @@ final class JWTWorker {
 
     let provider: JWTProvider
     private let loop: any EventLoop
+    private let loopCount: Int
     private var cache: [[UInt8]: JWTProvider.Claims] = [:]
     /// The calls that wait for each token, in the order of their arrival.
     private var waiters: [[UInt8]: [(Verdict?) -> Void]] = [:]
@@ -27,7 +28,9 @@ final class JWTWorker {
     static let maxJobsPerAddress = 512
     private static let maxWaiters = 65_536
 
-    init(_ provider: JWTProvider, loop: any EventLoop) {
+    /// - Parameter loopCount: The number of workers, which divide the limits of the queue between them.
+    init(_ provider: JWTProvider, loop: any EventLoop, loopCount: Int = 1) {
+        self.loopCount = loopCount
         self.provider = provider
         self.loop = loop
     }
@@ -86,7 +89,9 @@ final class JWTWorker {
         from address: [UInt8], _ work: @escaping @Sendable () async -> Value?, done: @escaping (Value?) -> Void
     ) -> Bool {
         let host = PasswordHasher.host(of: address)
-        guard jobs.count < Self.maxJobs, jobCountByHost[host, default: 0] < Self.maxJobsPerAddress else { return false }
+        guard jobs.count < Self.maxJobs / loopCount, jobCountByHost[host, default: 0] < Self.maxJobsPerAddress / loopCount else {
+            return false
+        }
         jobCountByHost[host, default: 0] += 1
         let start = { [self] in
             let promise = loop.makePromise(of: Value?.self)

@@ -6,7 +6,7 @@ import NIOCore
 import ReplicaCore
 import ReplicaRuntime
 
-/// Serves the routes below `/etclite/inspect/`: the history, the usage and the traffic. Confined to the replica's event loop.
+/// Serves the routes below `/etclite/inspect/`: the history, the usage and the traffic. Confined to the event loop.
 ///
 /// A query waits for a ReadIndex round, authenticates its caller as the API of its keys does, and then runs on another thread
 /// with a copy of the users and roles. Its result is dropped if they have changed meanwhile.

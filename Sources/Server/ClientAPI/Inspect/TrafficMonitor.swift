@@ -3,9 +3,10 @@ import FoundationEssentials
 import History
 import InspectProto
 import MVCC
+import Synchronization
 
-/// Counts key requests by prefix and by client while `etclitectl top` runs. Confined to the replica's event loop.
-final class TrafficMonitor {
+/// Counts key requests by prefix and by client while `etclitectl top` runs. All loops share it, and take a lock only while there is a sample.
+final class TrafficMonitor: Sendable {
     /// Counters by name, in bounded memory. When there are too many names, the least busy ones are summed under no name.
     struct Table {
         private var counts: [Inspect.Traffic.Name: Inspect.Traffic.Counts] = [:]
@@ -21,12 +22,14 @@ final class TrafficMonitor {
         var rows: [Inspect.Traffic.Row] { Inspect.Traffic.busiest(Self.maxRows, of: counts.map { .init($0.key, $0.value) }) }
     }
 
-    final class Sample {
+    final class Sample: Sendable {
         fileprivate let depth: Int
-        fileprivate(set) var prefixes = Table()
-        fileprivate(set) var clients = Table()
+        fileprivate let tables = Mutex((prefixes: Table(), clients: Table()))
 
         fileprivate init(depth: Int) { self.depth = depth }
+
+        var prefixes: Table { tables.withLock { $0.prefixes } }
+        var clients: Table { tables.withLock { $0.clients } }
     }
 
     private typealias Access = (key: [UInt8], isWrite: Bool, bytes: Int)
@@ -34,18 +37,27 @@ final class TrafficMonitor {
     private static let maxSamples = 8
     private static let maxNameBytes = 256
 
-    private var samples: [Sample] = []
+    private let samples = Mutex<[Sample]>([])
+    private let hasSamples = Atomic(false)
 
-    var isSampling: Bool { !samples.isEmpty }
+    var isSampling: Bool { hasSamples.load(ordering: .relaxed) }
 
     /// Returns nil if too many samples are running.
     func startSample(depth: Int) -> Sample? {
-        guard samples.count < Self.maxSamples else { return nil }
-        samples.append(Sample(depth: max(1, depth)))
-        return samples.last
+        samples.withLock { samples in
+            guard samples.count < Self.maxSamples else { return nil }
+            samples.append(Sample(depth: max(1, depth)))
+            hasSamples.store(true, ordering: .relaxed)
+            return samples.last
+        }
     }
 
-    func end(_ sample: Sample) { samples.removeAll { $0 === sample } }
+    func end(_ sample: Sample) {
+        samples.withLock { samples in
+            samples.removeAll { $0 === sample }
+            hasSamples.store(!samples.isEmpty, ordering: .relaxed)
+        }
+    }
 
     /// - Parameter written: The size of the value; nil for a read.
     func count(v2 path: [UInt8], written: Int?, user: AuthName?, address: [UInt8]) {
@@ -73,11 +85,13 @@ final class TrafficMonitor {
         // Without the port, which differs for each connection.
         let host = Array(address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? address.endIndex)])
         let client = Requester(user: user.map { Array($0.prefix(Self.maxNameBytes)) }, address: host).client
-        for sample in samples {
-            for (prefix, group) in Dictionary(grouping: accesses, by: { Self.prefix(of: $0.key, depth: sample.depth) }) {
-                sample.prefixes.add(counts(group), to: .init(space, prefix))
+        for sample in samples.withLock({ $0 }) {
+            let groups = Dictionary(grouping: accesses) { Self.prefix(of: $0.key, depth: sample.depth) }.mapValues(counts)
+            let total = counts(accesses)
+            sample.tables.withLock { tables in
+                for (prefix, group) in groups { tables.prefixes.add(group, to: .init(space, prefix)) }
+                tables.clients.add(total, to: .init(space, client))
             }
-            sample.clients.add(counts(accesses), to: .init(space, client))
         }
     }
 

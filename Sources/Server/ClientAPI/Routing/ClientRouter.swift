@@ -6,8 +6,8 @@ import V2Store
 
 /// The client API of one member: routes each request on the client port (2379) to the endpoint for its path.
 ///
-/// Until the member is ready, probes are served and all other requests wait in a `StartupQueue`. Confined to the replica's event
-/// loop, on which the listener must also run.
+/// Until the member is ready, probes are served and all other requests wait in a `StartupQueue`. Each event loop that serves clients
+/// has its own router, which is confined to it.
 package final class ClientRouter: HTTPResponder {
     /// The listener whose metrics `/metrics` reports.
     package weak var listener: Listener? {
@@ -26,25 +26,27 @@ package final class ClientRouter: HTTPResponder {
     private let debug: DebugEndpoint
     private let startupQueue: StartupQueue
     private let loop: any EventLoop
+    private let shared: SharedClientState
     private var replica: (any V2Backend)?
     /// Nil until the member is ready.
     private var endpoints: ReplicaEndpoints?
     private var successor: (any HTTPResponder)?
 
-    package init(configuration: ClientAPIConfiguration, loop: any EventLoop) {
+    package init(configuration: ClientAPIConfiguration, loop: any EventLoop, shared: SharedClientState = SharedClientState()) {
+        self.shared = shared
         self.configuration = configuration
         self.loop = loop
         policy = BrowserPolicy(
             origins: configuration.corsOrigins, hosts: configuration.isHostChecked ? configuration.hostWhitelist : [])
         health = HealthProbe(configuration: configuration)
         readiness = ReadinessHandler(health: health)
-        metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration)
+        metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration, shared: shared)
         debug = DebugEndpoint(configuration: configuration)
         startupQueue = StartupQueue(
             loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds, maxCount: configuration.maxQueuedRequests)
         metrics.readiness = readiness
-        metrics.bufferedBytes = { [weak self] in self?.listener?.budget.usedBytes ?? 0 }
-        metrics.messageBytes = { [weak self] in (self?.grpc.server?.receivedBytes ?? 0, self?.grpc.server?.sentBytes ?? 0) }
+        metrics.grpc = grpc
+        shared.add(metrics, of: loop)
     }
 
     /// Attaches a replica that is not ready to serve yet, so that probes can report its state.
@@ -58,11 +60,14 @@ package final class ClientRouter: HTTPResponder {
     package func beginHealing() { health.isHealing = true }
 
     /// Starts serving clients, including those that are waiting.
-    package func startServing(_ replica: any V2Backend) {
+    ///
+    /// - Parameter compacts: Whether this router runs the automatic compaction, as one of each member must.
+    package func startServing(_ replica: any V2Backend, compacts: Bool = true) {
         attach(replica)
         (health.isReady, health.isHealing) = (true, false)
         let store = replica as? any V3Replica
-        let hasher = PasswordHasher(loop: loop, format: PasswordHash(cost: configuration.bcryptCost)) { [weak replica] in
+        let hasher = PasswordHasher(loop: loop, shared: shared, format: PasswordHash(cost: configuration.bcryptCost)) {
+            [weak replica] in
             // The members of a 3.5 cluster are etclite 0.1, which knows only scrypt. A cluster without a version is new.
             ClusterVersion(replica?.status.clusterVersion ?? "") != ClusterVersion(major: 3, minor: 5)
         }
@@ -75,7 +80,7 @@ package final class ClientRouter: HTTPResponder {
             grpc.startServing(services)
             metrics.services = services
             requests.slowRequests = (services.context.metrics.slowRequests, replica)
-            AutoCompaction(services.context, configuration.v3.compactionRetention).start()
+            if compacts { AutoCompaction(services.context, configuration.v3.compactionRetention).start() }
         }
         endpoints = services.map { ReplicaEndpoints(replica: replica, services: $0, requests: requests) }
         startupQueue.drain(to: self)

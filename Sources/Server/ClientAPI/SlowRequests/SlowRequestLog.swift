@@ -1,6 +1,7 @@
 import GoCompat
 import ReplicaCore
 import ReplicaRuntime
+import Synchronization
 
 /// The durations above which a request is logged.
 package struct SlowRequestThresholds: Equatable, Sendable {
@@ -21,7 +22,7 @@ package struct SlowRequestThresholds: Equatable, Sendable {
 final class SlowRequestLog {
     private let thresholds: SlowRequestThresholds
     private let write: (ZapEntry) -> Void
-    private var budget = LogLineBudget()
+    private let shared: SharedClientState
     /// The slow requests since the last line that exceeded the budget.
     private var suppressed = 0
     /// All slow requests, logged or not.
@@ -29,7 +30,10 @@ final class SlowRequestLog {
     /// The reads that took longer than `--warning-apply-duration`, which etcd counts as slow applies.
     private(set) var slowReads: UInt64 = 0
 
-    init(_ thresholds: SlowRequestThresholds, write: @escaping (ZapEntry) -> Void) {
+    init(
+        _ thresholds: SlowRequestThresholds, shared: SharedClientState = SharedClientState(), write: @escaping (ZapEntry) -> Void
+    ) {
+        self.shared = shared
         self.thresholds = thresholds
         self.write = write
     }
@@ -47,7 +51,7 @@ final class SlowRequestLog {
         guard isSlowApply || isSlowCall else { return }
         total += 1
         if isSlowApply, trace.isReadOnly { slowReads += 1 }
-        guard budget.take(at: end) else {
+        guard shared.slowRequestLines.withLock({ $0.take(at: end) }) else {
             suppressed += 1
             return
         }

@@ -266,6 +266,9 @@ extension KeysEndpoint {
         case .listed(let file):
             metrics.end(timing)
             send(file, index: index, status, isHead: false, on: exchange)
+        case .encoded(let body):
+            metrics.end(timing)
+            succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)
         case .refused(let storeError): reject(V2Error(storeError, index: index), timing, on: exchange)
         case .unavailable(let reason): reject(V2Error(reason), timing, on: exchange)
         }

@@ -9,7 +9,15 @@ final class StatsEndpoint {
 
     init(replica: any V2Backend) { self.replica = replica }
 
-    func respondWithSelfStats(on exchange: HTTPExchange) {
+    func respondWithSelfStats(on exchange: HTTPExchange) { replica.refreshStatistics { [self] in writeSelfStats(on: exchange) } }
+    func respondWithLeaderStats(on exchange: HTTPExchange) {
+        replica.refreshStatistics { [self] in writeLeaderStats(on: exchange) }
+    }
+    func respondWithStoreStats(on exchange: HTTPExchange) {
+        replica.refreshStatistics { [self] in writeStoreStats(on: exchange) }
+    }
+
+    private func writeSelfStats(on exchange: HTTPExchange) {
         let status = replica.status
         var body = ByteBuffer()
         body.writeStaticString("{\"name\":")
@@ -34,7 +42,7 @@ final class StatsEndpoint {
         exchange.respond(.ok, .json, body: body)
     }
 
-    func respondWithLeaderStats(on exchange: HTTPExchange) {
+    private func writeLeaderStats(on exchange: HTTPExchange) {
         let status = replica.status
         guard status.isLeader, let followers = replica.followers else {
             return HTTPResponses.message(exchange, .forbidden, "not current leader")
@@ -58,7 +66,7 @@ final class StatsEndpoint {
         exchange.respond(.ok, .json, body: body)
     }
 
-    func respondWithStoreStats(on exchange: HTTPExchange) {
+    private func writeStoreStats(on exchange: HTTPExchange) {
         let statistics = replica.storeStatistics
         var body = ByteBuffer()
         func add(_ name: StaticString, _ number: UInt64, isFirst: Bool = false) {

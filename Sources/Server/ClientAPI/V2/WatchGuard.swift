@@ -16,7 +16,7 @@ struct WatchPermission {
     }
 }
 
-/// Tracks the open v2 watches and the permissions that they were opened with. Confined to the replica's event loop.
+/// Tracks the open v2 watches and the permissions that they were opened with. Confined to the event loop.
 final class WatchGuard {
     private var watches: [ObjectIdentifier: (watch: WatchResponder, right: WatchPermission)] = [:]
 

@@ -1,7 +1,7 @@
 import ReplicaCore
 
-/// The counts, status codes and durations of the calls of one v3 method. Confined to the replica's event loop.
-final class CallMetrics {
+/// The counts, status codes and durations of the calls of one v3 method.
+struct CallCounts: Sendable {
     /// The gRPC path, such as `/etcdserverpb.KV/Put`.
     let path: String
     let isStream: Bool
@@ -9,7 +9,6 @@ final class CallMetrics {
     let labels: String
     /// The label `type` of `etcd_server_request_duration_seconds`; nil for a method that etcd does not count there.
     let requestType: String?
-    let shared: V3Metrics
     private(set) var started: UInt64 = 0
     var messagesReceived: UInt64 = 0
     var messagesSent: UInt64 = 0
@@ -35,8 +34,8 @@ final class CallMetrics {
         "HashKV": ("etcd_mvcc_hash_rev_duration_seconds", DurationMetrics(first: 10_000_000, bounds: 15)),
     ]
 
-    init(method path: String, isStream: Bool, recordsLatency: Bool, shared: V3Metrics) {
-        (self.path, self.isStream, self.shared) = (path, isStream, shared)
+    init(method path: String, isStream: Bool, recordsLatency: Bool) {
+        (self.path, self.isStream) = (path, isStream)
         durations = recordsLatency ? [UInt64](repeating: 0, count: Self.bounds.count + 1) : []
         let parts = path.split(separator: "/")
         let (service, method) = (parts.first ?? "", String(parts.last ?? ""))
@@ -49,12 +48,20 @@ final class CallMetrics {
 
     var inFlight: UInt64 { started &- handled.reduce(0, &+) }
 
-    func begin(apiVersion: String?) {
-        started &+= 1
-        shared.countCall(isStream: isStream, apiVersion: apiVersion)
+    mutating func add(_ other: CallCounts) {
+        started &+= other.started
+        messagesReceived &+= other.messagesReceived
+        messagesSent &+= other.messagesSent
+        handled.merge(other.handled) { $0 &+= $1 }
+        durations.merge(other.durations) { $0 &+= $1 }
+        nanoseconds &+= other.nanoseconds
+        requests.add(other.requests)
+        if let added = other.work { work?.durations.add(added.durations) }
     }
 
-    func end(_ code: GRPCCode, _ trace: RequestTrace, at now: Int64) {
+    fileprivate mutating func begin() { started &+= 1 }
+
+    fileprivate mutating func end(_ code: GRPCCode, _ trace: RequestTrace, at now: Int64, _ shared: inout V3Counts) {
         handled[Int(code.rawValue)] &+= 1
         let elapsed = max(0, now - trace.start)
         if !durations.isEmpty {
@@ -75,9 +82,33 @@ final class CallMetrics {
     }
 }
 
-/// The metrics of the v3 API that do not belong to one method. Confined to the replica's event loop.
+/// One event loop's counts of one v3 method.
+final class CallMetrics {
+    let shared: V3Metrics
+    var counts: CallCounts
+
+    init(method path: String, isStream: Bool, recordsLatency: Bool, shared: V3Metrics) {
+        self.shared = shared
+        counts = CallCounts(method: path, isStream: isStream, recordsLatency: recordsLatency)
+    }
+
+    func begin(apiVersion: String?) {
+        counts.begin()
+        shared.counts.countCall(isStream: counts.isStream, apiVersion: apiVersion)
+    }
+
+    func end(_ code: GRPCCode, _ trace: RequestTrace, at now: Int64) { counts.end(code, trace, at: now, &shared.counts) }
+}
+
+/// One event loop's metrics of the v3 API that do not belong to one method.
 final class V3Metrics {
     let slowRequests: SlowRequestLog
+    var counts = V3Counts()
+
+    init(slowRequests: SlowRequestLog) { self.slowRequests = slowRequests }
+}
+
+struct V3Counts: Sendable {
     var readOnlyTransactions = OutcomeDurations(.disk)
     /// The time that the store took to read a range.
     var ranges = OutcomeDurations(.apply)
@@ -91,14 +122,29 @@ final class V3Metrics {
     /// Clients choose the versions, and each one is a series.
     private static let maxVersions = 16
 
-    init(slowRequests: SlowRequestLog) { self.slowRequests = slowRequests }
+    mutating func add(_ other: V3Counts) {
+        readOnlyTransactions.add(other.readOnlyTransactions)
+        ranges.add(other.ranges)
+        eventsSent &+= other.eventsSent
+        promotions &+= other.promotions
+        failedPromotions.merge(other.failedPromotions, uniquingKeysWith: &+)
+        // Without the limit: a version that moved between series would make a counter fall.
+        for calls in other.callsByVersion {
+            if let index = callsByVersion.firstIndex(where: { $0.version == calls.version }) {
+                callsByVersion[index].unary &+= calls.unary
+                callsByVersion[index].streams &+= calls.streams
+            } else {
+                callsByVersion.append(calls)
+            }
+        }
+    }
 
-    fileprivate func countCall(isStream: Bool, apiVersion: String?) {
-        let index = apiVersion.map(index(ofVersion:)) ?? 0
+    fileprivate mutating func countCall(isStream: Bool, apiVersion: String?) {
+        let index = apiVersion.map { self.index(ofVersion: $0) } ?? 0
         if isStream { callsByVersion[index].streams &+= 1 } else { callsByVersion[index].unary &+= 1 }
     }
 
-    private func index(ofVersion version: String) -> Int {
+    private mutating func index(ofVersion version: String) -> Int {
         if let index = callsByVersion.firstIndex(where: { $0.version == version }) { return index }
         guard callsByVersion.count < Self.maxVersions, (1...8).contains(version.utf8.count),
             version.utf8.allSatisfy("0123456789.".utf8.contains)

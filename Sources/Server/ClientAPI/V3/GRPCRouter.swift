@@ -3,7 +3,7 @@ import HTTPTransport
 import NIOCore
 import ReplicaRuntime
 
-/// The v3 API over gRPC: dispatches the messages of each call to its method's handler. Confined to the replica's event loop.
+/// The v3 API over gRPC: dispatches the messages of each call to its method's handler. Confined to the event loop.
 package final class GRPCRouter: GRPCResponder {
     /// The server that delivers the calls.
     package weak var server: GRPCServer?

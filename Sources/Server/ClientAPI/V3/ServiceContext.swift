@@ -18,7 +18,7 @@ enum RequiredPermission {
 /// The replica interfaces that the v3 services need.
 typealias V3Replica = V2Backend & KVBackend & MaintenanceBackend & AuthBackend
 
-/// The state that all v3 services share. Confined to the replica's event loop.
+/// The state that all v3 services share. Confined to the event loop.
 final class ServiceContext {
     let replica: any V2Backend
     let kv: any KVBackend
@@ -27,7 +27,8 @@ final class ServiceContext {
     let gate: AccessGate
     let leaseAuthorizer: LeaseAuthorizer
     let limits: V3Limits
-    let traffic = TrafficMonitor()
+    let shared: SharedClientState
+    let traffic: TrafficMonitor
     let metrics: V3Metrics
     /// The listener's memory budget, once there is a listener.
     var budget: MemoryBudget
@@ -41,12 +42,13 @@ final class ServiceContext {
         replica = backend
         kv = backend
         cluster = backend
-        let jwt = limits.jwtProvider.map { JWTWorker($0, loop: loop) }
+        (shared, traffic) = (hasher.shared, hasher.shared.traffic)
+        let jwt = limits.jwtProvider.map { JWTWorker($0, loop: loop, loopCount: hasher.shared.loopCount) }
         authorizer = V3Authorizer(backend, backend, hasher: hasher, jwt: jwt, policy: policy)
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
         leaseAuthorizer = LeaseAuthorizer(backend)
         self.limits = limits
-        metrics = V3Metrics(slowRequests: SlowRequestLog(limits.slowRequests, write: limits.logSlowRequest))
+        metrics = V3Metrics(slowRequests: SlowRequestLog(limits.slowRequests, shared: shared, write: limits.logSlowRequest))
         budget = MemoryBudget(loop: loop)
         self.loop = loop
     }

@@ -71,12 +71,12 @@ final class V3Caller {
     }
 
     func recordReceived(_ message: ByteBuffer) {
-        metrics?.messagesReceived &+= 1
+        metrics?.counts.messagesReceived &+= 1
         trace.requestBytes &+= message.readableBytes
     }
 
     func recordSent(_ message: ByteBuffer) {
-        metrics?.messagesSent &+= 1
+        metrics?.counts.messagesSent &+= 1
         trace.responseBytes &+= message.readableBytes
     }
 
@@ -102,14 +102,14 @@ final class V3Caller {
         let (now, log) = (WallClock.monotonic, metrics.shared.slowRequests)
         metrics.end(error?.code ?? .ok, trace, at: now)
         // Of the streams, only a range is a request that can be slow.
-        guard !metrics.isStream || trace.operation != nil,
+        guard !metrics.counts.isStream || trace.operation != nil,
             trace.responseBytes > Self.maxPromptResponseBytes || log.isSlow(trace, at: now)
         else { return nil }
         let user = (identity ?? v2Identity)?.user
-        let report = RequestReport(method: metrics.path, trace, ready: now, address: address, user: user, log: log)
+        let report = RequestReport(method: metrics.counts.path, trace, ready: now, address: address, user: user, log: log)
         report.error = error?.message
         // A cancelled call was in the middle of a step.
-        report.hasStages = !isCancelled && (metrics.requestType != nil || trace.operation != nil)
+        report.hasStages = !isCancelled && (metrics.counts.requestType != nil || trace.operation != nil)
         return report
     }
 

@@ -4,7 +4,7 @@ import NIOCore
 /// The completion of a unary call: an encoded response or an error.
 typealias UnaryCompletion = (Result<ByteBuffer, V3Error>) -> Void
 
-/// The response side of a streaming call, independent of the transport. Confined to the replica's event loop.
+/// The response side of a streaming call, independent of the transport. Confined to the event loop.
 protocol ResponseStream: AnyObject {
     /// False while the client is not reading (backpressure). Nothing is dropped; `RequestStream.responsesBecameWritable` signals
     /// the end.

@@ -25,7 +25,7 @@ private final class CountingStream: RequestStream {
     func responsesBecameWritable() { handler.responsesBecameWritable() }
 }
 
-/// The table of all v3 methods and their handlers. Confined to the replica's event loop.
+/// The table of all v3 methods and their handlers. Confined to the event loop.
 final class V3Services {
     let context: ServiceContext
     /// Keyed by gRPC path, such as `/etcdserverpb.KV/Range`.

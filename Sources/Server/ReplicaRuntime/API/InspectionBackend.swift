@@ -2,18 +2,26 @@ import History
 import ReplicaCore
 import Storage
 
-/// The replica's interface for queries of its history and its key sizes. Confined to the replica's event loop.
+/// The replica's interface for queries of its history and its key sizes. Confined to one event loop.
 package protocol InspectionBackend: AnyObject {
     /// Runs `work` on another thread, once everything that is applied now has been flushed or the flush has stalled.
     ///
     /// - Returns: A function that makes the work end early; nil if too many queries are in progress.
     func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)?
+
+    var archiverStatus: ArchiverStatus { get }
 }
 
 extension ReplicaService: InspectionBackend {
     package func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
+        queues.threads?.inspect(work)
+    }
+}
+
+extension ReplicaThreads {
+    func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
         let job = InspectionWorker.Job(cancellation: CancellationToken(), run: work)
-        guard let threads = queues.threads, threads.inspector.submit(job, through: threads.applyWorker) else { return nil }
+        guard inspector.submit(job, through: applyWorker) else { return nil }
         return { [cancellation = job.cancellation] in cancellation.cancel() }
     }
 }

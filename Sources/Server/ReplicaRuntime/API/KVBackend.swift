@@ -4,7 +4,7 @@ import ReplicaCore
 
 /// The replica's interface for the v3 KV, Lease and Watch services.
 ///
-/// Confined to the replica's event loop, like `V2Backend`: each completion handler runs on it exactly once, possibly before the
+/// Confined to one event loop, like `V2Backend`: each completion handler runs on it exactly once, possibly before the
 /// call returns.
 package protocol KVBackend: AnyObject {
     /// The latest revision applied on this member, and the compaction revision.
@@ -36,7 +36,7 @@ package protocol KVBackend: AnyObject {
     func cacheResponse(_ response: ByteBuffer, to request: RangeRequest, revision: Int64)
 
     /// The leases as applied on this member, ordered by expiry time on the leader and by ID elsewhere.
-    var leases: [Int64] { get }
+    func listLeases(completion: @escaping ([Int64]) -> Void)
     /// Renews a lease. Any member may be called; the result comes from a confirmed leader, and is nil if the lease does not
     /// exist.
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)

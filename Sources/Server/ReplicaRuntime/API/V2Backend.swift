@@ -5,8 +5,8 @@ import V2Store
 
 /// The replica's interface for the v2 client API and the peer port.
 ///
-/// Confined to the replica's event loop: every call is made on it, and each completion handler runs on it exactly once, possibly
-/// before the call returns.
+/// Confined to one event loop: the replica's for `ReplicaService`, a connection loop for `ReplicaProxy`. Every call is made on it,
+/// and each completion handler runs on it exactly once, possibly before the call returns.
 package protocol V2Backend: AnyObject {
     var status: ReplicaStatus { get }
     var origin: ResponseOrigin { get }
@@ -85,6 +85,9 @@ package protocol V2Backend: AnyObject {
     /// In the completion handler of a write or a read, the first call returns when that request passed its stages.
     func takeTiming() -> RequestTiming?
 
+    /// Brings `storeStatistics`, `counters`, `peers`, `followers` and `appendCounts` up to date for the completion handler.
+    func refreshStatistics(completion: @escaping () -> Void)
+
     var storeStatistics: StoreStatistics { get }
     var counters: ReplicaCounters { get }
     /// The other members, ordered by id.
@@ -102,6 +105,7 @@ extension V2Backend {
     package var isQuarantined: Bool { false }
     package var quarantinedMembers: [UInt64] { [] }
     package func takeTiming() -> RequestTiming? { nil }
+    package func refreshStatistics(completion: @escaping () -> Void) { completion() }
 
     @discardableResult
     package func read(_ path: TreePath, recursive: Bool, quorum: Bool, completion: @escaping (ReadResult) -> Void) -> RequestToken

@@ -52,11 +52,7 @@ final class DirectoryFiles: ReplicaFiles {
         return FileOperations.freeBytes(directory.member).map { UInt64(max(0, $0 + history - SpaceBudget.headroomBytes)) }
     }
 
-    /// The size limit of a state database that has `bytes` now: the quota or, without one, what fits on its disk.
-    func maxStoreBytes(now bytes: UInt64) -> UInt64 {
-        if configuration.quotaBytes > 0 { return configuration.quotaBytes }
-        return bytes + UInt64(FileOperations.freeBytes(directory.stateDatabase) ?? 0)
-    }
+    var storeLimit: StoreLimit { StoreLimit(quotaBytes: configuration.quotaBytes, stateDatabase: directory.stateDatabase) }
 
     func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any RunningCopy

@@ -66,7 +66,7 @@ extension ReplicaService: V2Backend, KVBackend, AuthBackend, MaintenanceBackend 
     package func resume(_ stream: WatchStreamToken) { replica.v3Watches.resume(stream) }
     package func close(_ stream: WatchStreamToken) { replica.v3Watches.close(stream) }
 
-    package var leases: [Int64] { replica.leases.ids }
+    package func listLeases(completion: @escaping ([Int64]) -> Void) { completion(replica.leases.ids) }
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         onLoop.leases.keepAlive(lease: lease, completion: completion)
     }
@@ -111,7 +111,7 @@ extension ReplicaService: V2Backend, KVBackend, AuthBackend, MaintenanceBackend 
     }
 
     package var storeBytes: (total: UInt64, inUse: UInt64) { queues.storeBytes }
-    package var maxStoreBytes: UInt64 { files.maxStoreBytes(now: storeBytes.total) }
+    package var maxStoreBytes: UInt64 { files.storeLimit.maxBytes(now: storeBytes.total) }
     package var alarms: [MemberAlarm] { replica.alarms.active }
     package func mayGrow(by bytes: Int) -> Bool { replica.alarms.mayGrow(by: bytes) }
     package func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {

@@ -14,6 +14,8 @@ package final class ReplicaService: @unchecked Sendable {
     let files: DirectoryFiles
     let queues: WorkerQueues
     let network: PeerConnections
+    /// Nil without connection loops.
+    private var links: ReplicaLinks?
 
     private init(loop: any EventLoop, replica: Replica, files: DirectoryFiles, queues: WorkerQueues, network: PeerConnections) {
         (self.loop, self.replica, self.files, self.queues, self.network) = (loop, replica, files, queues, network)
@@ -58,7 +60,11 @@ package final class ReplicaService: @unchecked Sendable {
             minimumVersion: configuration.minimumClusterVersion)
         loop.execute { [service] in
             onStart(service)
-            let mailbox = LoopMailbox(loop: loop) { [weak service] in service?.onLoop.receive($0) }
+            let mailbox = LoopMailbox(loop: loop) { [weak service] in
+                service?.onLoop.receive($0)
+            } forward: { [weak service] in
+                service?.links?.forward($0)
+            }
             var opened = opened
             opened.scrubber = scrubber
             let threads = ReplicaThreads(
@@ -81,6 +87,14 @@ package final class ReplicaService: @unchecked Sendable {
     /// joins them. `done` is called on the loop.
     package func stop(_ done: @escaping @Sendable () -> Void) {
         onLoop.leadership.handOver { [self] in if replica.stop() { queues.stop(done) } else { done() } }
+    }
+
+    /// Connects a connection loop, which makes a `ReplicaProxy` of the result. Called on the replica's loop, after its start.
+    package func link(to connectionLoop: any EventLoop) throws(StorageError) -> ReplicaLink {
+        loop.preconditionInEventLoop()
+        if let links { return try links.add(connectionLoop) }
+        links = try ReplicaLinks(self)
+        return try link(to: connectionLoop)
     }
 
     /// The replica, after a check in debug builds that the caller is on the event loop.

@@ -50,10 +50,7 @@ package final class WorkerThread: Sendable {
     package init(name: String, _ run: @escaping @Sendable () -> Void) {
         let body = Unmanaged.passRetained(
             Body {
-                if let file = fopen("/proc/thread-self/comm", "w") {
-                    fputs(String(name.prefix(15)), file)
-                    fclose(file)
-                }
+                WorkerThread.nameCurrentThread(name)
                 run()
             })
         var handle = pthread_t()
@@ -69,6 +66,12 @@ package final class WorkerThread: Sendable {
         pthread_attr_destroy(&attributes)
         precondition(result == 0, "pthread_create failed")
         self.handle = handle
+    }
+
+    package static func nameCurrentThread(_ name: String) {
+        guard let file = fopen("/proc/thread-self/comm", "w") else { return }
+        fputs(String(name.prefix(15)), file)
+        fclose(file)
     }
 
     /// Lowers the calling thread's priority (per thread on Linux) below that of the loop and the log thread, which clients wait

@@ -19,10 +19,29 @@ extension LoopMessage {
 /// The queue is bounded by its producers: applied results by what the loop has dispatched (`ApplyPipeline`), and large read
 /// results by `postWithBackpressure`.
 final class LoopMailbox: Sendable {
+    /// Large results that the loop has handled, and may have passed on to the connection loops. They count as queued until the
+    /// last reference is released.
+    final class Receipt: Sendable {
+        private let mailbox: LoopMailbox
+        private let bytes: Int
+
+        fileprivate init(_ mailbox: LoopMailbox, bytes: Int) {
+            self.mailbox = mailbox
+            self.bytes = bytes
+        }
+
+        deinit {
+            mailbox.state.withLock { [bytes] in $0.forwardedBytes -= bytes }
+            mailbox.drained.notifyAll()
+        }
+    }
+
     private struct State {
         var messages: [LoopMessage] = []
         /// The total of the sizes passed to `post`. Reset when the queue is empty.
         var bytes = 0
+        /// The total of the receipts that exist.
+        var forwardedBytes = 0
         /// Whether a delivery task is scheduled or running, so that a producer need not wake the loop.
         var isLoopAwake = false
 
@@ -45,18 +64,23 @@ final class LoopMailbox: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Notified when `State.bytes` falls below the limit.
+    /// Notified when `queuedBytes` falls.
     private let drained = Condition()
     private let loop: any EventLoop
     private let deliver: @Sendable ([LoopMessage]) -> Void
+    private let forward: @Sendable (Receipt) -> Void
 
-    /// `deliver` is called on the loop.
-    init(loop: any EventLoop, deliver: @escaping @Sendable ([LoopMessage]) -> Void) {
+    /// `deliver` and `forward` are called on the loop.
+    init(
+        loop: any EventLoop, deliver: @escaping @Sendable ([LoopMessage]) -> Void,
+        forward: @escaping @Sendable (Receipt) -> Void = { _ in }
+    ) {
+        self.forward = forward
         self.loop = loop
         self.deliver = deliver
     }
 
-    var queuedBytes: Int { state.withLock { $0.bytes } }
+    var queuedBytes: Int { state.withLock { $0.bytes + $0.forwardedBytes } }
 
     /// Posts large results, blocking while too many bytes of them are queued.
     func postWithBackpressure(_ messages: [LoopMessage], bytes: Int) {
@@ -82,10 +106,11 @@ final class LoopMailbox: Sendable {
         let (hasMore, releasedBytes) = state.withLock { state -> (Bool, Int) in
             state.isLoopAwake = !state.messages.isEmpty
             if state.isLoopAwake { return (true, 0) }
+            state.forwardedBytes += state.bytes
             defer { state.bytes = 0 }
             return (false, state.bytes)
         }
-        if releasedBytes > LoopMailbox.maxQueuedBytes { drained.notifyAll() }
+        if releasedBytes > 0 { forward(Receipt(self, bytes: releasedBytes)) }
         if hasMore { loop.execute { self.deliverBatch() } }
     }
 

@@ -179,6 +179,10 @@ enum OptionTable {
     // etclite's own flags, except for max-request-bytes.
     private static let limits: [Option] = [
         Option("max-request-bytes", .unsigned(.uint), "1572864", in: .limits, "Maximum size of a v3 request, in bytes."),
+        Option(
+            "io-threads", .text, "auto", in: .limits,
+            "Number of threads for client connections, up to 64. With 0, the replica's thread serves them. auto is half of the usable cores, at most 8, and 0 on two cores."
+        ),
         Option("max-connections", .unsigned(.uint), "16384", in: .limits, "Maximum number of concurrent client connections."),
         Option(
             "max-request-body-bytes", .unsigned(.uint), "10485760", in: .limits,

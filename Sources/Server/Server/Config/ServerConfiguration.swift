@@ -157,6 +157,8 @@ package struct ConnectionLimits: Equatable, Sendable {
     package var idleTimeoutMilliseconds = 300_000
     package var maxPendingProposals = 16384
     package var reusesPort = false
+    /// The number of connection loops; nil to derive it from the usable cores.
+    package var ioThreads: Int?
 
     package init() {}
 }
@@ -276,6 +278,7 @@ extension ServerConfiguration {
         tokens = (try? TokenOptions(settings.text("auth-token"))) ?? TokenOptions()
         tokenSeconds = UInt32(clamping: settings.unsigned("auth-token-ttl"))
         limits.maxConnections = count("max-connections")
+        limits.ioThreads = Int(text("io-threads"))
         limits.maxRequestBodyBytes = count("max-request-body-bytes")
         limits.maxHeaderBytes = count("max-header-bytes")
         limits.maxHeaders = count("max-headers")

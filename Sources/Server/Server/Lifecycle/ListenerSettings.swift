@@ -1,5 +1,7 @@
 import Discovery
+import GoCompat
 import HTTPTransport
+import Logging
 
 extension EndpointURL {
     var address: Listener.Address {
@@ -21,5 +23,22 @@ extension ConnectionLimits {
         limits.bodyTimeoutSeconds = max(1, bodyTimeoutMilliseconds / 1000)
         limits.idleTimeoutSeconds = max(1, idleTimeoutMilliseconds / 1000)
         return limits
+    }
+}
+
+extension Listener {
+    /// - Parameter endpoint: `client` or `peer`.
+    func logRejectedHandshakes(endpoint: String) {
+        let log = Logger(label: "embed")
+        onHandshakeRejected = { address, fullReason, others in
+            // The reason quotes the certificate's names, which can have any length.
+            let reason = String(decoding: fullReason.utf8.prefix(2048), as: UTF8.self)
+            let more = others > 0 ? "; \(others) more since the last message" : ""
+            let entry = ZapEntry(
+                "rejected connection on \(endpoint) endpoint",
+                ["remote-addr": "\(address)", "server-name": "", "error": "\(reason)", "suppressed": others])
+            log.log(
+                .warning, entry, classic: "rejected connection from \"\(address)\" (error \"\(reason)\", ServerName \"\")\(more)")
+        }
     }
 }

@@ -65,7 +65,8 @@ extension ServerLifecycle {
                 forwarding, policy: policy, http: http, log: Logger(label: "proxy/httpproxy"), loop: loop,
                 writeProcessMetrics: { ProcessMetricsWriter.write(into: &$0) }, fetch: { await cluster.clientURLs() })
             self.proxy = handler
-            handlers.value.clients.handOver(to: handler)
+            // A process that may become a proxy has no connection loops.
+            handlers.value.clients.parts[0].value.router.handOver(to: handler)
             handler.start()
         }.wait()
         let presentedTLS = certificates?.clients == nil ? configuration.peerTLS : configuration.clientTLS

@@ -34,9 +34,9 @@ final class ServerLifecycle: @unchecked Sendable {
     private var lifecycleLog: LifecycleLog { LifecycleLog(configuration) }
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let loop: any EventLoop
-    private var listeners: [Listener] = []
-    /// The gRPC server, which shares the client port with HTTP. Accessed on the event loop.
-    private var grpcServer: GRPCServer?
+    /// Nil until the ports are bound.
+    private var clients: ClientLoops?
+    /// Accessed on the event loop.
     private var peerListener: Listener?
     /// Accessed on the event loop.
     private var replica: ReplicaService?
@@ -132,27 +132,41 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// The request handlers of the client and peer ports. They exist before the replica does.
     struct PortHandlers {
-        let clients: ClientRouter
+        let clients: ClientLoops
         let peers: ReadyGate
     }
 
+    /// A proxy forwards on one loop, and it is too late to drop the others when discovery falls back to one.
+    private var connectionLoopCount: Int {
+        let mayFallBack =
+            configuration.discovery.token != nil && configuration.discovery.fallsBackToProxy && !directory.isInitialised
+        if configuration.isProxy || mayFallBack { return 0 }
+        return configuration.limits.ioThreads ?? HostEnvironment.live.usableCores.defaultIOThreads
+    }
+
     private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {
-        let (api, timeout) = (api, configuration.requestTimeoutMilliseconds)
+        let (api, timeout, loopCount) = (api, configuration.requestTimeoutMilliseconds, connectionLoopCount)
+        let clients = try ClientLoops(count: loopCount, replicaLoop: loop, api: api, limits: limits(maxConnections: 0))
+        self.clients = clients
+        if loopCount > 0 { embed.info("serving client connections on \(loopCount) threads (--io-threads)") }
         let handlers = try loop.submit { [loop] in
-            let clients = ClientRouter(configuration: api, loop: loop)
-            return NIOLoopBound(
+            NIOLoopBound(
                 PortHandlers(clients: clients, peers: ReadyGate(loop: loop, timeoutMilliseconds: timeout)), eventLoop: loop)
         }.wait()
-        let limit = HostEnvironment.live.fileDescriptorLimit()
+        var limit = HostEnvironment.live.fileDescriptorLimit()
+        limit -= min(limit, UInt64(loopCount * ClientLoops.descriptorsPerLoop))
         let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
-        try bind(
-            configuration.isProxy ? [] : configuration.listenPeerURLs, certificates.peers, maxConnections: descriptors.peers,
-            isPeerPort: true
-        ) { listener in
-            self.peerListener = listener
-            listener.secondaryProtocol = PeerLinks.unavailable
-        } responder: {
-            handlers.value.peers
+        if !configuration.isProxy, !configuration.listenPeerURLs.isEmpty {
+            let limits = limits(maxConnections: descriptors.peers)
+            let listener = try loop.submit { [loop] in
+                let listener = Listener(
+                    responder: handlers.value.peers, limits: limits, loop: loop, budget: clients.replicaLoopBudget.value)
+                listener.logRejectedHandshakes(endpoint: "peer")
+                listener.secondaryProtocol = PeerLinks.unavailable
+                self.peerListener = listener
+                return NIOLoopBound(listener, eventLoop: loop)
+            }.wait()
+            try bind(listener, to: configuration.listenPeerURLs, certificates.peers, isPeerPort: true)
         }
         let log = embed
         var calls = GRPCLimits()
@@ -173,17 +187,17 @@ final class ServerLifecycle: @unchecked Sendable {
         let httpURLs = configuration.isProxy ? [] : configuration.httpOnlyURLs
         let httpConnections = httpURLs.isEmpty ? 0 : max(1, maxClientConnections / 2)
         try bind(
-            configuration.listenClientURLs.dropLast(httpURLs.count), certificates.clients,
-            maxConnections: max(1, maxClientConnections - httpConnections), servesV3: true
-        ) {
-            [calls, loop] listener in
-            handlers.value.clients.listener = listener
+            clients, to: configuration.listenClientURLs.dropLast(httpURLs.count),
+            limits(maxConnections: max(1, maxClientConnections - httpConnections), servesV3: true)
+        ) { router in
+            httpURLs.isEmpty ? router as any HTTPResponder : GRPCPortHandler(router)
+        } configure: { [calls] listener, part in
+            part.router.listener = listener
             let server = GRPCServer(
-                responder: handlers.value.clients.grpc, limits: calls, loop: loop, isServing: false,
-                budget: listener.budget)
+                responder: part.router.grpc, limits: calls, loop: part.loop, isServing: false, budget: part.budget)
             listener.secondaryProtocol = server.secondaryProtocol
-            handlers.value.clients.grpc.server = server
-            self.grpcServer = server
+            part.router.grpc.server = server
+            part.grpcServer = server
             listener.onConnectionLimitReached = {
                 log.warning(
                     """
@@ -191,58 +205,54 @@ final class ServerLifecycle: @unchecked Sendable {
                     (--max-connections and the file descriptor limit determine the limit)
                     """)
             }
-        } responder: {
-            httpURLs.isEmpty ? handlers.value.clients as any HTTPResponder : GRPCPortHandler(handlers.value.clients)
         }
-        try bind(httpURLs, certificates.clients, maxConnections: httpConnections, servesV3: true) { _ in
-        } responder: {
-            handlers.value.clients
-        }
-        try bind(configuration.listenMetricsURLs, certificates.clients, maxConnections: descriptors.metrics) { _ in
-        } responder: {
-            MetricsHandler(handlers.value.clients)
-        }
+        try bind(clients, to: httpURLs, limits(maxConnections: httpConnections, servesV3: true), responder: { $0 })
+        try bind(
+            clients, to: configuration.listenMetricsURLs, limits(maxConnections: descriptors.metrics),
+            responder: { MetricsHandler($0) })
         return handlers
     }
 
-    /// - Parameters:
-    ///   - configure: Called before the listener accepts connections. Runs on the event loop, as does `responder`.
-    private func bind(
-        _ urls: [EndpointURL], _ policy: TLSPolicy?, maxConnections: Int, isPeerPort: Bool = false, servesV3: Bool = false,
-        configure: @escaping @Sendable (Listener) -> Void,
-        responder: @escaping @Sendable () -> any HTTPResponder
-    ) throws {
-        guard !urls.isEmpty else { return }
+    private func limits(maxConnections: Int, servesV3: Bool = false) -> HTTPServerLimits {
         var limits = configuration.limits.transport
         limits.maxConnections = maxConnections
         let v3 = api.v3
         if servesV3 { limits.largerBodies = (Array("/v3".utf8), v3.maxJSONBytes) }
         // The largest request must fit: its buffer, which grows by doubling, and its reservation.
         limits.maxBufferedBytes = max(limits.maxBufferedBytes, 3 * v3.maxJSONBytes)
-        let listener = try loop.submit { [loop, limits] in
-            // All listeners share the memory budget of the first one.
-            let listener = Listener(responder: responder(), limits: limits, loop: loop, budget: self.listeners.first?.budget)
-            configure(listener)
-            let log = Logger(label: "embed")
-            listener.onHandshakeRejected = { address, fullReason, others in
-                // The reason quotes the certificate's names, which can have any length.
-                let reason = String(decoding: fullReason.utf8.prefix(2048), as: UTF8.self)
-                let more = others > 0 ? "; \(others) more since the last message" : ""
-                let entry = ZapEntry(
-                    "rejected connection on \(isPeerPort ? "peer" : "client") endpoint",
-                    ["remote-addr": "\(address)", "server-name": "", "error": "\(reason)", "suppressed": others])
-                log.log(
-                    .warning, entry,
-                    classic: "rejected connection from \"\(address)\" (error \"\(reason)\", ServerName \"\")\(more)")
-            }
-            // Retained for `stop`; accessed on the event loop.
-            self.listeners.append(listener)
-            return NIOLoopBound(listener, eventLoop: loop)
-        }.wait()
+        return limits
+    }
+
+    /// Serves `urls` with a listener on each of the loops.
+    ///
+    /// - Parameters:
+    ///   - configure: Called before the listener accepts connections. Runs on its loop, as does `responder`.
+    private func bind(
+        _ clients: ClientLoops, to urls: [EndpointURL], _ limits: HTTPServerLimits,
+        responder: @escaping @Sendable (ClientRouter) -> any HTTPResponder,
+        configure: @escaping @Sendable (Listener, ClientLoops.Part) -> Void = { _, _ in }
+    ) throws {
+        guard !urls.isEmpty else { return }
+        let group = clients.group.map { ListenerGroup(loops: $0) }
+        let listeners = try clients.parts.map { bound in
+            try bound.eventLoop.submit {
+                let part = bound.value
+                let listener = Listener(responder: responder(part.router), limits: limits, loop: part.loop, budget: part.budget)
+                if let group { listener.join(group) }
+                listener.logRejectedHandshakes(endpoint: "client")
+                configure(listener, part)
+                part.listeners.append(listener)
+                return NIOLoopBound(listener, eventLoop: part.loop)
+            }.wait()
+        }
+        try bind(listeners[0], to: urls, certificates?.clients, isPeerPort: false)
+    }
+
+    private func bind(_ listener: NIOLoopBound<Listener>, to urls: [EndpointURL], _ policy: TLSPolicy?, isPeerPort: Bool) throws {
         for (url, urls) in groupByAddress(urls) {
             do {
                 let security = certificates?.security(of: urls, policy) ?? .plaintext
-                _ = try loop.flatSubmit { listener.value.bind(url.address, security) }.wait()
+                _ = try listener.eventLoop.flatSubmit { listener.value.bind(url.address, security) }.wait()
             } catch {
                 let reason = (error as? IOError).map { FileOperations.errorText($0.errnoCode) } ?? "\(error)"
                 let message = "listen \(url.scheme.isSocketFile ? "unix" : "tcp") \(url.hostAndPort): bind: \(reason)"
@@ -316,12 +326,12 @@ final class ServerLifecycle: @unchecked Sendable {
             let peers = PeerHandler(replica: service, configuration: self.api)
             peers.snapshots = HealingSnapshotEndpoint(service)
             handlers.value.peers.open(importVote.map { ImportVoteHandler($0, next: peers) } ?? peers)
-            handlers.value.clients.attach(service)
+            try handlers.value.clients.attach(service)
         }.wait()
     }
 
     private func beginHealing(_ handlers: PortHandlers) {
-        handlers.clients.beginHealing()
+        handlers.clients.onEach { $0.router.beginHealing() }
         // Another member that heals must not wait for this one.
         handlers.peers.open(BootstrapHandler())
         healingReports = healingReports ?? Watchdog.reportHealing(environment, on: loop)
@@ -361,22 +371,31 @@ final class ServerLifecycle: @unchecked Sendable {
         restart.beginShutdown()
         Logger(label: "etcdserver").error("\(NextStep.moveAside(directory).appended(to: "this member stops"))")
         notifySystemd("STOPPING=1")
-        for listener in listeners { listener.drain() }
-        let end: @Sendable () -> Void = {
-            ProcessLog.flush()
-            _exit(0)
+        peerListener?.drain()
+        clients?.onEach { part in for listener in part.listeners { listener.drain() } }
+        let end: @Sendable () -> Void = { [self] in
+            // This member may have served the request to remove it.
+            (clients?.flush() ?? loop.makeSucceededVoidFuture()).whenComplete { _ in
+                ProcessLog.flush()
+                _exit(0)
+            }
         }
         guard let replica else { return end() }
         replica.stop(end)
     }
 
     /// Starts serving clients. Called on the event loop once the member is published.
-    private func serve(_ clients: ClientRouter) {
+    private func serve(_ clients: ClientLoops) {
         guard let replica else { preconditionFailure("the member was published before its replica started") }
-        clients.startServing(replica)
-        healingReports?.cancel()
-        lifecycleLog.ready()
-        notifyReady()
+        do throws(StorageError) {
+            try clients.startServing(replica).whenComplete { [self] _ in
+                healingReports?.cancel()
+                lifecycleLog.ready()
+                notifyReady()
+            }
+        } catch {
+            ServerLifecycle.die(error.description)
+        }
     }
 
     func notifyReady() {
@@ -389,10 +408,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     private func closePeerPort() throws {
         try loop.submit {
-            guard let listener = self.peerListener else { return }
-            listener.close()
-            self.listeners.removeAll { $0 === listener }
-            self.peerListener = nil
+            self.peerListener.take()?.close()
         }.wait()
     }
 
@@ -441,8 +457,8 @@ final class ServerLifecycle: @unchecked Sendable {
         notifySystemd("STOPPING=1")
         let stopped = loop.makePromise(of: Void.self)
         loop.execute {
-            for listener in self.listeners { listener.drain() }
-            self.grpcServer?.drain()
+            self.peerListener?.drain()
+            self.clients?.drain()
             self.proxy?.close()
             guard let replica = self.replica else {
                 self.directory.unlock(isClean: true)
@@ -454,10 +470,9 @@ final class ServerLifecycle: @unchecked Sendable {
             replica.stop { stopped.succeed() }
         }
         try? stopped.futureResult.wait()
-        try? loop.submit {
-            self.grpcServer?.close()
-            for listener in self.listeners { listener.close() }
-        }.wait()
+        try? clients?.flush().wait()
+        try? clients?.close().wait()
+        try? loop.submit { self.peerListener?.close() }.wait()
         lifecycleLog.closed()
     }
 

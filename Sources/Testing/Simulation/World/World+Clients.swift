@@ -70,7 +70,7 @@ extension World {
                 switch result.outcome {
                 case .found(.file(let node)): completion(.success(.value(Workload.name(of: node.value))))
                 case .refused: completion(.success(.value(nil)))
-                case .found, .listed, .unavailable: completion(.success(.unknown))
+                case .found, .listed, .encoded, .unavailable: completion(.success(.unknown))
                 }
             }
         }

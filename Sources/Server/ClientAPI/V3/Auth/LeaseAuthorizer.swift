@@ -5,7 +5,7 @@ import ReplicaRuntime
 /// Checks a user's permissions on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease, read to
 /// list it.
 ///
-/// Attaching a key goes through the log and is checked at apply time. Confined to the replica's event loop.
+/// Attaching a key goes through the log and is checked at apply time. Confined to the event loop.
 final class LeaseAuthorizer {
     private struct Lookup: Hashable {
         let lease: Int64

@@ -1,7 +1,7 @@
 import NIOCore
 import ReplicaCore
 
-/// Puts `AccessGate` in front of the handler of one v3 method. Confined to the replica's event loop.
+/// Puts `AccessGate` in front of the handler of one v3 method. Confined to the event loop.
 struct MethodGuard {
     let context: ServiceContext
     let rule: AccessRule

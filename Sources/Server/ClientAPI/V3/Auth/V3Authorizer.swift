@@ -6,7 +6,7 @@ import MVCC
 import ReplicaCore
 import ReplicaRuntime
 
-/// Authenticates and authorizes v3 calls. Confined to the replica's event loop.
+/// Authenticates and authorizes v3 calls. Confined to the event loop.
 ///
 /// A caller authenticates with a token from `Authenticate` or with a client certificate. Permissions are checked here first, so
 /// that a denied request fails at once and costs nothing. A read is checked again when its result is ready, and a write when its

@@ -16,7 +16,9 @@ final class JSONGateway {
 
     init(_ services: V3Services) {
         self.services = services
-        limiter = services.context.limits.maxJSONCalls.map { CallLimiter(limit: $0, loop: services.context.loop) }
+        limiter = services.context.limits.maxJSONCalls.map {
+            CallLimiter(limit: $0, slots: services.context.shared.jsonCalls, loop: services.context.loop)
+        }
         hasCodeLast = !services.context.version.isAtLeast(.etcd35)
     }
 

@@ -53,11 +53,11 @@ final class ClusterService {
     func promote(_ request: Etcdserverpb_MemberPromoteRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         let completion: UnaryCompletion = { [context] result in
             switch result {
-            case .success: context.metrics.promotions += 1
+            case .success: context.metrics.counts.promotions += 1
             case .failure(let error) where [.memberNotFound, .notALearner, .learnerNotReady].contains(error):
-                context.metrics.failedPromotions[error.message, default: 0] += 1
+                context.metrics.counts.failedPromotions[error.message, default: 0] += 1
             // Other messages vary, and each one would be a series.
-            case .failure: context.metrics.failedPromotions["other", default: 0] += 1
+            case .failure: context.metrics.counts.failedPromotions["other", default: 0] += 1
             }
             completion(result)
         }

@@ -2,7 +2,7 @@ import MVCC
 import ReplicaCore
 
 /// The building blocks of locks and elections. Like etcd's `concurrency` package, they use ordinary KV operations, so other
-/// clients see the same keys. Confined to the replica's event loop.
+/// clients see the same keys. Confined to the event loop.
 final class Concurrency {
     let context: ServiceContext
 

@@ -79,13 +79,13 @@ final class LeaseService {
     func leases(_ request: Etcdserverpb_LeaseLeasesRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here yet.
         let token = context.kv.waitForReadIndex { [self] failure in
-            if let failure { completion(.failure(V3Error(failure))) } else { listAppliedLeases(caller, completion) }
+            if let failure { return completion(.failure(V3Error(failure))) }
+            context.kv.listLeases { [self] in respond(listing: $0, caller, completion) }
         }
         context.withdraw(token, onCancelOf: caller)
     }
 
-    private func listAppliedLeases(_ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        let leases = context.kv.leases
+    private func respond(listing leases: [Int64], _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         context.leaseAuthorizer.check(caller, may: .read, leases: leases[...]) { [context] error in
             if let error { return completion(.failure(error)) }
             var buffer = ByteBuffer(header: context.header)

@@ -40,6 +40,8 @@ final class WatchCall: RequestStream {
     /// being in request order.
     private var lastReportedNumber: Int64 = 0
     private var rejections: Deque<(after: Int64, response: ByteBuffer)> = []
+    /// The watches that have lost their permission and whose cancellation the replica has not reported yet.
+    private var revokedCount = 0
     private var mustResume = false
     private var hasEnded = false
     /// A denied request that is retried once this member has applied everything acknowledged, and the messages received after it.
@@ -217,6 +219,7 @@ extension WatchCall: GuardedCall {
         for (number, watch) in watches where watch.reason.isEmpty && !context.authorizer.mayStillRead(watch.identity, watch.range)
         {
             watches[number]?.reason = V3Error.permissionDenied.goDescription
+            revokedCount += 1
             context.kv.cancel(watch: number, of: stream)
         }
     }
@@ -240,7 +243,7 @@ extension WatchCall: MVCCWatchSink {
 
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
         guard let watch = watches[watch], watch.reason.isEmpty else { return }
-        context.metrics.eventsSent &+= UInt64(events.count)
+        context.metrics.counts.eventsSent &+= UInt64(events.count)
         let encoded = events.map { watch.wantsPrevious ? $0.withPrevious : $0.plain }
         let bytes = encoded.reduce(0) { $0 + $1.readableBytes }
         guard watch.isFragmented, bytes >= context.limits.maxMessageBytes, events.count > 1 else {
@@ -286,7 +289,7 @@ extension WatchCall: MVCCWatchSink {
         guard var watch = watches[number] else { return }
         watches[number]?.held = ([], 0)
         guard let revision, watch.reason.isEmpty else { return }
-        context.metrics.eventsSent &+= UInt64(watch.held.events)
+        context.metrics.counts.eventsSent &+= UInt64(watch.held.events)
         while !watch.held.parts.isEmpty {
             let parts = watch.held.parts.prefix(watch.isFragmented ? 1 : .max)
             var response = makeResponse(watch.id, revision: revision, capacity: parts.reduce(0) { $0 + $1.readableBytes })
@@ -298,13 +301,16 @@ extension WatchCall: MVCCWatchSink {
     }
 
     func progress(watch: Int64?, revision: Int64) {
-        if let watch, watches[watch] == nil { return }
+        if let watch, watches[watch]?.reason.isEmpty != true { return }
+        // The events of a revoked watch are dropped, so a notification must not cover it. The request follows its cancellation.
+        if watch == nil, revokedCount > 0, let stream { return context.kv.requestProgress(of: stream) }
         responseStream.send(makeResponse(watch.flatMap { watches[$0]?.id } ?? -1, revision: revision))
     }
 
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
         guard let removed = watches.removeValue(forKey: watch) else { return }
         responseStream.chargeState(-removed.allocatedBytes)
+        if !removed.reason.isEmpty { revokedCount -= 1 }
         // The ID may already belong to a new watch.
         if numbers[removed.id] == watch { numbers[removed.id] = nil }
         // etcd reports no header revision for a watch that was cancelled by compaction.

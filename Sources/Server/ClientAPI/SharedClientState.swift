@@ -1,0 +1,37 @@
+import NIOCore
+import ReplicaCore
+import Synchronization
+
+/// The state of the client API that must be one for the whole member, however many event loops serve clients.
+/// docs/architecture/threads.md lists what each loop has for itself.
+package final class SharedClientState: Sendable {
+    /// The number of loops that serve clients. Each gets this fraction of the queues for passwords and tokens.
+    let loopCount: Int
+    let passwords = PasswordQueue()
+    let traffic = TrafficMonitor()
+    let jsonCalls = CallSlots()
+    let slowRequestLines = Mutex(LogLineBudget())
+    /// The highest `etcd_mvcc_range_total` so far. It is a difference of counters of several loops, and must not fall.
+    let reportedRanges = Atomic<UInt64>(0)
+    private let handlers = Mutex<[NIOLoopBound<PrometheusHandler>]>([])
+
+    package init(loopCount: Int = 1) { self.loopCount = loopCount }
+
+    /// Called on the handler's loop.
+    func add(_ handler: PrometheusHandler, of loop: any EventLoop) {
+        guard loopCount > 1 else { return }
+        let bound = NIOLoopBound(handler, eventLoop: loop)
+        handlers.withLock { $0.append(bound) }
+    }
+
+    /// Nil if there is only one loop.
+    var firstHandler: NIOLoopBound<PrometheusHandler>? { handlers.withLock { $0.first } }
+
+    /// Sums the metrics of the loops other than `loop`, on which the future completes.
+    func metrics(ofLoopsOtherThan loop: any EventLoop) -> EventLoopFuture<LoopMetrics> {
+        let parts = handlers.withLock { $0 }.filter { $0.eventLoop !== loop }.map { handler in
+            handler.eventLoop.submit { handler.value.ownMetrics }
+        }
+        return EventLoopFuture.reduce(into: LoopMetrics(), parts, on: loop) { $0.add($1) }
+    }
+}

@@ -1,0 +1,221 @@
+import Auth
+import History
+import MVCC
+import NIOCore
+import ReplicaCore
+import V2Store
+
+extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, InspectionBackend {
+    // MARK: From the view
+
+    package var status: ReplicaStatus {
+        var status = view.status
+        status.now = view.clockOffset + WallClock.bootTime
+        return status
+    }
+
+    package var origin: ResponseOrigin { view.status.origin }
+    package var appliedIndex: UInt64 { view.status.appliedIndex }
+    package var revisions: (current: Int64, compacted: Int64) { view.revisions }
+    package var isQuarantined: Bool { view.isQuarantined }
+    package var quarantinedMembers: [UInt64] { view.quarantinedMembers }
+    package var members: [MemberRecord] { view.members }
+    package var isLearner: Bool { view.isLearner }
+    package var alarms: [MemberAlarm] { view.alarms }
+    package var authStore: V2AuthStore { view.authStore }
+    package var v3AuthStore: V3AuthStore { view.authStore.v3 }
+    package var authVersion: UInt64 { view.authVersion }
+    package var isV2AuthEnabled: Bool { view.authStore.isEnabled }
+    package var isV3AuthEnabled: Bool { view.authStore.v3.isEnabled }
+    package var storeBytes: (total: UInt64, inUse: UInt64) { view.storeBytes }
+    package var maxStoreBytes: UInt64 { link.storeLimit.maxBytes(now: storeBytes.total) }
+
+    package func mayGrow(by bytes: Int) -> Bool {
+        let quota = link.storeLimit.quotaBytes
+        if quota == 0 || storeBytes.inUse + UInt64(max(0, bytes)) <= quota { return true }
+        // The replica decides whether to raise the alarm.
+        send { _ = $0.service.mayGrow(by: bytes) }
+        return false
+    }
+
+    package func user(ofToken digest: [UInt8]) -> AuthName? {
+        let (view, now) = (view, WallClock.monotonic)
+        return link.tokens.withTokens { $0.user(digest, view.authStore.v3, version: view.authVersion, at: now) }
+    }
+
+    // MARK: Statistics
+
+    package var counters: ReplicaCounters { statistics.counters }
+    package var storeStatistics: StoreStatistics { statistics.store }
+    package var peers: [PeerRecord] { statistics.peers }
+    package var followers: [FollowerRecord]? { statistics.followers }
+    package var appendCounts: (received: UInt64, sent: UInt64) { statistics.appendCounts }
+    package var archiverStatus: ArchiverStatus { statistics.archiver }
+    package func takeTiming() -> RequestTiming? { timing.take() }
+
+    package func refreshStatistics(completion: @escaping () -> Void) {
+        let store = { [self] (fetched: ReplicaStatistics) in
+            statistics = fetched
+            completion()
+        }
+        ask(store) { end, done in
+            let service = end.service
+            done(
+                ReplicaStatistics(
+                    counters: service.counters, store: service.storeStatistics, peers: service.peers,
+                    followers: service.followers, appendCounts: service.appendCounts, archiver: service.archiverStatus))
+        }
+    }
+
+    // MARK: Writes and reads
+
+    @discardableResult
+    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
+        call(completion) { $0.service.propose(command, client: client, completion: $1) }
+    }
+
+    @discardableResult
+    package func propose(
+        _ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void
+    ) -> RequestToken { call(completion) { $0.service.propose(command, client: client, completion: $1) } }
+
+    @discardableResult
+    package func read(
+        _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
+    ) -> RequestToken { call(completion) { $0.service.read(operation, isSerializable: isSerializable, completion: $1) } }
+
+    @discardableResult
+    package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
+        call(completion) { $0.service.waitForReadIndex(completion: $1) }
+    }
+
+    /// The v2 cache stays on the replica's loop, where events invalidate it, and `read` looks there.
+    package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? { nil }
+
+    @discardableResult
+    package func read(
+        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
+        completion: @escaping (ReadResult) -> Void
+    ) -> RequestToken {
+        let noteIndex = { [self] (result: ReadResult) in
+            readIndex = result.index
+            completion(result)
+        }
+        return call(noteIndex) { end, done in
+            guard !quorum, encoder != nil, let cached = end.service.cached(path, recursive: recursive) else {
+                return end.service.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: done)
+            }
+            let outcome: ReadResult.Outcome =
+                switch cached {
+                case .file(let node): .found(.file(node))
+                case .listing(let body): .encoded(body)
+                case .refused(let error): .refused(error)
+                }
+            done(ReadResult(outcome, index: end.service.replica.statistics.keysIndex))
+            return .completed
+        }
+    }
+
+    package func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
+        send { [readIndex] end in
+            // Otherwise the event that would invalidate it may have passed.
+            guard end.service.replica.statistics.keysIndex == readIndex else { return }
+            end.service.cacheListing(body, path: path, recursive: recursive)
+        }
+    }
+
+    package func cachedResponse(to request: RangeRequest) -> ByteBuffer? { nil }
+    package func cacheResponse(_ response: ByteBuffer, to request: RangeRequest, revision: Int64) {}
+
+    // MARK: Watches
+
+    package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink) -> WatchToken {
+        let number = newNumber()
+        watches.v2[number] = (sink, isStream)
+        send { $0.watches.watch(number, path, recursive: recursive, isStream: isStream, since: since) }
+        return WatchToken(number)
+    }
+
+    package func cancel(_ token: WatchToken) {
+        if watches.v2.removeValue(forKey: token.number) != nil { send { $0.watches.cancel(v2: token.number) } }
+    }
+
+    package func openWatches(_ sink: any MVCCWatchSink) -> WatchStreamToken {
+        let number = newNumber()
+        watches.streams[number] = ProxiedStream(sink, number: number, send: send)
+        send { $0.watches.open(number) }
+        return WatchStreamToken(number)
+    }
+
+    package func add(_ watch: MVCCWatch, to stream: WatchStreamToken) {
+        send { $0.watches.withStream(stream.number) { $0.add(watch, to: $1) } }
+    }
+
+    package func cancel(watch: Int64, of stream: WatchStreamToken) {
+        send { $0.watches.withStream(stream.number) { $0.cancel(watch: watch, of: $1) } }
+    }
+
+    package func requestProgress(of stream: WatchStreamToken) {
+        send { $0.watches.withStream(stream.number) { $0.requestProgress(of: $1) } }
+    }
+
+    package func resume(_ stream: WatchStreamToken) { send { $0.watches.resume(stream.number) } }
+
+    package func close(_ stream: WatchStreamToken) {
+        if watches.streams.removeValue(forKey: stream.number) != nil { send { $0.watches.close(stream.number) } }
+    }
+
+    // MARK: Leases, users and the cluster
+
+    package func listLeases(completion: @escaping ([Int64]) -> Void) { ask(completion) { $0.service.listLeases(completion: $1) } }
+
+    package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+        ask(completion) { $0.service.keepAlive(lease: lease, completion: $1) }
+    }
+
+    package func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+        ask(completion) { $0.service.timeToLive(lease: lease, withKeys: withKeys, completion: $1) }
+    }
+
+    package func changeV2Auth(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void) {
+        ask(completion) { $0.service.changeV2Auth(command, client: client, completion: $1) }
+    }
+
+    package func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
+        ask(completion) { $0.service.changeV3Auth(command, client: client, completion: $1) }
+    }
+
+    package func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
+        ask(completion) { $0.service.change(change, completion: $1) }
+    }
+
+    package func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
+        ask(completion) { $0.service.addLearner(peerURLs: peerURLs, completion: $1) }
+    }
+
+    package func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void) {
+        ask(completion) { $0.service.promote(member: member, completion: $1) }
+    }
+
+    package func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void) {
+        ask(completion) { $0.service.moveLeadership(to: member, completion: $1) }
+    }
+
+    // MARK: Maintenance
+
+    package func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
+        ask(completion) { $0.service.setAlarm(alarm, isRaised: isRaised, completion: $1) }
+    }
+
+    package func reclaimSpace(completion: @escaping (Unavailable?) -> Void) {
+        ask(completion) { $0.service.reclaimSpace(completion: $1) }
+    }
+
+    package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
+        ask(completion) { $0.service.hash(revision: revision, completion: $1) }
+    }
+
+    package func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
+        link.threads?.inspect(work)
+    }
+}

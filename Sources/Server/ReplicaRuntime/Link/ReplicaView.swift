@@ -1,0 +1,79 @@
+import Auth
+import History
+import ReplicaCore
+import Synchronization
+
+/// An immutable copy of the replica's state that requests read without waiting.
+final class ReplicaView: Sendable {
+    /// Increases with each view.
+    let number: UInt64
+    let status: ReplicaStatus
+    /// `status.now` minus the boot time, with which it advances.
+    let clockOffset: Int64
+    let revisions: (current: Int64, compacted: Int64)
+    let authStore: V2AuthStore
+    let authVersion: UInt64
+    let members: [MemberRecord]
+    let isLearner: Bool
+    let alarms: [MemberAlarm]
+    let isQuarantined: Bool
+    let quarantinedMembers: [UInt64]
+    let storeBytes: (total: UInt64, inUse: UInt64)
+
+    init(of service: ReplicaService, number: UInt64) {
+        self.number = number
+        status = service.status
+        clockOffset = status.now - WallClock.bootTime
+        revisions = service.revisions
+        authStore = service.authStore
+        authVersion = service.authVersion
+        members = service.members
+        isLearner = service.isLearner
+        alarms = service.alarms
+        isQuarantined = service.isQuarantined
+        quarantinedMembers = service.quarantinedMembers
+        storeBytes = service.storeBytes
+    }
+}
+
+/// The latest view. Only the replica's loop publishes.
+final class PublishedView: Sendable {
+    private let view: Mutex<ReplicaView>
+    /// Spares the readers the lock while nothing has changed.
+    private let number: Atomic<UInt64>
+
+    init(_ first: ReplicaView) {
+        view = Mutex(first)
+        number = Atomic(first.number)
+    }
+
+    var latest: ReplicaView { view.withLock { $0 } }
+
+    func publish(_ new: ReplicaView) {
+        view.withLock { $0 = new }
+        number.store(new.number, ordering: .sequentiallyConsistent)
+    }
+
+    func view(newerThan known: ReplicaView) -> ReplicaView? {
+        number.load(ordering: .sequentiallyConsistent) > known.number ? latest : nil
+    }
+}
+
+/// The statistics that are too costly for a view, and are fetched when a client asks for them.
+struct ReplicaStatistics: Sendable {
+    var counters = ReplicaCounters()
+    var store = StoreStatistics()
+    var peers: [PeerRecord] = []
+    var followers: [FollowerRecord]?
+    var appendCounts: (received: UInt64, sent: UInt64) = (0, 0)
+    var archiver = ArchiverStatus()
+}
+
+/// The simple tokens under a lock: each use, on any loop, resets a token's idle timeout.
+final class LockedTokens: SimpleTokenHolder, Sendable {
+    private let tokens: Mutex<SimpleTokenStore>
+
+    init(_ tokens: SimpleTokenStore) { self.tokens = Mutex(tokens) }
+
+    func withTokens<Value: Sendable>(_ body: (inout SimpleTokenStore) -> Value) -> Value { tokens.withLock { body(&$0) } }
+}

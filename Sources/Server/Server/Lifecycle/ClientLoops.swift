@@ -1,0 +1,119 @@
+import ClientAPI
+import GRPCTransport
+import HTTPTransport
+import NIOCore
+import NIOPosix
+import ReplicaRuntime
+import Storage
+
+/// The event loops that serve clients: the connection loops or, if there are none, the replica's loop. See
+/// docs/architecture/threads.md.
+struct ClientLoops: Sendable {
+    /// What one loop has for itself. Confined to that loop.
+    final class Part {
+        let loop: any EventLoop
+        let router: ClientRouter
+        let budget: MemoryBudget
+        var listeners: [Listener] = []
+        /// Shares the client port with HTTP.
+        var grpcServer: GRPCServer?
+        /// Nil until the replica exists, and on the replica's own loop.
+        fileprivate(set) var proxy: ReplicaProxy?
+
+        fileprivate init(loop: any EventLoop, router: ClientRouter, budget: MemoryBudget) {
+            (self.loop, self.router, self.budget) = (loop, router, budget)
+        }
+    }
+
+    /// Nil without connection loops.
+    let group: MultiThreadedEventLoopGroup?
+    let parts: [NIOLoopBound<Part>]
+    /// The part of the one memory budget that the peer port uses.
+    let replicaLoopBudget: NIOLoopBound<MemoryBudget>
+    private let replicaLoop: any EventLoop
+    private let isAttached: NIOLoopBoundBox<Bool>
+
+    /// The descriptors of one connection loop: three of SwiftNIO's, and a pipe in each direction at most.
+    static let descriptorsPerLoop = 7
+
+    /// Blocks until the loops are ready.
+    ///
+    /// - Parameter count: The number of connection loops.
+    init(count: Int, replicaLoop: any EventLoop, api: ClientAPIConfiguration, limits: HTTPServerLimits) throws {
+        let (shared, pool) = (SharedClientState(loopCount: max(1, count)), count > 0 ? MemoryPool() : nil)
+        let makeBudget = { @Sendable (loop: any EventLoop) in
+            let budget = MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
+            if let pool { budget.join(pool) }
+            return budget
+        }
+        let budget = try replicaLoop.submit { NIOLoopBound(makeBudget(replicaLoop), eventLoop: replicaLoop) }.wait()
+        group = count > 0 ? MultiThreadedEventLoopGroup(numberOfThreads: count) : nil
+        parts = try (group.map { Array($0.makeIterator()) } ?? [replicaLoop]).enumerated().map { number, loop in
+            try loop.submit {
+                if count > 0 { WorkerThread.nameCurrentThread("io-\(number)") }
+                let router = ClientRouter(configuration: api, loop: loop, shared: shared)
+                let part = Part(loop: loop, router: router, budget: count > 0 ? makeBudget(loop) : budget.value)
+                return NIOLoopBound(part, eventLoop: loop)
+            }.wait()
+        }
+        replicaLoopBudget = budget
+        self.replicaLoop = replicaLoop
+        isAttached = .makeBoxSendingValue(false, eventLoop: replicaLoop)
+    }
+
+    /// Runs `body` on each loop; at once on the caller's own. The future completes on the replica's loop.
+    @discardableResult
+    func onEach(_ body: @escaping @Sendable (Part) -> Void) -> EventLoopFuture<Void> {
+        let runs = parts.map { part in
+            part.eventLoop.inEventLoop
+                ? part.eventLoop.makeSucceededFuture(body(part.value)) : part.eventLoop.submit { body(part.value) }
+        }
+        return EventLoopFuture.andAllComplete(runs, on: replicaLoop)
+    }
+
+    /// Lets the probes report the state of a replica that may not be ready yet. Called on the replica's loop, any number of times.
+    func attach(_ service: ReplicaService) throws(StorageError) {
+        if isAttached.value { return }
+        isAttached.value = true
+        guard group != nil else { return parts[0].value.router.attach(service) }
+        for part in parts {
+            let link = try service.link(to: part.eventLoop)
+            part.eventLoop.execute {
+                let proxy = ReplicaProxy(link)
+                part.value.proxy = proxy
+                part.value.router.attach(proxy)
+                for listener in part.value.listeners { listener.aroundInput = { proxy.withLatestView($0) } }
+            }
+        }
+    }
+
+    /// Called on the replica's loop.
+    func startServing(_ service: ReplicaService) throws(StorageError) -> EventLoopFuture<Void> {
+        try attach(service)
+        return onEach { [first = parts[0].eventLoop] part in
+            part.router.startServing(part.proxy ?? service as any V2Backend, compacts: part.loop === first)
+        }
+    }
+
+    /// Stops accepting connections and calls.
+    @discardableResult
+    func drain() -> EventLoopFuture<Void> {
+        onEach { part in
+            for listener in part.listeners { listener.drain() }
+            part.grpcServer?.drain()
+        }
+    }
+
+    /// Completes when the responses that the replica has posted so far have been passed to their sockets.
+    func flush() -> EventLoopFuture<Void> {
+        // Connections write in a task that the delivery submits, and the second round runs after it.
+        onEach { $0.proxy?.deliverReplies() }.flatMap { onEach { _ in } }
+    }
+
+    func close() -> EventLoopFuture<Void> {
+        onEach { part in
+            part.grpcServer?.close()
+            for listener in part.listeners { listener.close() }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+import Foundation
+import Testing
+
+/// Connections are assigned to the loops in turn, so four consecutive ones reach all of them. `tools/test --threads` runs the other
+/// suites this way too.
+@Suite("Four connection loops", .blocking)
+struct IOThreadsTests {
+    private let testDir: TestDirectory
+
+    init() throws { testDir = try TestDirectory() }
+
+    private func start(_ flags: [String] = []) throws -> Server {
+        try Server(testDir("data"), flags: ["--io-threads", "4"] + flags)
+    }
+
+    private func connectToEachLoop(of server: Server) throws -> [HTTPClient] {
+        try (0..<4).map { _ in
+            let client = server.client()
+            try #require(try client.request("GET", "/version").status == 200)
+            return client
+        }
+    }
+
+    private func json(_ client: HTTPClient, _ path: String, _ body: String = "{}") throws -> [String: Any] {
+        let response = try client.request("POST", "/v3/" + path, json: body)
+        try #require(response.status == 200, "\(response.text)")
+        return try #require(JSONSerialization.jsonObject(with: Data(response.body)) as? [String: Any])
+    }
+
+    @Test func everyLoopSeesWhatAnotherHasAcknowledged() throws {
+        let server = try start()
+        let clients = try connectToEachLoop(of: server)
+        for round in 0..<100 {
+            let (writer, reader) = (clients[round % 4], clients[(round + 1 + round / 4 % 3) % 4])
+            let revision = try #require(V3JSONClient.revision(try json(writer, "kv/put", #"{"key":"YQ=="}"#)))
+            #expect(V3JSONClient.revision(try json(reader, "maintenance/status")) == revision)
+            try writer.put("/dir/key", "\(round)")
+            // The second listing comes from the cache.
+            for _ in 0..<2 { #expect(try reader.files("/dir", "").files["/dir/key"]?.value == "\(round)") }
+        }
+    }
+
+    @Test func enablingAuthenticationClosesEveryLoopAndEndsItsWatches() throws {
+        let server = try start()
+        let (clients, watchers) = (try connectToEachLoop(of: server), try connectToEachLoop(of: server))
+        for (number, watcher) in watchers.enumerated() {
+            #expect(try watcher.watch("/key\(number)", "stream=true").status == 200)
+        }
+        _ = try json(clients[0], "auth/user/add", #"{"name":"root","password":"secret"}"#)
+        _ = try json(clients[1], "auth/role/add", #"{"name":"root"}"#)
+        _ = try json(clients[2], "auth/user/grant", #"{"user":"root","role":"root"}"#)
+        _ = try json(clients[3], "auth/enable")
+        for client in clients {
+            #expect(try client.request("POST", "/v3/cluster/member/list", json: "{}").status == 400)
+            #expect(try client.get("/").status == 401)
+        }
+        for watcher in watchers { #expect(try watcher.nextEvent() == nil) }
+        // Each run has a connection of its own.
+        for _ in 0..<4 {
+            let run = try Run(
+                Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "--user", "root:secret", "put", "a", "b"],
+                environment: ["ETCDCTL_API": "3"])
+            #expect(run.text == "OK\n")
+        }
+    }
+
+    @Test func watchersThatReadLateGetEveryEventInOrder() throws {
+        let server = try start()
+        let watchers = try connectToEachLoop(of: server)
+        for watcher in watchers {
+            try watcher.startStream("/v3/watch", json: #"{"create_request":{"key":"YQ=="}}"#)
+            #expect(try watcher.nextChunk()?.contains("created") == true)
+        }
+        let (writer, value) = (V3JSONClient(port: server.port), String(repeating: "v", count: 8000))
+        let written = try (0..<100).map { _ in try #require(try writer.put("a", value)) }
+        for watcher in watchers {
+            var (received, text): ([Int64], String) = ([], "")
+            while received.last != written.last {
+                text += try #require(try watcher.nextChunk())
+                guard text.hasSuffix("\n") else { continue }
+                for line in text.split(separator: "\n") {
+                    let result = (try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: [String: Any]])?["result"]
+                    let events = result?["events"] as? [[String: Any]] ?? []
+                    received += events.map { V3JSONClient.KeyState($0["kv"] as? [String: Any] ?? [:]).modified }
+                }
+                text = ""
+            }
+            #expect(received == written)
+        }
+    }
+
+    @Test func lockPassesToAWaiterOnAnotherLoop() throws {
+        let server = try start()
+        let holder = server.client()
+        let key = try #require(try json(holder, "lock/lock", #"{"name":"YQ=="}"#)["key"] as? String)
+        let waiter = ConcurrentRequests()
+        waiter.start("waiter", server.port) { try $0.request("POST", "/v3/lock/lock", json: #"{"name":"YQ=="}"#) }
+        #expect(try eventually { try V3JSONClient(port: server.port).range("a/").states.count == 2 })
+        _ = try json(holder, "lock/unlock", #"{"key":"\#(key)"}"#)
+        #expect(try waiter.awaitResponses(within: 60).map(\.1.status) == [200])
+    }
+
+    @Test func metricsAreTheSumOfAllLoops() throws {
+        let server = try start()
+        let clients = try connectToEachLoop(of: server)
+        for client in clients {
+            try client.put("/a", "b")
+            _ = try json(client, "kv/put", #"{"key":"YQ=="}"#)
+        }
+        let values = try MetricsPage(port: server.port).values
+        #expect(values[#"etcd_http_received_total{method="PUT"}"#] == 4)
+        #expect(values[#"grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#] == 4)
+        #expect(values["etcd_mvcc_put_total"] == 4 && values["etclite_client_connections"] == 5)
+        withExtendedLifetime(clients) {}
+    }
+
+    @Test func connectionLimitCoversAllLoops() throws {
+        let server = try start(["--max-connections", "4"])
+        let clients = try connectToEachLoop(of: server)
+        #expect(throws: (any Error).self) { try server.client().request("GET", "/version") }
+        clients[0].close()
+        #expect(eventually { (try? server.client().request("GET", "/version"))?.status == 200 })
+        withExtendedLifetime(clients) {}
+    }
+
+    @Test func shutdownEndsTheWatchesOfEveryLoop() throws {
+        let server = try start()
+        let watchers = try connectToEachLoop(of: server)
+        for watcher in watchers {
+            try watcher.startStream("/v3/watch", json: #"{"create_request":{"key":"YQ=="}}"#)
+            _ = try watcher.nextChunk()
+        }
+        #expect(try server.stop() == .signal(SIGTERM))
+        for watcher in watchers { #expect(try watcher.nextChunk()?.contains("server stopped") == true) }
+    }
+}
