@@ -66,7 +66,7 @@ private enum Boundaries {
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
         "ReplicaRuntime": network.union(system).union(["Dispatch"]),
         "TLS": network.union(system).union([
-            "NIOSSL", "NIOTLS", "Dispatch", "X509", "SwiftASN1", "Crypto", "FoundationEssentials",
+            "NIOSSL", "NIOTLS", "Dispatch", "X509", "SwiftASN1", "Crypto", "CryptoExtras", "FoundationEssentials",
         ]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "Discovery": system.union(["FoundationEssentials", "SwiftProtobuf"]),

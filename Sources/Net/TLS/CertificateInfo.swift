@@ -21,56 +21,24 @@ package struct CertificateInfo: Sendable, Equatable {
 
     /// Extracts the PEM public key from a PEM certificate; nil if the input is not a certificate.
     package static func publicKey(ofCertificate pem: [UInt8]) -> [UInt8]? {
-        let certificate = try? Certificate(pemEncoded: String(decoding: pem, as: UTF8.self))
+        let certificate = try? NIOSSLCertificate.fromPEMBytes(pem).first.map { try ParsedCertificate($0, in: nil) }
         return (try? certificate?.publicKey.serializeAsPEM().pemString).map { Array($0.utf8) }
     }
 
     /// - Parameter file: The file that holds the certificate; nil if the other side presented it.
-    /// - Throws: If swift-certificates cannot parse a certificate that BoringSSL accepted.
-    static func parse(_ certificate: NIOSSLCertificate, in file: String?) throws(TLSError) -> Certificate {
-        do {
-            return try Certificate(derEncoded: certificate.toDERBytes())
-        } catch {
-            throw TLSError(
-                "\(file ?? "x509"): cannot parse certificate (\(error)). Use one with an ECDSA, Ed25519 or RSA key of at least 2048 bits, "
-                    + "whose signature is not RSA-PSS")
-        }
-    }
-
     init(_ certificate: NIOSSLCertificate, in file: String?) throws(TLSError) {
-        try self.init(Self.parse(certificate, in: file), in: file)
+        self = try ParsedCertificate(certificate, in: file).info
     }
 
-    init(_ parsed: Certificate, in file: String?) throws(TLSError) {
-        do {
-            notBefore = Int(parsed.notValidBefore.timeIntervalSince1970)
-            notAfter = Int(parsed.notValidAfter.timeIntervalSince1970)
-            subject = parsed.subject.isEmpty ? "(no subject)" : parsed.subject.description
-            commonName =
-                parsed.subject.lazy.flatMap { $0 }.filter { $0.type == .RDNAttributeType.commonName }
-                .compactMap { String($0.value) }.last ?? ""
-            var names: [String] = []
-            var addresses: [[UInt8]] = []
-            for name in try parsed.extensions.subjectAlternativeNames ?? SubjectAlternativeNames() {
-                switch name {
-                case .dnsName(let name): names.append(name)
-                case .ipAddress(let octets): addresses.append(Array(octets.bytes))
-                default: continue
-                }
-            }
-            dnsNames = names
-            self.addresses = addresses
-            issuer = try CertificateInfo.der(parsed.issuer)
-            serial = CertificateInfo.normalizedSerial(parsed.serialNumber.bytes)
-        } catch {
-            throw TLSError("\(file.map { "\($0): " } ?? "")cannot parse certificate: \(error)")
-        }
-    }
-
-    static func der(_ name: DistinguishedName) throws -> [UInt8] {
-        var serializer = DER.Serializer()
-        try serializer.serialize(name)
-        return serializer.serializedBytes
+    init(
+        subject: DistinguishedName, issuer: [UInt8], serial: ArraySlice<UInt8>, notBefore: Int, notAfter: Int,
+        names: SubjectAlternativeNames
+    ) {
+        (self.issuer, self.serial, self.notBefore, self.notAfter) = (issuer, Self.normalizedSerial(serial), notBefore, notAfter)
+        self.subject = subject.isEmpty ? "(no subject)" : subject.description
+        commonName = subject.flatMap { $0 }.last { $0.type == .RDNAttributeType.commonName }.flatMap { String($0.value) } ?? ""
+        dnsNames = names.compactMap { if case .dnsName(let name) = $0 { name } else { nil } }
+        addresses = names.compactMap { if case .ipAddress(let octets) = $0 { Array(octets.bytes) } else { nil } }
     }
 
     /// Strips leading zero bytes, which differ between encodings of the same serial number.

@@ -5,76 +5,65 @@ import X509
 ///
 /// `RFC5280Policy` does not fit. It rejects pinned leaves and e-mail constraints. It accepts SHA-1, version 1 intermediates and any
 /// key usage, which Go rejects.
-struct ChainRules: VerifierPolicy {
+struct ChainRules {
     let purpose: ChainVerifier.Purpose
     let revocations: RevocationList?
 
     private static let policyConstraints: ASN1ObjectIdentifier = [2, 5, 29, 36]
     /// The extensions that may be critical. The numbered ones are CRL distribution points, and certificate policies with their
     /// mappings and inhibition, which restrict nothing without `policyConstraints`.
-    static let handledExtensions: [ASN1ObjectIdentifier] = [
+    private static let handledExtensions: [ASN1ObjectIdentifier] = [
         .X509ExtensionID.basicConstraints, .X509ExtensionID.keyUsage, .X509ExtensionID.extendedKeyUsage,
         .X509ExtensionID.subjectAlternativeName, .X509ExtensionID.nameConstraints, policyConstraints,
         [2, 5, 29, 31], [2, 5, 29, 32], [2, 5, 29, 33], [2, 5, 29, 54],
     ]
 
-    var verifyingCriticalExtensions: [ASN1ObjectIdentifier] { Self.handledExtensions }
-
-    func chainMeetsPolicyRequirements(chain: UnverifiedCertificateChain) -> PolicyEvaluationResult {
-        let path = Array(chain)
-        do {
-            for (index, certificate) in path.enumerated() {
-                let isAnchor = index == path.count - 1
-                try check(certificate, isAnchor: isAnchor)
-                if index > 0 { try checkIssuer(certificate, of: path[..<index], isAnchor: isAnchor) }
-            }
-            return .meetsPolicy
-        } catch {
-            let reason = (error as? TLSError)?.description ?? "x509: malformed extension: \(error)"
-            return .failsToMeetPolicy(reason: reason)
+    /// - Parameter path: Starts with the leaf and ends with the anchor.
+    func check(_ path: [ParsedCertificate]) throws {
+        for (index, certificate) in path.enumerated() {
+            let isAnchor = index == path.count - 1
+            try check(certificate, isAnchor: isAnchor)
+            if index > 0 { try checkIssuer(certificate, of: path[..<index], isAnchor: isAnchor) }
         }
     }
 
-    private func check(_ certificate: Certificate, isAnchor: Bool) throws {
-        let info = try CertificateInfo(certificate, in: nil)
+    private func check(_ certificate: ParsedCertificate, isAnchor: Bool) throws {
+        let info = certificate.info
+        if certificate.extensions.contains(where: { $0.critical && !Self.handledExtensions.contains($0.oid) }) {
+            throw TLSError("x509: unhandled critical extension in \(info.subject)")
+        }
         if let problem = info.validityError(at: CertificateTime.now()) { throw TLSError("x509: \(problem)") }
         if let reason = revocations?.rejectionMessage(of: info) { throw TLSError(reason) }
         let usage: ExtendedKeyUsage.Usage = if case .client = purpose { .clientAuth } else { .serverAuth }
-        if let usages = try certificate.extensions.extendedKeyUsage, !usages.isEmpty, !usages.contains(usage),
-            !usages.contains(.any)
-        {
+        let usages = try certificate.extendedKeyUsages()
+        if !usages.isEmpty, !usages.contains(usage), !usages.contains(.any) {
             throw TLSError("x509: certificate specifies an incompatible key usage: \(info.subject) lacks \(usage)")
         }
-        // An anchor is trusted because it is in the file, so its own signature does not matter.
-        guard !isAnchor else { return }
-        if certificate.signatureAlgorithm == .sha1WithRSAEncryption {
-            throw TLSError("x509: certificate \(info.subject) is signed with the insecure algorithm SHA1-RSA")
-        }
-        if certificate.extensions[oid: Self.policyConstraints] != nil {
+        if !isAnchor, certificate.extensions[oid: Self.policyConstraints] != nil {
             throw TLSError("x509: certificate \(info.subject) has policy constraints, which are not supported")
         }
     }
 
     /// - Parameter issued: The certificates below `issuer`, starting with the leaf.
-    private func checkIssuer(_ issuer: Certificate, of issued: ArraySlice<Certificate>, isAnchor: Bool) throws {
-        var maySign = try issuer.extensions.keyUsage.map { $0.keyCertSign || $0 == KeyUsage() } ?? true
+    private func checkIssuer(_ issuer: ParsedCertificate, of issued: ArraySlice<ParsedCertificate>, isAnchor: Bool) throws {
+        var maySign = try issuer.keyMaySignCertificates()
         switch try issuer.extensions.basicConstraints {
         case .isCertificateAuthority(let maxPathLength):
             if let maxPathLength, maxPathLength >= 0, issued.count - 1 > maxPathLength {
-                throw TLSError("x509: too many intermediates for path length constraint of \(issuer.subject)")
+                throw TLSError("x509: too many intermediates for path length constraint of \(issuer.info.subject)")
             }
         case .notCertificateAuthority: maySign = false
         // Version 1 has no extensions.
-        case nil: maySign = maySign && isAnchor && issuer.version == .v1
+        case nil: maySign = maySign && isAnchor && issuer.isVersion1
         }
         guard maySign else {
-            throw TLSError("x509: certificate signed by unknown authority: \(issuer.subject) may not sign certificates")
+            throw TLSError("x509: certificate signed by unknown authority: \(issuer.info.subject) may not sign certificates")
         }
         guard let constraints = try NameRules(of: issuer) else { return }
         for certificate in issued {
             for name in try certificate.extensions.subjectAlternativeNames ?? SubjectAlternativeNames()
             where !constraints.allows(name) {
-                throw TLSError("x509: \(issuer.subject) is not authorized to sign for this name: \(name)")
+                throw TLSError("x509: \(issuer.info.subject) is not authorized to sign for this name: \(name)")
             }
         }
     }

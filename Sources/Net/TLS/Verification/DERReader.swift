@@ -1,3 +1,5 @@
+import SwiftASN1
+
 /// A streaming reader for DER (X.690 §8.1, §10.1).
 ///
 /// A CRL can have 100,000 entries, and a parser that builds the whole node tree needs ten times the size of its input.
@@ -6,10 +8,24 @@ struct DERReader {
     struct Tag: Equatable {
         let byte: UInt8
 
+        static let boolean = Tag(byte: 0x01)
         static let integer = Tag(byte: 0x02)
         static let bitString = Tag(byte: 0x03)
+        static let octetString = Tag(byte: 0x04)
+        static let null = Tag(byte: 0x05)
         static let objectIdentifier = Tag(byte: 0x06)
+        static let utf8String = Tag(byte: 0x0c)
+        static let numericString = Tag(byte: 0x12)
+        static let printableString = Tag(byte: 0x13)
+        static let t61String = Tag(byte: 0x14)
+        static let ia5String = Tag(byte: 0x16)
+        static let utcTime = Tag(byte: 0x17)
+        static let generalizedTime = Tag(byte: 0x18)
+        static let bmpString = Tag(byte: 0x1e)
         static let sequence = Tag(byte: 0x30)
+        static let set = Tag(byte: 0x31)
+
+        static func explicit(_ number: UInt8) -> Tag { Tag(byte: 0xa0 | number) }
     }
 
     struct Value {
@@ -24,6 +40,15 @@ struct DERReader {
 
     /// Nil at the end of the input.
     var nextTag: Tag? { remaining.first.map(Tag.init) }
+
+    /// A reader for the content of the next value.
+    mutating func enter(_ tag: Tag) throws(TLSError) -> DERReader { DERReader(try next(tag).content) }
+
+    mutating func nextIfPresent(_ tag: Tag) throws(TLSError) -> Value? { nextTag == tag ? try next(tag) : nil }
+
+    mutating func nextObjectIdentifier() throws -> ASN1ObjectIdentifier {
+        try ASN1ObjectIdentifier(derEncoded: next(.objectIdentifier).encoded)
+    }
 
     /// - Throws: If the next value is missing, truncated or has a different tag.
     mutating func next(_ tag: Tag) throws(TLSError) -> Value {

@@ -32,6 +32,9 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
     func verify(_ presented: [NIOSSLCertificate], _ result: EventLoopPromise<NIOSSLVerificationResult>) {
         guard let context else { return result.succeed(.failed) }
         isVerifying = true
+        let (loop, inputCloseDelay) = (context.eventLoop, InputCloseDelay())
+        // This fails only if the connection is already closed.
+        try? context.pipeline.syncOperations.addHandler(inputCloseDelay, position: .first)
         let verified = context.eventLoop.makePromise(of: Void.self)
         verified.futureResult.assumeIsolated().whenComplete { outcome in
             self.isVerifying = false
@@ -39,10 +42,12 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
             self.rejection = self.rejection ?? presented.first.flatMap(self.nameRejection).map { TLSError($0) }
             result.succeed(self.rejection == nil ? .certificateVerified : .failed)
             if self.isReadDeferred { self.context?.read() }
+            // NIOSSL resumes the handshake in a task that it has just scheduled, and this one runs after it.
+            loop.assumeIsolated().execute { inputCloseDelay.finish() }
         }
         queue.submit(from: context.remoteAddress?.ipAddress ?? "") { [verifier, purpose] in
             do {
-                verified.succeed(try await verifier.verify(presented, for: purpose))
+                verified.succeed(try verifier.verify(presented, for: purpose))
             } catch {
                 verified.fail(error)
             }
@@ -67,5 +72,32 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
         context.fireUserInboundEventTriggered(event)
         guard case .handshakeCompleted = event as? TLSUserEvent, self.context != nil else { return }
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
+    }
+}
+
+/// Keeps the end of the input from the TLS handler while the handshake is suspended, because NIOSSL would fail the handshake.
+/// A TLS 1.3 client may send its certificate, its request and the end of its output without waiting for the server.
+private final class InputCloseDelay: ChannelInboundHandler, RemovableChannelHandler {
+    typealias InboundIn = ByteBuffer
+
+    private var context: ChannelHandlerContext?
+    private var isInputClosed = false
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if case .inputClosed = event as? ChannelEvent {
+            isInputClosed = true
+        } else {
+            context.fireUserInboundEventTriggered(event)
+        }
+    }
+
+    /// Delivers the end of the input, if it has arrived, and leaves the pipeline.
+    func finish() {
+        if isInputClosed { context?.fireUserInboundEventTriggered(ChannelEvent.inputClosed) }
+        if let context { context.pipeline.syncOperations.removeHandler(context: context, promise: nil) }
     }
 }

@@ -8,14 +8,14 @@ struct NameRules {
     /// Nil if the CA has no constraints.
     ///
     /// - Throws: If the constraints are critical, and restrict a kind of name that is not checked.
-    init?(of issuer: Certificate) throws {
+    init?(of issuer: ParsedCertificate) throws {
         guard let constraints = try issuer.extensions.nameConstraints else { return nil }
         self.constraints = constraints
         guard issuer.extensions[oid: .X509ExtensionID.nameConstraints]?.critical == true else { return }
         for subtree in constraints.permittedSubtrees + constraints.excludedSubtrees {
             switch subtree {
             case .dnsName, .ipAddress, .rfc822Name, .uniformResourceIdentifier: continue
-            default: throw TLSError("x509: unhandled critical extension: the name constraints of \(issuer.subject)")
+            default: throw TLSError("x509: unhandled critical extension: the name constraints of \(issuer.info.subject)")
             }
         }
     }

@@ -13,7 +13,7 @@ struct RevocationList: Sendable {
 
     /// The attributes of a DER-encoded name, regardless of string type and order. Go programs re-encode the CA's name in a CRL.
     private static func key(ofName der: [UInt8]) -> [String] {
-        guard let name = try? DistinguishedName(derEncoded: DER.parse(der)) else { return ["\(der)"] }
+        guard let name = try? DistinguishedName(decoding: der) else { return ["\(der)"] }
         return name.flatMap { $0.map(\.description) }.sorted()
     }
 
@@ -25,14 +25,16 @@ struct RevocationList: Sendable {
     }
 
     /// The anchors that descend from a revoked anchor. A path ends at the first anchor, so it would not reach the revoked one.
-    func subordinatesOfRevoked(among anchors: [Certificate]) -> Set<Certificate> {
-        var issuers = anchors.filter { (try? CertificateInfo($0, in: nil)).map(contains) ?? false }
-        var subordinates = Set<Certificate>()
+    ///
+    /// - Returns: Their DER encodings.
+    func subordinatesOfRevoked(among anchors: [ParsedCertificate]) -> Set<[UInt8]> {
+        var issuers = anchors.filter { contains($0.info) }
+        var subordinates = Set<[UInt8]>()
         while let issuer = issuers.popLast() {
-            for anchor in anchors where anchor.issuer == issuer.subject && anchor.issuer != anchor.subject {
-                if issuer.publicKey.isValidSignature(anchor.signature, for: anchor), subordinates.insert(anchor).inserted {
-                    issuers.append(anchor)
-                }
+            for anchor in anchors where anchor.info.issuer == issuer.subject && anchor.info.issuer != anchor.subject {
+                // A signature that cannot be checked, such as one with SHA-1, may well be the issuer's.
+                let isIssued = !anchor.document.hasSupportedAlgorithm || anchor.document.isSigned(by: issuer)
+                if isIssued, subordinates.insert(anchor.der).inserted { issuers.append(anchor) }
             }
         }
         return subordinates
@@ -61,17 +63,13 @@ struct RevocationList: Sendable {
         return documents.map(\.derBytes)
     }
 
-    private mutating func add(_ list: SignedList, _ trusted: [Certificate]) throws {
+    private mutating func add(_ list: SignedList, _ trusted: [ParsedCertificate]) throws {
         let issuer = Self.key(ofName: list.issuer)
-        let signers = trusted.filter { authority in
-            guard let algorithm = list.algorithm else { return false }
-            return authority.publicKey.isValidSignature(list.signature, for: list.signedBytes, signatureAlgorithm: algorithm)
-        }
-        let signerNames = try signers.map { Self.key(ofName: try CertificateInfo.der($0.subject)) }
-        let namedAuthority = try trusted.first { Self.key(ofName: try CertificateInfo.der($0.subject)) == issuer }
+        let signerNames = trusted.filter(list.document.isSigned).map { Self.key(ofName: $0.subject) }
+        let namedAuthority = trusted.first { Self.key(ofName: $0.subject) == issuer }
         if let namedAuthority, !signerNames.contains(issuer) {
-            guard list.algorithm != nil else { throw TLSError("unsupported signature algorithm") }
-            throw TLSError("the signature does not match the CA \(namedAuthority.subject)")
+            guard list.document.hasSupportedAlgorithm else { throw TLSError("unsupported signature algorithm") }
+            throw TLSError("the signature does not match the CA \(namedAuthority.info.subject)")
         }
         // The signature also identifies the CA, if the CRL has only a part of its name.
         for name in [issuer] + signerNames { revoked[name, default: []].formUnion(list.serials) }
@@ -80,35 +78,13 @@ struct RevocationList: Sendable {
 
 /// The fields of `CertificateList` (RFC 5280 §5.1) that the revocation check needs.
 private struct SignedList {
-    let signedBytes: ArraySlice<UInt8>
-    /// Nil for an unsupported algorithm.
-    let algorithm: Certificate.SignatureAlgorithm?
-    let signature: ArraySlice<UInt8>
+    let document: SignedDocument
     private(set) var issuer: [UInt8] = []
     private(set) var serials: [[UInt8]] = []
 
-    private static let algorithms: [[UInt8]: Certificate.SignatureAlgorithm] = [
-        // 1.2.840.10045.4.3.{2,3,4}, 1.2.840.113549.1.1.{11,12,13}, 1.3.101.112
-        [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2]: .ecdsaWithSHA256, [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 3]: .ecdsaWithSHA384,
-        [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 4]: .ecdsaWithSHA512,
-        [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 11]: .sha256WithRSAEncryption,
-        [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 12]: .sha384WithRSAEncryption,
-        [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 13]: .sha512WithRSAEncryption, [0x2b, 0x65, 0x70]: .ed25519,
-    ]
-
-    init(_ der: [UInt8]) throws(TLSError) {
-        var outer = DERReader(der[...])
-        var parts = DERReader(try outer.next(.sequence).content)
-        guard outer.nextTag == nil else { throw TLSError("data follows the first DER list; use PEM for several lists") }
-        let contents = try parts.next(.sequence)
-        var algorithm = DERReader(try parts.next(.sequence).content)
-        signedBytes = contents.encoded
-        self.algorithm = SignedList.algorithms[Array(try algorithm.next(.objectIdentifier).content)]
-        let bits = try parts.next(.bitString).content
-        // The first byte of a BIT STRING counts the unused bits, which is zero in a signature.
-        guard bits.first == 0 else { throw TLSError("malformed signature") }
-        signature = bits.dropFirst()
-        try read(contents.content)
+    init(_ der: [UInt8]) throws {
+        document = try SignedDocument(der)
+        try read(document.contents.content)
     }
 
     /// Parses `TBSCertList`: optional version, signature algorithm, issuer, one or two times, and the revoked certificates.

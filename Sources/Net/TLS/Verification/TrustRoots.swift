@@ -1,12 +1,11 @@
 import FoundationEssentials
 import Glibc
 import NIOSSL
-import X509
 
 /// The trust anchors. As in Go, every certificate of the CA file is one: a root, an intermediate CA or a pinned leaf.
 struct TrustRoots: Sendable {
     /// The certificates of the CA file. Empty means the system's trust store.
-    private(set) var anchors: [Certificate] = []
+    private(set) var anchors: [ParsedCertificate] = []
     /// The same certificates, whose names a server sends to its clients.
     private(set) var certificates: [NIOSSLCertificate] = []
     /// The CA certificate that expires first; nil with the system's trust store.
@@ -22,11 +21,10 @@ struct TrustRoots: Sendable {
     init(file: String) throws(TLSError) {
         for certificate in try SecretFile.certificates(in: file, maxBytes: SecretFile.maxCAFileBytes) {
             do throws(TLSError) {
-                let parsed = try CertificateInfo.parse(certificate, in: file)
-                let info = try CertificateInfo(parsed, in: file)
+                let parsed = try ParsedCertificate(certificate, in: file)
                 anchors.append(parsed)
                 certificates.append(certificate)
-                if info.notAfter < nextToExpire?.notAfter ?? .max { nextToExpire = info }
+                if parsed.info.notAfter < nextToExpire?.notAfter ?? .max { nextToExpire = parsed.info }
             } catch {
                 skipped.append(error)
             }
@@ -35,7 +33,7 @@ struct TrustRoots: Sendable {
     }
 
     /// The system's trust store, from the places where Go looks for it. The first use reads the files.
-    static let systemAnchors: CertificateStore = {
+    static let systemAnchors: CertificatesBySubject = {
         func paths(_ variable: String) -> [String]? {
             getenv(variable).flatMap { $0.pointee == 0 ? nil : String(cString: $0).split(separator: ":").map(String.init) }
         }
@@ -50,6 +48,6 @@ struct TrustRoots: Sendable {
         let certificates = (bundles + singles).flatMap {
             (try? SecretFile.certificates(in: $0, maxBytes: SecretFile.maxCAFileBytes)) ?? []
         }
-        return CertificateStore(Set(certificates).compactMap { try? CertificateInfo.parse($0, in: nil) })
+        return CertificatesBySubject(Set(certificates).compactMap { try? ParsedCertificate($0, in: nil) })
     }()
 }
