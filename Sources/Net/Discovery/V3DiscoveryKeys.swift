@@ -22,8 +22,7 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
 
     init(_ settings: V3DiscoverySettings, http: HTTPClient) throws(HTTPClientError) {
         self.settings = settings
-        client = GRPCClient(
-            http: http, serverName: settings.serverName, dialTimeout: settings.dialTimeout, callTimeout: settings.requestTimeout)
+        client = GRPCClient(http: http.with(serverName: settings.serverName), maxMessageBytes: 4 << 20)
         endpoints = try settings.urls()
         prefix = "/_etcd/registry" + settings.token.split(separator: "/").map { "/" + $0 }.joined()
         mustAuthenticate = !settings.user.isEmpty
@@ -75,7 +74,7 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
             } catch let error as DiscoveryError {
                 throw error
             } catch {
-                reasons.append("\(url.text): \((error as? GRPCClient.Failure)?.message ?? "\(error)")")
+                reasons.append("\(url.text): \(error)")
                 // The token may have expired, or belong to another endpoint.
                 (token, mustAuthenticate) = (nil, !settings.user.isEmpty)
                 endpoints.append(endpoints.removeFirst())
@@ -90,16 +89,27 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
         do {
             let response: Etcdserverpb_AuthenticateResponse = try await send("Auth/Authenticate", request, to: url)
             token = response.token
-        } catch let failure as GRPCClient.Failure where failure.message.contains("authentication failed") {
-            throw DiscoveryError.rejected("\(failure.message); check --discovery-user and --discovery-password")
-        } catch let failure as GRPCClient.Failure where failure.message.contains("authentication is not enabled") {
+        } catch GRPCClient.Failure.status(_, let message) where message.contains("authentication failed") {
+            throw DiscoveryError.rejected("\(message); check --discovery-user and --discovery-password")
+        } catch GRPCClient.Failure.status(_, let message) where message.contains("authentication is not enabled") {
             token = nil
         }
         mustAuthenticate = false
     }
 
     private func send<Response: Message>(_ method: String, _ request: some Message, to url: HTTPURL) async throws -> Response {
-        try Response(
-            serializedBytes: await client.call("/etcdserverpb." + method, at: url, token: token, request.serializedBytes()))
+        // The total includes the time to connect.
+        let deadlines = HTTPClientDeadlines(connect: settings.dialTimeout, total: settings.dialTimeout + settings.requestTimeout)
+        var response: Response?
+        try await client.call(
+            url.with(target: "/etcdserverpb." + method), metadata: token.map { ["token": $0] } ?? [:],
+            messages: [request.serializedBytes()], deadlines: deadlines
+        ) { bytes in
+            guard response == nil else { throw GRPCClient.Failure.invalidResponse }
+            response = try Response(serializedBytes: bytes)
+            return true
+        }
+        guard let response else { throw GRPCClient.Failure.invalidResponse }
+        return response
     }
 }

@@ -6,15 +6,15 @@ import NIOHTTP1
 ///
 /// The response body is the server's length-prefixed messages. As in gRPC-Web, the call's status follows them as one more message
 /// with the flag `statusFlag`. Its text is the code, a space, and the percent-encoded `grpc-message`.
-package final class GRPCClientCodec: ChannelDuplexHandler {
-    package typealias InboundIn = ByteBuffer
-    package typealias InboundOut = HTTPClientResponsePart
-    package typealias OutboundIn = HTTPClientRequestPart
-    package typealias OutboundOut = ByteBuffer
+final class GRPCClientCodec: ChannelDuplexHandler {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = HTTPClientResponsePart
+    typealias OutboundIn = HTTPClientRequestPart
+    typealias OutboundOut = ByteBuffer
 
-    package static let statusFlag: UInt8 = 0x80
+    static let statusFlag: UInt8 = 0x80
     /// The HTTP status that stands for a server without HTTP/2. No part of the request has been sent to it.
-    package static let unsupportedStatus = HTTPResponseStatus.httpVersionNotSupported
+    static let unsupportedStatus = HTTPResponseStatus.httpVersionNotSupported
 
     private static let stream: UInt32 = 1
     /// HTTP/2's initial values (RFC 9113 §6.5.2).
@@ -38,7 +38,7 @@ package final class GRPCClientCodec: ChannelDuplexHandler {
     private var (sentBytes, unacknowledgedBytes) = (0, 0)
     private var decoder = HeaderDecoder()
 
-    package init(isEncrypted: Bool) {
+    init(isEncrypted: Bool) {
         scheme = isEncrypted ? "https" : "http"
         decoder.maxListBytes = Self.maxHeaderBytes
         output.writeString("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
@@ -50,7 +50,7 @@ package final class GRPCClientCodec: ChannelDuplexHandler {
 
     // MARK: Sending
 
-    package func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         switch unwrapOutboundIn(data) {
         case .head(let head):
             let authority = head.headers.first(name: "Host") ?? ""
@@ -107,7 +107,7 @@ package final class GRPCClientCodec: ChannelDuplexHandler {
 
     // MARK: Receiving
 
-    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard state != .finished else { return }
         input.writeImmutableBuffer(unwrapInboundIn(data))
         do throws(HTTPClientError) {
@@ -125,7 +125,7 @@ package final class GRPCClientCodec: ChannelDuplexHandler {
         }
     }
 
-    package func channelInactive(context: ChannelHandlerContext) {
+    func channelInactive(context: ChannelHandlerContext) {
         if state == .awaitingSettings { reportUnsupported(context) }
         context.fireChannelInactive()
     }

@@ -9,13 +9,11 @@ extension HTTPClient {
     ///
     /// - Parameters:
     ///   - timeout: Limits the time until requests can be sent, including the TLS handshake.
-    ///   - serverName: The name that the server's certificate must have; nil for the host of the URL.
-    ///   - speaksHTTP1: False omits the request encoder and response decoder.
     ///   - options: Adds the caller's channel options.
     ///   - initialize: Adds the caller's handlers after the HTTP request encoder and response decoder.
     /// - Returns: The channel, or an error that `HTTPClientError(dialling:to:)` can convert.
     package func dial(
-        _ url: HTTPURL, timeout: TimeAmount, serverName: String? = nil, speaksHTTP1: Bool = true,
+        _ url: HTTPURL, timeout: TimeAmount,
         options: (ClientBootstrap) -> ClientBootstrap,
         initialize: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
@@ -25,10 +23,10 @@ extension HTTPClient {
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 if let handshakeDone {
-                    try tls.addClientHandlers(to: pipeline, host: serverName ?? url.serverName)
+                    try tls.addClientHandlers(to: pipeline, host: url.serverName)
                     try pipeline.addHandler(TLSHandshakeWaiter(handshakeDone, until: deadline))
                 }
-                if speaksHTTP1 { try pipeline.addHTTPClientHandlers() }
+                try pipeline.addHTTPClientHandlers()
                 try initialize(channel)
             }
         }

@@ -8,6 +8,7 @@ package struct HTTPClient: Sendable {
     let eventLoop: any EventLoop
     let tls: TLSPolicy
     private var makeCodec: (@Sendable () -> any ChannelHandler)?
+    private var serverName: String?
     private let localAddress: SocketAddress?
 
     /// - Parameters:
@@ -27,6 +28,13 @@ package struct HTTPClient: Sendable {
     package func with(codec: @escaping @Sendable () -> any ChannelHandler) -> HTTPClient {
         var client = self
         client.makeCodec = codec
+        return client
+    }
+
+    /// Returns a copy that requires this name in the server's certificate; nil means the host of the URL.
+    package func with(serverName: String?) -> HTTPClient {
+        var client = self
+        client.serverName = serverName
         return client
     }
 
@@ -88,14 +96,14 @@ package struct HTTPClient: Sendable {
         var bootstrap = ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
         if let localAddress { bootstrap = bootstrap.bind(to: localAddress) }
-        let (url, tls, makeCodec) = (request.url, tls, makeCodec)
+        let (url, tls, makeCodec, serverName) = (request.url, tls, makeCodec, serverName ?? request.url.serverName)
         @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<AsyncChannel> {
             channel.eventLoop.makeCompletedFuture {
                 if let target = url.tunnelTarget {
                     try channel.pipeline.syncOperations.addHandler(
                         ProxyTunnel(to: target, via: url.address, until: start + TimeAmount(deadlines.connect)))
                 }
-                if url.isEncrypted { try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: url.serverName) }
+                if url.isEncrypted { try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: serverName) }
                 if let makeCodec {
                     try channel.pipeline.syncOperations.addHandler(makeCodec())
                 } else {
