@@ -24,7 +24,7 @@ def write(name, text):
 
 
 class Certificate:
-    def __init__(self, issuer=None, extensions=CA, like=None, subject=None, key=EC, days=2, digest="-sha256"):
+    def __init__(self, issuer=None, extensions=CA, like=None, subject=None, key=EC, days=2, digest="-sha256", signing=(), serial=None):
         """`like` is a certificate whose subject and key are reused. Without extensions, the version is 1."""
         made.append(self)
         self.file = f"{len(made)}.pem"
@@ -39,8 +39,37 @@ class Certificate:
         if extensions:
             write("extensions", extensions + NO_IDS)
             arguments += ["-extfile", "extensions"]
-        self.pem = openssl("x509", "-new", "-subj", self.subject, "-days", str(days), "-set_serial", str(len(made)), digest, *arguments)
+        self.pem = openssl("x509", "-new", "-subj", self.subject, "-days", str(days), "-set_serial", str(serial or len(made)), digest,
+                           *[word for option in signing for word in ["-sigopt", option]], *arguments)
         write(self.file, self.pem)
+
+
+def der(tag, *parts):
+    content = b"".join(parts)
+    size = len(content).to_bytes(2, "big").lstrip(b"\0") or b"\0"
+    return bytes([tag] + [0x80 | len(size)] * (len(content) > 127)) + size + content
+
+
+def children(value):
+    """The encoded values inside a constructed one."""
+    head = lambda value: 2 + (value[1] & 0x7F if value[1] > 127 else 0)
+    rest, result = value[head(value):], []
+    while rest:
+        end = head(rest) + (int.from_bytes(rest[2:head(rest)], "big") or rest[1])
+        result, rest = result + [rest[:end]], rest[end:]
+    return result
+
+
+def edited(certificate, signer, index, change):
+    """Replaces a field that openssl would not write, and signs again with ECDSA and SHA-256."""
+    contents, algorithm, _ = children(ssl.PEM_cert_to_DER_cert(certificate.pem))
+    fields = children(contents)
+    fields[index] = change(fields[index])
+    contents = der(0x30, *fields)
+    signature = subprocess.check_output(["openssl", "dgst", "-sha256", "-sign", signer.key], input=contents)
+    certificate.pem = ssl.DER_cert_to_PEM_cert(der(0x30, contents, algorithm, der(3, b"\0", signature)))
+    write(certificate.file, certificate.pem)
+    return certificate
 
 
 def trusted(certificate):
@@ -124,8 +153,45 @@ shape("leaf signed with SHA-1", leaf(rsa, digest="-sha1"))
 edwards = leaf(root, key=["-algorithm", "ED25519"])
 shape("Ed25519", edwards)
 shape("P-521", leaf(root, key=EC[:3] + ["ec_paramgen_curve:P-521"], digest="-sha512"))
+PSS = ["rsa_padding_mode:pss", "rsa_pss_saltlen:digest"]
+for digest in ["-sha1", "-sha256", "-sha384", "-sha512"]:
+    shape("RSA-PSS with " + digest[1:], leaf(rsa, digest=digest, signing=PSS))
+shape("RSA-PSS with a short salt", leaf(rsa, signing=PSS + ["rsa_pss_saltlen:20"]))
+shape("RSA-PSS with another hash for the mask", leaf(rsa, signing=PSS + ["rsa_mgf1_md:sha384"]))
+below("RSA-PSS intermediate and root", trusted(Certificate(key=RSA, signing=PSS)), CA, signing=PSS)
+small = trusted(Certificate(key=RSA + ["-pkeyopt", "rsa_keygen_bits:1024"]))
+shape("RSA-1024 root", leaf(small))
+shape("RSA-1024 root with RSA-PSS", leaf(small, signing=PSS))
+small_leaf = leaf(rsa, key=RSA + ["-pkeyopt", "rsa_keygen_bits:1024"], signing=PSS)
+shape("RSA-1024 leaf", small_leaf)
+forger = Certificate(subject=rsa.subject, key=RSA)
+shape("RSA-PSS by another key of the root's name", leaf(forger, signing=PSS))
+shape("RSA by another key of the root's name", leaf(forger))
+shape("root signed with MD5", leaf(trusted(Certificate(key=RSA + ["-pkeyopt", "rsa_keygen_bits:1536"], digest="-md5"))))
+shape("leaf signed with MD5", leaf(rsa, digest="-md5"))
+shape("leaf signed with ECDSA and SHA-1", leaf(root, digest="-sha1"))
+below("Ed25519 intermediate", root, CA, key=["-algorithm", "ED25519"])
+below("P-521 intermediate", root, CA, key=EC[:3] + ["ec_paramgen_curve:P-521"])
+shape("negative serial number", leaf(root, serial=-5))
+shape("long serial number", leaf(root, serial=1 << 250))
+shape("valid beyond 2049", leaf(root, days=40000))
+shape("unique IDs", edited(leaf(root), root, 6, lambda key: key + der(0x81, b"\0a") + der(0x82, b"\0b")))
+usage = der(0x30, bytes.fromhex("0603551d0f 010100 040403020780"))
+shape("explicit critical FALSE", edited(leaf(root), root, 7, lambda field: der(0xA3, der(0x30, *children(children(field)[0]), usage))))
+unknown = der(0x30, bytes.fromhex("06032a0304 04020500"))
+shape("repeated extension", edited(leaf(root), root, 7, lambda field: der(0xA3, der(0x30, *children(children(field)[0]), unknown, unknown))))
+shape("inner algorithm differs", edited(leaf(root), root, 2, lambda algorithm: algorithm[:-1] + b"\3"))
+below("key usage with trailing zeros", root, CA + "\n2.5.29.15=critical,DER:0303000600")
+below("key usage with trailing zeros, without keyCertSign", root, CA + "\n2.5.29.15=critical,DER:0303008200")
+shape("repeated extended key usage", leaf(root, "extendedKeyUsage=clientAuth,clientAuth"))
+shape("Microsoft user principal name", leaf(root, names=NAMES + ",otherName:1.3.6.1.4.1.311.20.2.3;UTF8:a@b.test"))
+for kind, tag, text in [("T61String", 20, b"caf\xe9"), ("BMPString", 30, "caf\xe9".encode("utf-16-be")), ("PrintableString with *", 19, b"*.a&b"),
+                        ("PrintableString with _", 19, b"a_b"), ("UniversalString", 28, "a".encode("utf-32-be"))]:
+    name = der(0x30, der(0x31, der(0x30, bytes.fromhex("0603550403"), der(tag, text))))
+    issuer = edited(Certificate(root), root, 5, lambda _: name)
+    shape("issuer named with a " + kind, leaf(issuer), issuer)
 # A certificate that etclite cannot use must not spoil the file.
-trusted(Certificate(key=RSA + ["-pkeyopt", "rsa_keygen_bits:1024"]))
+trusted(Certificate(key=RSA + ["-pkeyopt", "rsa_keygen_bits:512"]))
 write("ca.pem", "".join(f"# {anchor.subject}\n{anchor.pem}\n" for anchor in anchors).replace("\n", "\r\n"))
 
 
@@ -138,11 +204,16 @@ def context(protocol, chain):
     return result
 
 
-def is_served(port, chain):
+def is_served(port, chain, half_closes=False):
     tls = context(ssl.PROTOCOL_TLS_CLIENT, chain)
     try:
-        with tls.wrap_socket(socket.create_connection(("127.0.0.1", port), 60)) as connection:
+        with tls.wrap_socket(socket.create_connection(("127.0.0.1", port), 60), do_handshake_on_connect=False) as connection:
+            # The certificate, the request and the end of the output then arrive together.
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, half_closes)
+            connection.do_handshake()
             connection.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            if half_closes:
+                socket.socket.shutdown(connection, socket.SHUT_WR)
             return connection.recv(12).endswith(b"200")
     except (ssl.SSLError, ConnectionError):
         return False
@@ -185,6 +256,8 @@ def judge_shapes():
     for name, chain in shapes:
         verdicts = {"client": is_served(client_port, chain), "peer": is_served(peer_port, chain), "server": is_trusted_by_client(chain)}
         print(f"{name}: {', '.join(role for role in verdicts if verdicts[role]) or 'rejected'}")
+    for name, chain in shapes[:2]:
+        print(f"half-closed, {name}: {is_served(client_port, chain, half_closes=True)}")
 
 
 with_server(plain.file, plain.key, judge_shapes)
@@ -193,6 +266,7 @@ rsa_leaf = leaf(root, like=rsa)
 traditional = lambda certificate: openssl("pkey", "-in", certificate.key, "-traditional")
 for name, text in [
     ("PKCS #1, before the certificate", traditional(rsa_leaf) + rsa_leaf.pem),
+    ("RSA-1024, signed with RSA-PSS", traditional(small_leaf) + small_leaf.pem),
     ("EC with parameters", plain.pem + openssl("ecparam", "-name", "prime256v1") + traditional(plain)),
     ("Ed25519, CRLF", (edwards.pem + open(edwards.key).read()).replace("\n", "\r\n")),
     ("text between blocks, no last newline", f"Bag Attributes\n  x: y\n{plain.pem}\n---\n{root.pem}# key\n{open(plain.key).read().strip()}"),
