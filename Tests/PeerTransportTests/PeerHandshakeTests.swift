@@ -129,10 +129,10 @@ struct PeerHandshakeTests {
         let handshakeHex =
             "0102" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05332e302e30"
         // The feature byte comes last, and is absent from the handshakes of older versions.
-        let handshakeWithFeatures = handshakeHex + "5f"
+        let handshakeWithFeatures = handshakeHex + "df"
         #expect(String(decoding: Handshake.preface, as: UTF8.self) == "ETCLITE/PEER/1\r\n" && Handshake.preface.count == 16)
         let frame = Frame.wrap(.handshake) { handshake.encode(into: &$0) }
-        #expect(hex(frame) == "29000000" + "7a8bb68f" + "01" + handshakeWithFeatures)
+        #expect(hex(frame) == "29000000" + "02b0400d" + "01" + handshakeWithFeatures)
         let rejection = HandshakeRejection(.senderRemoved, "gone")
         #expect(
             HandshakeReply(handshake: handshake, rejection: rejection).frame
