@@ -135,10 +135,6 @@ extension FakeReplica: KVBackend {
         completion(.success(time))
     }
 
-    func cachedResponse(to request: RangeRequest) -> ByteBuffer? { nil }
-
-    func cacheResponse(_ response: ByteBuffer, to request: RangeRequest, revision: Int64) {}
-
     func openWatches(_ sink: any MVCCWatchSink) -> WatchStreamToken {
         store.lastStream += 1
         store.streams[store.lastStream] = FakeStore.Stream(sink)

@@ -3,9 +3,9 @@ import MVCC
 import Raft
 import V2Store
 
-/// The pending reads of both stores, the other requests that wait for ReadIndex, and the read caches.
+/// The pending reads of both stores, the other requests that wait for ReadIndex, and the v2 read cache.
 ///
-///     serializable    served from a cache, otherwise by the apply thread
+///     serializable    served from the cache, otherwise through the apply thread
 ///     linearizable    waits for ReadIndex (`enqueue` → `release`), then proceeds like a serializable read
 package final class Reads: ReplicaComponent {
     /// The step that follows when the read index is applied.
@@ -50,16 +50,12 @@ package final class Reads: ReplicaComponent {
     private var runningV2: [UInt64: RunningV2Read] = [:]
     private var runningV3: [UInt64: RunningV3Read] = [:]
     private var v2Cache = ReadCache(maxBytes: 8 << 20)
-    private var rangeCache = RangeCache()
-    /// The applied revision, with which `rangeCache` is consistent.
-    private var revision: Int64
     private var lastNumber: UInt64 = 0
 
     init(_ context: ReplicaContext, _ state: AppliedState, _ pipeline: CommitPipeline) {
         self.context = context
         self.pipeline = pipeline
         keysIndex = state.keysIndex
-        revision = state.revisions.current
         maxPending = context.configuration.maxPendingReads
         waiters = WaitList(maxPending: maxPending)
     }
@@ -151,16 +147,6 @@ package final class Reads: ReplicaComponent {
     }
 
     // MARK: v3
-
-    package func cachedResponse(to request: RangeRequest) -> (any EncodedBytes)? {
-        let response = disk.isQuarantined ? nil : rangeCache.find(request)
-        if response != nil { metrics.counters.mvcc.ranges += 1 }
-        return response
-    }
-
-    package func cacheResponse(_ response: any EncodedBytes, to request: RangeRequest, revision: Int64) {
-        if revision == self.revision { rangeCache.insert(response, to: request) }
-    }
 
     package func read(
         _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
@@ -306,15 +292,14 @@ package final class Reads: ReplicaComponent {
     // MARK: Cache maintenance
 
     func handleApplied(_ batch: AppliedBatch) {
-        (keysIndex, revision) = (batch.keysIndex, batch.revisions.current)
+        keysIndex = batch.keysIndex
         for index in batch.results.indices {
             switch batch.results[index].outcome {
             case .event(let event): v2Cache.apply(event)
             case .expired(let events): for event in events { v2Cache.apply(event) }
-            case .revisions(_, let events, _):
-                rangeCache.invalidate(events)
-                if !batch.results[index].largeDeletions.isEmpty { rangeCache.clear() }
-            case .nothing, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .denied: break
+            case .nothing, .revisions, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess,
+                .denied:
+                break
             }
         }
     }
@@ -323,8 +308,7 @@ package final class Reads: ReplicaComponent {
     func freeEvicted() { if let evicted = v2Cache.takeEvicted() { stateQueue.free(evicted) } }
 
     func handleInstalled(_ state: AppliedState) {
-        (keysIndex, revision) = (state.keysIndex, state.revisions.current)
+        keysIndex = state.keysIndex
         v2Cache.removeAll()
-        rangeCache.clear()
     }
 }

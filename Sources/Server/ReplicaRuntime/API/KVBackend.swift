@@ -29,12 +29,6 @@ package protocol KVBackend: AnyObject {
 
     func withdraw(_ token: RequestToken)
 
-    /// Returns the cached response to an identical request if its range has not changed. For a linearizable read, call
-    /// `waitForReadIndex` first.
-    func cachedResponse(to request: RangeRequest) -> ByteBuffer?
-    /// Caches the encoded response to a range read at `revision`, unless a newer revision has been applied.
-    func cacheResponse(_ response: ByteBuffer, to request: RangeRequest, revision: Int64)
-
     /// The leases as applied on this member, ordered by expiry time on the leader and by ID elsewhere.
     func listLeases(completion: @escaping ([Int64]) -> Void)
     /// Renews a lease. Any member may be called; the result comes from a confirmed leader, and is nil if the lease does not

@@ -49,10 +49,6 @@ extension ReplicaService: V2Backend, KVBackend, AuthBackend, MaintenanceBackend 
     package func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
         replica.reads.cacheListing(body, path: path, recursive: recursive)
     }
-    package func cachedResponse(to request: RangeRequest) -> ByteBuffer? { replica.reads.cachedResponse(to: request)?.buffer }
-    package func cacheResponse(_ response: ByteBuffer, to request: RangeRequest, revision: Int64) {
-        replica.reads.cacheResponse(response, to: request, revision: revision)
-    }
 
     package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink) -> WatchToken {
         onLoop.v2Watches.watch(path, recursive: recursive, isStream: isStream, since: since, sink: sink)

@@ -6,7 +6,7 @@ import ReplicaRuntime
 /// Reads and encodes a large range in chunks, all at the revision of the first chunk.
 ///
 /// Other requests run on the apply thread and the event loop between chunks. The only memory cost is one copy of the encoded
-/// response, which is cached for later requests until a key in the range changes.
+/// response.
 final class ChunkedRange {
     private let context: ServiceContext
     private let caller: V3Caller
@@ -22,7 +22,6 @@ final class ChunkedRange {
 
     private static let chunkKeys: Int64 = 1000
     private static let chunkBytes = 1 << 20
-    private static let minCachedKeys = 100
 
     /// Returns nil if the range must be read all at once.
     init?(_ request: RangeRequest, _ context: ServiceContext, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
@@ -35,24 +34,21 @@ final class ChunkedRange {
     }
 
     func read(isSerializable: Bool) {
-        if isSerializable { return readOrUseCache() }
+        if isSerializable { return start() }
         let token = context.kv.waitForReadIndex { [self] reason in
             caller.trace.add(context.replica.takeTiming())
             if let reason { return completion(.failure(V3Error(reason))) }
-            if !caller.isCancelled { readOrUseCache() }
+            if !caller.isCancelled { start() }
         }
         context.withdraw(token, onCancelOf: caller)
     }
 
-    private func readOrUseCache() {
+    private func start() {
         // The permission may have been revoked while waiting for ReadIndex or for memory.
         guard context.authorizer.mayStillRead(caller, .range(originalRequest)) else {
             return completion(.failure(.permissionDenied))
         }
-        guard var cached = context.kv.cachedResponse(to: originalRequest) else { return read(originalRequest) }
-        guard cached.readableBytes <= Self.chunkBytes || reserveMemory(for: cached.readableBytes) else { return }
-        cached.writeHeader(context.header)
-        succeed(cached)
+        read(originalRequest)
     }
 
     /// - Returns: False if the memory is not available yet; the read then restarts when it is.
@@ -62,7 +58,7 @@ final class ChunkedRange {
         reservation = context.budget.reserve(bytes, for: .forResponse(bytes: bytes), isWanted: isWanted) { [self] reservation in
             guard let reservation else { return completion(.failure(.tooManyRequests)) }
             self.reservation = reservation
-            readOrUseCache()
+            start()
         }
         return reservation != nil
     }
@@ -94,7 +90,7 @@ final class ChunkedRange {
     /// Restarts as a new request with a larger reservation, because the first chunks underestimated the size.
     private func restart(bytes: Int) {
         (first, sentKeys, body, reservation) = (nil, 0, ByteBuffer(), nil)
-        if reserveMemory(for: bytes) { readOrUseCache() }
+        if reserveMemory(for: bytes) { start() }
     }
 
     private func handleChunk(_ found: RangeResult, _ revision: Int64) {
@@ -102,7 +98,7 @@ final class ChunkedRange {
         let keys = originalRequest.limit == 0 ? first.count : min(first.count, originalRequest.limit)
         if self.first == nil {
             // Most ranges are short.
-            if keys <= found.keyValues.count, found.keyValues.count < Self.minCachedKeys {
+            if keys <= found.keyValues.count {
                 return completion(
                     context.makeResponse(.done(.range(found), revision: revision)) { (found: OperationResult, header) in
                         found.encoded(header)
@@ -111,7 +107,7 @@ final class ChunkedRange {
             // Estimate from the first chunk, assuming that the others are similar.
             let bytes = found.keyValues.reduce(0) { $0 + ProtobufSize.message($1.encodedBytes) }
             let estimate = Self.estimateSize(bytes, of: Int64(found.keyValues.count), among: keys)
-            guard keys <= found.keyValues.count || reserveMemory(for: estimate) else { return }
+            guard reserveMemory(for: estimate) else { return }
             body.reserveCapacity(min(estimate, context.budget.maxBytes))
         }
         self.first = first
@@ -129,8 +125,6 @@ final class ChunkedRange {
         }
         body.writeField(3, found.hasMore)
         body.writeField(4, first.count)
-        context.kv.cacheResponse(body, to: originalRequest, revision: first.revision)
-        // This makes a copy only if the body was cached.
         var response = body
         body = ByteBuffer()
         response.writeHeader(context.header(first.header))
