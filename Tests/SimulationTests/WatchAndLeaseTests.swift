@@ -12,7 +12,7 @@ struct WatchAndLeaseTests {
             "watch progress notifications", "v2 watch events", "leases granted", "leases renewed",
             "leases renewed through a follower", "lease TTLs reported", "leases reported as gone", "leases abandoned",
             "leases expired", "leases revoked", "leases ended with keys", "lease checkpoints", "writes of several entries",
-            "snapshots installed", "large deletions", "revisions delivered in pieces",
+            "snapshots installed", "large deletions", "revisions delivered in pieces", "detached reads",
         ]
         for seed in UInt64(1)...6 where Soak.isEnabled || !missing.isEmpty {
             var settings = SimulationSettings()

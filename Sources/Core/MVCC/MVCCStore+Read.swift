@@ -84,7 +84,7 @@ extension MVCCStore {
             return result
         }
         let limit = Int(clamping: max(0, request.limit))
-        if request.isInKeyOrder, !request.hasFilters {
+        if request.isPlainListing {
             let bound = allowance.limit(keys: limit == 0 ? .max : limit, bytes: request.maxChunkBytes)
             result.keyValues = try table.states(in: request.range, at: revision, limit: bound, withValues: !request.isKeysOnly)
             allowance.spend(on: result.keyValues)
@@ -146,7 +146,8 @@ extension MVCCStore {
 extension RangeRequest {
     fileprivate var hasFilters: Bool { minModified != 0 || maxModified != 0 || minCreated != 0 || maxCreated != 0 }
 
-    fileprivate var isInKeyOrder: Bool { target == .key && order != .descending }
+    /// Whether the response is the first keys of the range, so that the scan can end at the limit.
+    package var isPlainListing: Bool { target == .key && order != .descending && !hasFilters }
 
     fileprivate func matchesFilters(_ state: KeyValue) -> Bool {
         (minModified == 0 || state.modified >= minModified) && (maxModified == 0 || state.modified <= maxModified)

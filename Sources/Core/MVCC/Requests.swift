@@ -93,6 +93,19 @@ package enum Operation: Equatable, Sendable {
     case put(PutRequest)
     case delete(DeleteRequest)
     case txn(Txn)
+
+    /// Visits the keys that the operation may read or write, in all branches. The request is nil unless it is a range.
+    package func visitRanges(_ body: (KeyRange, RangeRequest?) -> Void) {
+        switch self {
+        case .range(let request): body(request.range, request)
+        case .put(let request): body(KeyRange(request.key), nil)
+        case .delete(let request): body(request.range, nil)
+        case .txn(let txn):
+            for compare in txn.compares { body(compare.range, nil) }
+            for operation in txn.success { operation.visitRanges(body) }
+            for operation in txn.failure { operation.visitRanges(body) }
+        }
+    }
 }
 
 package struct RangeResult: Equatable, Sendable {

@@ -9,6 +9,8 @@ package enum ConnectionProfile: Sendable {
     case segmentWriter
     /// Read-only, concurrent with a writer. It cannot checkpoint, not even on close.
     case reader
+    /// Like `reader`, for one of the many threads of the read pool.
+    case pooledReader
     /// Read-only, for copying a whole file with `VACUUM INTO`, which `query_only` would forbid.
     case copier
     /// Read-only, for a file that has no writer and no WAL: a backup, or a directory on read-only media.
@@ -20,7 +22,7 @@ package enum ConnectionProfile: Sendable {
     /// For the main file of a frozen state database. Changes stay in memory, and only this connection sees them; see `vfs.h`.
     case overlay
 
-    var opensReadOnly: Bool { self == .reader || self == .copier || self == .immutable }
+    var opensReadOnly: Bool { self == .reader || self == .pooledReader || self == .copier || self == .immutable }
 
     /// Takes effect only on a file without tables; later it requires a `VACUUM`.
     package static let incrementalVacuumPragma = "PRAGMA auto_vacuum=INCREMENTAL"
@@ -72,6 +74,8 @@ package enum ConnectionProfile: Sendable {
                 "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=TRUNCATE", "PRAGMA synchronous=FULL", "PRAGMA cache_size=-500",
             ]
         case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]
+        // Each commit of the writer empties the cache, so it serves little more than the upper levels of the B-trees.
+        case .pooledReader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-2000"]
         case .copier: return common
         case .immutable: return common + ["PRAGMA query_only=ON"]
         case .scratch:
@@ -93,7 +97,7 @@ package enum ConnectionProfile: Sendable {
         switch self {
         case .segmentWriter: 200
         case .durableWriter, .stateWriter: 1000
-        case .reader, .copier, .immutable, .scratch, .builder, .overlay: 5000
+        case .reader, .pooledReader, .copier, .immutable, .scratch, .builder, .overlay: 5000
         }
     }
 }

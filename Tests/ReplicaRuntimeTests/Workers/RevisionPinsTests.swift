@@ -21,6 +21,15 @@ struct RevisionPinsTests {
         #expect(pins.claimRemovable(of: 8, at: 43 * second) == 8 && !pins.isAvailable(7))
     }
 
+    @Test func heldRevisionIsKeptUntilItsLastRelease() {
+        let pins = RevisionPins()
+        for _ in 0..<2 { pins.hold(5) }
+        pins.release(5)
+        #expect(pins.claimRemovable(of: 9, at: .max) == 5 && pins.isAvailable(5))
+        pins.release(5)
+        #expect(pins.claimRemovable(of: 9, at: .max) == 9 && !pins.isAvailable(5))
+    }
+
     @Test("Compaction keeps up, with a small lag, under continuous reads")
     func compactionProgressesUnderContinuousReads() {
         let pins = RevisionPins()

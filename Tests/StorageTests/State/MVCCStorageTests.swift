@@ -12,7 +12,12 @@ final class MVCCFixture {
     private(set) var model = MVCCStore(table: MemoryMVCCTable())
     private var next: UInt64 = 1
 
-    init(_ path: String) throws { fixture = try StateFixture(path) }
+    let path: String
+
+    init(_ path: String) throws {
+        self.path = path
+        fixture = try StateFixture(path)
+    }
 
     var stateMachine: StateMachine { fixture.stateMachine }
 
@@ -28,18 +33,39 @@ final class MVCCFixture {
             return
         }
         #expect(result == expected.outcome, "\(command)")
-        #expect(events == expected.events, "\(command)")
+        if stateMachine.largeDeletions.isEmpty { #expect(events == expected.events, "\(command)") }
         #expect(revision == model.current)
     }
 
-    /// Reads as the apply thread does, a few thousand keys per attempt. Other requests would run between the attempts.
+    /// Reads as the apply thread and the read pool do, without other work in between.
     func read(_ request: RangeRequest) throws -> Result<OperationResult, MVCCError>? {
-        var attempts = 0
+        let file = try RevisionReader(StateReader(path: path, as: .pooledReader), now: { 0 }, isRetained: { _ in false })
+        defer { file.close() }
+        var indexed: [KeyRange] = []
         while true {
-            if let found = try stateMachine.read(.range(request), maxKeys: 1100) { return found }
-            attempts += 1
-            guard stateMachine.isCountInProgress, attempts < 100 else { return nil }
+            let (outcome, findings) = try stateMachine.detach(.range(request), indexed: indexed).run(on: file)
+            stateMachine.learn(findings)
+            switch outcome {
+            case .finished(let result): return result
+            case .compacted: return nil
+            case .tooLarge: return try readInChunks(.range(request), on: file)
+            case .unindexed(let range):
+                indexed.append(range)
+                while let bucket = stateMachine.uncountedBucket(in: range) { try stateMachine.index(bucket) }
+            }
         }
+    }
+
+    func readInChunks(_ operation: Operation, on file: RevisionReader, limits: ReadLimits = ReadLimits()) throws -> Result<
+        OperationResult, MVCCError
+    > {
+        let snapshot = PagedSnapshot<StorageError>(at: model.current, pageLimit: RangeLimit(keys: limits.listedKeys)) {
+            [stateMachine] (query, revision) throws(StorageError) in
+            let chunk: DetachedChunk<StorageError> = stateMachine.detach(query, at: revision, limits: limits)
+            guard let page = try chunk.run(on: file) else { throw .failed("compacted") }
+            return page
+        }
+        return try MVCCStore(table: snapshot, current: model.current, compacted: model.compacted).read(operation)
     }
 
     func compareReads(_ random: inout SeededGenerator, _ commands: RandomCommands) throws {

@@ -25,8 +25,8 @@ struct PageCountTests {
         try store.apply(.operation(.txn(Txn(success: (0..<10).map(put)))))
         let ranges: [Operation] = [.range(page(limit: 5)), .range(page(limit: 1, revision: 2))]
         try store.apply(.operation(.txn(Txn(success: [put(10)] + ranges + (11..<20).map(put)))))
-        let rest = Operation.range(page(after: key(4), limit: 8))
-        #expect(try store.stateMachine.read(rest) == store.model.read(rest))
+        let rest = page(after: key(4), limit: 8)
+        #expect(try store.read(rest) == store.model.read(.range(rest)))
         try store.fixture.close()
     }
 
@@ -65,8 +65,8 @@ struct PageCountTests {
             default: break
             }
             for last in 0..<6 {
-                let request = Operation.range(page(after: key(last), limit: 1 + random.below(3), revision: revision()))
-                #expect(try store.stateMachine.read(request) == store.model.read(request), "\(request)")
+                let request = page(after: key(last), limit: 1 + random.below(3), revision: revision())
+                #expect(try store.read(request) == store.model.read(.range(request)), "\(request)")
             }
         }
         try store.fixture.close()

@@ -7,6 +7,13 @@ package enum MVCCResult<Value: Sendable>: Sendable {
     /// The caller had lost the permission by the time the entry was applied.
     case denied
     case unavailable(Unavailable)
+
+    package init(_ result: Result<Value, MVCCError>, revision: Int64) {
+        switch result {
+        case .success(let value): self = .done(value, revision: revision)
+        case .failure(let error): self = .refused(error, revision: revision)
+        }
+    }
 }
 
 /// The result of a lease keep-alive or time-to-live request.

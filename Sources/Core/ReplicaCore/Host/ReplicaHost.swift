@@ -75,8 +75,8 @@ package protocol LogQueue: AnyObject {
 
 /// The queue of the apply thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
 ///
-/// A request sees at least the entries that were submitted before it. The result of a history lookup is ordered with the
-/// `applied` messages: it reflects exactly the entries that were reported before it.
+/// A request sees at least the entries that were submitted before it. No result is ahead of the `applied` messages before it, but
+/// that of a read may be behind them. So may that of a v3 history query; that of a v2 history lookup reflects exactly them.
 package protocol StateQueue: AnyObject {
     /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a backlog.
     var isBacklogged: Bool { get }

@@ -8,7 +8,7 @@ import MVCC
 ///     unsynced    its client is slow or it started in the past; only `next` is kept, and it catches up from the history
 ///                 one chunk at a time, whenever its stream is writable
 ///
-/// The apply thread's response to a history query is ordered with the applied changes. If it reaches the current revision, the
+/// The response to a history query is never ahead of the applied changes that the hub has seen. If it reaches the current revision, the
 /// watcher is synced from that point on, with no gap and no duplicate however slowly the client reads.
 ///
 /// The hub never calls a sink. It returns deferred callbacks instead.

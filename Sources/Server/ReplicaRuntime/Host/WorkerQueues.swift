@@ -9,7 +9,8 @@ import V2Store
 /// Passes the replica's requests to its worker threads. Confined to the event loop.
 final class WorkerQueues: LogQueue, StateQueue {
     /// Nil until the replica starts.
-    var threads: ReplicaThreads?
+    var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.v3Reads.prefetches) } } }
+    private var prefetcher: Prefetcher?
     private let loop: any EventLoop
     private let files: DirectoryFiles
     /// Nanoseconds.
@@ -43,7 +44,11 @@ final class WorkerQueues: LogQueue, StateQueue {
 
     // MARK: The log
 
-    func persist(_ request: PersistRequest) { threads?.log.submit(.persist(request)) }
+    func persist(_ request: PersistRequest) {
+        threads?.log.submit(.persist(request))
+        prefetcher?.prefetch(request.entries)
+    }
+
     func read(after: Index, upTo: Index) { threads?.log.submit(.read(after: after, upTo: upTo)) }
     func recordCommitIndex(_ index: Index) { threads?.log.recordCommitIndex(committed: index) }
     func compact(upTo index: Index) { threads?.log.requestCompaction(upTo: index) }
@@ -66,7 +71,9 @@ final class WorkerQueues: LogQueue, StateQueue {
         let listing = V2ScanWorker.Listing(
             number: request.number, path: request.path, isRecursive: request.isRecursive, encoder: request.encoder,
             cancellation: CancellationToken(), deadline: WallClock.monotonic + requestTimeout)
-        submit(.read(listing))
+        if let worker = threads?.applyWorker {
+            prefetcher?.prefetch(request.path, on: worker.v3Reads.points) { worker.submit(.read(listing)) }
+        }
         return listing.cancellation
     }
 
@@ -78,10 +85,13 @@ final class WorkerQueues: LogQueue, StateQueue {
         return scan.cancellation
     }
 
-    func read(_ operation: Operation, number: UInt64) { submit(.readMVCC(number, operation)) }
-    func cancelV3Read(_ number: UInt64) { threads?.applyWorker.v3ScanWorker.cancel(number) }
+    func read(_ operation: Operation, number: UInt64) {
+        submit(.readV3(.read(V3Reads.ClientRead(number: number, operation: operation))))
+    }
+
+    func cancelV3Read(_ number: UInt64) { threads?.applyWorker.v3Reads.scanWorker.cancel(number) }
     func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
-    func readHistory(_ query: HistoryQuery) { submit(.changes(query)) }
+    func readHistory(_ query: HistoryQuery) { submit(.readV3(.history(query))) }
     func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
     func readKeys(ofLease lease: Int64) { submit(.leaseKeys(lease)) }
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }

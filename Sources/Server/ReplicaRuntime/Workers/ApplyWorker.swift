@@ -8,11 +8,11 @@ import Storage
 import Synchronization
 import V2Store
 
-/// The apply thread, which owns the applied state. It applies committed entries, serves the reads that miss the event loop's
-/// cache, searches the history for watches and passes full write buffers to the flush thread.
+/// The apply thread, which owns the applied state. It applies committed entries, serves v2 reads and the v3 reads that are in
+/// memory, detaches the other v3 reads for the read pools, and passes full write buffers to the flush thread.
 ///
-/// All work arrives through one queue and all results leave through another, so the loop sees results, events and reads in a
-/// consistent order.
+/// All work arrives through one queue and all its own results leave through another, so the loop sees them in a consistent
+/// order. The result of a detached read arrives later than the entries that it reflects, possibly after further ones.
 ///
 /// `@unchecked Sendable`: confined to its thread, except for `inbox`, the atomics and the other workers, which are Sendable
 /// themselves.
@@ -27,11 +27,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// Computes the end of the next slice of keys that have expired by this time.
         case expiry(Int64)
         case unwatch(TreePath)
-        case readMVCC(UInt64, Operation)
-        /// One chunk of a read that `V3ScanWorker` runs.
-        case chunk(V3ScanWorker.ChunkQuery)
-        /// Reads the history for the unsynced watchers of a stream.
-        case changes(HistoryQuery)
+        case readV3(V3Reads.Request)
         /// No watcher needs previous values any more.
         case stopLoadingPrevious
         case leaseKeys(Int64)
@@ -56,13 +52,13 @@ final class ApplyWorker: @unchecked Sendable {
     var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
     /// Whether there has been significant write traffic recently. Callable from any thread.
     var isUnderLoad: Bool { bytesUnwritten > 256 << 10 }
-    var stateMachine: StateMachine
-    var reader: StateReader
+    private var stateMachine: StateMachine
+    private var reader: StateReader
     private let statePath: String
     private let historyEvents: Int
     let flushWorker: FlushWorker
     private let v2ScanWorker: V2ScanWorker
-    let v3ScanWorker: V3ScanWorker
+    let v3Reads: V3Reads
     private let mailbox: LoopMailbox
     private let fail: @Sendable (StorageError) -> Never
     /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
@@ -116,7 +112,8 @@ final class ApplyWorker: @unchecked Sendable {
         self.v2ScanWorker = v2ScanWorker
         self.mailbox = mailbox
         self.fail = fail
-        v3ScanWorker = V3ScanWorker(mailbox: mailbox)
+        let environment = ReadPool.Environment(path: statePath, pins: flushWorker.revisionPins, mailbox: mailbox, fail: fail)
+        v3Reads = V3Reads(environment) { [inbox] in if let request = $0 { inbox.submit(.readV3(request)) } else { inbox.wake() } }
         flushWorker.onCommit { [inbox] in inbox.wake() }
     }
 
@@ -130,6 +127,9 @@ final class ApplyWorker: @unchecked Sendable {
 
     /// A removed subtree larger than this is not subtracted from the state hash while clients wait.
     static let maxInlineHashNodes = 1000
+    /// A deletion of this size is left to the flush thread.
+    static let largeDeletionLimit = RangeLimit(
+        keys: Failpoint.limit("ETCLITE_LARGE_DELETION_KEYS", otherwise: 10_000), bytes: 8 << 20)
     private static let maxQueuedBytes = 32 << 20
 
     func run() {
@@ -138,6 +138,7 @@ final class ApplyWorker: @unchecked Sendable {
             while !isStopping {
                 isStopping = try process(inbox.takeAll(timeoutMilliseconds: waitMilliseconds))
             }
+            v3Reads.suspend()
             try flushAll()
         } catch {
             fail(error)
@@ -155,6 +156,7 @@ final class ApplyWorker: @unchecked Sendable {
             completeFlush(removedHash)
             reader.releaseCacheMemory()
         }
+        v3Reads.beginTurn(stateMachine)
         var messages: [LoopMessage] = []
         for item in items {
             if case .stop = item { isStopping = true } else { try handle(item, &messages) }
@@ -164,7 +166,9 @@ final class ApplyWorker: @unchecked Sendable {
         flushIfDue(isUrgent: isFlushAwaited)
         try reportExpirySlice(&messages)
         try resumeFlushWaiters(&messages)
+        v3Reads.startScans(stateMachine, &messages)
         mailbox.post(messages)
+        v3Reads.submitJobs()
         unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         waitForFlush()
         return isStopping
@@ -193,9 +197,11 @@ final class ApplyWorker: @unchecked Sendable {
             try lookUpHistory(scan, &messages)
         case .resumeWatch(let scan): try lookUpHistory(scan, &messages)
         case .unwatch(let path): stateMachine.watched.remove(path)
-        case .readMVCC(let number, let operation): try read(number, operation, &messages)
-        case .chunk(let query): try serveChunk(query)
-        case .changes(let query): try readHistory(query, &messages)
+        case .readV3(let request):
+            guard let message = try v3Reads.handle(request, stateMachine, reader) else { return }
+            messages.append(message)
+            let bytes = message.resultBytes
+            if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
         case .stopLoadingPrevious: stateMachine.wantsPrevious = false
         case .leaseKeys(let lease):
             try reader.beginRead()
@@ -213,7 +219,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     /// Posts a large result immediately, blocking while the loop has a backlog of them. Clients can request large listings faster
     /// than the loop can send them.
-    func postWithBackpressure(_ messages: inout [LoopMessage], bytes: Int) {
+    private func postWithBackpressure(_ messages: inout [LoopMessage], bytes: Int) {
         mailbox.postWithBackpressure(messages, bytes: bytes)
         messages = []
     }
@@ -308,6 +314,7 @@ final class ApplyWorker: @unchecked Sendable {
     private func install(_ manifest: SnapshotManifest, _ messages: inout [LoopMessage], _ done: () -> Void) throws(StorageError) {
         try reader.endRead()
         reader.close()
+        v3Reads.suspend()
         flushWorker.swapAndWait()
         reader = try StateReader(path: statePath, as: .reader)
         let old = stateMachine
@@ -327,6 +334,7 @@ final class ApplyWorker: @unchecked Sendable {
                     "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.position.index)"
             )
         }
+        v3Reads.resume()
         done()
         messages.append(.installed(AppliedState(stateMachine, newestTime: stateMachine.state.time)))
     }
@@ -359,6 +367,7 @@ final class ApplyWorker: @unchecked Sendable {
         flushIfDue(isUrgent: false)
         mailbox.post(messages)
         messages.removeAll()
+        v3Reads.submitJobs()
         waitForFlush()
     }
 

@@ -59,7 +59,7 @@ final class ReplicaThreads: Sendable {
         flushWorker.beginShutdown()
         scanWorker.stop()
         inspector.stop()
-        applyWorker.v3ScanWorker.stop()
+        applyWorker.v3Reads.scanWorker.stop()
         log.stop()
         logThread.join()
         applyWorker.submit(.stop)

@@ -322,42 +322,12 @@ package final class StateMachine {
     package var revisions: (current: Int64, compacted: Int64) { (mvccStore.current, mvccStore.compacted) }
     package var skippedRevisions: Range<Int64> { mvccStore.skipped }
 
-    /// Evaluates a range or a read-only transaction.
-    ///
-    /// Returns nil if that would scan more than `maxKeys` keys, or the response would exceed `maxBytes`.
-    package func read(
-        _ operation: Operation, maxKeys: Int = .max, maxBytes: Int = .max
-    ) throws(StorageError) -> Result<OperationResult, MVCCError>? {
-        let table = mvccStore.table
-        (table.keyBudget, isCountInProgress) = (maxKeys, false)
-        // A single range can be retried and resumes its count. The ranges of a transaction must all be evaluated in one call.
-        if case .range = operation, maxKeys < .max {
-            table.bucketBudget = maxKeys / Int(table.countIndex.keysPerBucket) * Self.countSpeedup
-        }
-        defer { (table.keyBudget, table.bucketBudget) = (.max, .max) }
-        let result = try reader.withSnapshot { () throws(StorageError) in try mvccStore.read(operation, maxBytes: maxBytes) }
-        isCountInProgress = table.bucketBudget < 0
-        return table.keyBudget < 0 || isCountInProgress ? nil : result
-    }
+    var mvccTable: BufferedMVCCTable { mvccStore.table }
 
-    /// Whether the last `read` returned nil because it had too many keys to count. Its progress is saved, and it can be retried
-    /// at once.
-    package private(set) var isCountInProgress = false
-    /// The factor by which counting is faster than reading each key.
-    private static let countSpeedup = 8
-
-    /// Reads one chunk of a long range.
-    package func states(in range: KeyRange, at revision: Int64, limit: RangeLimit, withValues: Bool) throws(StorageError)
-        -> [KeyValue]
-    {
-        try mvccStore.table.states(in: range, at: revision, limit: limit, withValues: withValues)
-    }
-
-    /// Counts one chunk of a long range. `next` is the key to resume from, or nil at the end.
-    package func count(in range: KeyRange, at revision: Int64, maxKeys: Int) throws(StorageError) -> (
-        count: Int64, next: [UInt8]?
-    ) {
-        try mvccStore.table.countChunk(of: range, at: revision, maxKeys: maxKeys)
+    /// Evaluates a range or a read-only transaction on this thread; see also `detach`. Returns nil if the response would exceed
+    /// `maxBytes`.
+    package func read(_ operation: Operation, maxBytes: Int = .max) throws(StorageError) -> Result<OperationResult, MVCCError>? {
+        try reader.withSnapshot { () throws(StorageError) in try mvccStore.read(operation, maxBytes: maxBytes) }
     }
 
     /// The number of live keys.

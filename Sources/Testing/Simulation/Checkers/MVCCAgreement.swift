@@ -30,6 +30,13 @@ package struct MVCCAgreement {
         return history[start...].prefix { $0.state.modified < end }
     }
 
+    /// The result of a read on a member with these revisions; nil if the model has advanced beyond them.
+    package func result(of operation: Operation, at revisions: (current: Int64, compacted: Int64)) -> Result<
+        OperationResult, MVCCError
+    >? {
+        revisions == (model.current, model.compacted) ? model.read(operation) : nil
+    }
+
     /// - Parameter withPrevious: Whether the member was asked to include previous values in its events.
     package mutating func applied(
         _ entry: LogEntry, _ outcome: AppliedOutcome, largeDeletions: [LargeDeletion] = [], withPrevious: Bool,

@@ -11,6 +11,7 @@ final class SimulatedApplyThread: StateQueue {
     private let loop: SimulatedLoop
     private let logThread: SimulatedLogThread
     private let flushThread: SimulatedFlushThread
+    private let readPool: SimulatedReadPool
     private var queue: [MemberStep] = []
     private var queuedEntries = 0
     private var digestRequests = 0
@@ -22,6 +23,7 @@ final class SimulatedApplyThread: StateQueue {
         self.loop = loop
         self.logThread = logThread
         self.flushThread = flushThread
+        readPool = SimulatedReadPool(loop)
     }
 
     private func submit(_ work: @escaping MemberStep) {
@@ -108,6 +110,7 @@ final class SimulatedApplyThread: StateQueue {
         submit { [self] (member) throws(StorageError) in
             try member.stateReader.endRead()
             flushThread.discardBuffer()
+            readPool.discardFindings()
             try member.swapState()
             try member.log.finishInstall()
             let machine = member.stateMachine
@@ -131,15 +134,47 @@ final class SimulatedApplyThread: StateQueue {
         return SimulatedLoop.Handle()
     }
 
-    func read(_ operation: Operation, number: UInt64) {
-        submitRead { (machine) throws(StorageError) in
+    func read(_ operation: Operation, number: UInt64) { read(operation, number: number, indexed: [], isLong: false) }
+
+    /// - Parameter isLong: Whether the read has exceeded its limits, and now runs without any.
+    private func read(_ operation: Operation, number: UInt64, indexed: [KeyRange], isLong: Bool) {
+        submit { [self] (member) throws(StorageError) in
+            let machine = member.stateMachine
             let revision = machine.revisions.current
-            switch try machine.read(operation) {
-            case .success(let found)?: return .v3Read(number: number, .done(found, revision: revision))
-            case .failure(let error)?: return .v3Read(number: number, .refused(error, revision: revision))
-            case nil: return .v3Read(number: number, .unavailable(.overloaded))
+            let expected = world.checks.revisions.result(of: operation, at: machine.revisions)
+            func finish(_ result: Result<OperationResult, MVCCError>) {
+                if let expected, result != expected {
+                    world.checks.report("reads at a revision", "\(loop.id) read \(result) for \(operation) at \(revision)")
+                }
+                loop.post(.v3Read(number: number, MVCCResult(result, revision: revision)))
+            }
+            if machine.isInMemory(operation), let result = try machine.read(operation) { return finish(result) }
+            let detached = machine.detach(operation, limits: isLong ? .unlimited : drawLimits(), indexed: indexed)
+            readPool.run { [self] (file) throws(StorageError) in
+                let (outcome, findings) = try detached.run(on: file)
+                switch outcome {
+                case .finished(let result):
+                    readPool.deliver(findings)
+                    finish(result)
+                case .compacted:
+                    world.count("reads overtaken by a compaction")
+                    read(operation, number: number, indexed: indexed, isLong: isLong)
+                case .unindexed(let range):
+                    submit { (member) throws(StorageError) in
+                        let machine = member.stateMachine
+                        while let bucket = machine.uncountedBucket(in: range) { try machine.index(bucket) }
+                    }
+                    read(operation, number: number, indexed: indexed + [range], isLong: isLong)
+                case .tooLarge: read(operation, number: number, indexed: indexed, isLong: true)
+                }
             }
         }
+    }
+
+    private func drawLimits() -> ReadLimits {
+        var limits = ReadLimits()
+        (limits.bufferedKeys, limits.keysPerCountStep) = (loop.random.below(20), Int64(1 + loop.random.below(10)))
+        return limits
     }
 
     func cancelV3Read(_ number: UInt64) {}
@@ -172,12 +207,23 @@ final class SimulatedApplyThread: StateQueue {
         let (maxChanges, maxBytes) = (1 + loop.random.below(50), 1 + loop.random.below(5000))
         let pieceLimit = RangeLimit(keys: 1 + maxChanges % 4)
         let bug = world.settings.plantedBug
-        submitRead { (machine) throws(StorageError) in
-            let found = try machine.catchUp(
+        func post(_ found: HistoryChunk) {
+            let (events, next) = bug?.distort(history: found.events, next: found.next) ?? (found.events, found.next)
+            loop.post(.changes(query, events, next: next, rest: found.rest))
+        }
+        submit { [readPool] (member) throws(StorageError) in
+            let machine = member.stateMachine
+            guard machine.isHistoryStored(from: query.from, cursor: query.cursor) else {
+                return post(
+                    try machine.catchUp(
+                        from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
+                        maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit))
+            }
+            if query.wantsPrevious { machine.wantsPrevious = true }
+            let history = machine.detachCatchUp(
                 from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
                 maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit)
-            let (events, next) = bug?.distort(history: found.events, next: found.next) ?? (found.events, found.next)
-            return .changes(query, events, next: next, rest: found.rest)
+            readPool.run { (file) throws(StorageError) in post(try history.run(on: file)) }
         }
     }
 
@@ -197,4 +243,12 @@ final class SimulatedApplyThread: StateQueue {
     func makeDurable(upTo index: Index) { flushThread.requestCheckpoint() }
     /// The flush thread vacuums at random.
     func vacuum(completion: @escaping () -> Void) { loop.execute(completion) }
+}
+
+extension ReadLimits {
+    fileprivate static var unlimited: ReadLimits {
+        var limits = ReadLimits()
+        (limits.bufferedKeys, limits.listedKeys, limits.countSteps, limits.responseBytes) = (.max, .max, .max, .max)
+        return limits
+    }
 }

@@ -53,6 +53,7 @@ extension World {
             }
         }
         if random.happens(30) { proposeRandomMVCCCommands(on: member) }
+        if random.happens(40) { readRandomRange(on: member) }
         return member.replica.writes.propose(command, client: []) { result in
             switch result {
             case .done(let outcome, _): completion(.success(World.outcome(of: .success(outcome)) ?? .unknown))

@@ -50,6 +50,19 @@ extension World {
         }
     }
 
+    /// Starts a read that no client waits for. `SimulatedApplyThread` compares its result with the model.
+    func readRandomRange(on member: SimulatedMember) {
+        var request = RangeRequest(KeyRange(drawKey(), random.pick([.single, .open, .before(drawKey())])))
+        (request.limit, request.isCountOnly) = (Int64(random.below(4)), random.happens(20))
+        if random.happens(40) { request.revision = checks.revisions.current - Int64(random.below(20)) }
+        var operation = Operation.range(request)
+        if random.happens(20) {
+            let compare = Compare(KeyRange(drawKey(), .before(drawKey())), .greater, .version(Int64(random.below(3))))
+            operation = .txn(Txn(compares: [compare], success: [operation], failure: [.range(RangeRequest(KeyRange(drawKey())))]))
+        }
+        _ = member.replica.reads.read(operation, isSerializable: true) { _ in }
+    }
+
     private func drawKey() -> [UInt8] { Array("x\(random.below(8))".utf8) }
 
     private func drawPut(_ key: [UInt8]) -> Operation {

@@ -16,11 +16,23 @@ extension BufferedMVCCTable {
         if let end { countIndex.split(at: end) }
         var index = countIndex.bucketIndex(of: start)
         var count: Int64 = 0
-        while bucketBudget >= 0, index < countIndex.buckets.count, end.map({ countIndex.buckets[index].start < $0 }) ?? true {
+        while index < countIndex.buckets.count, end.map({ countIndex.buckets[index].start < $0 }) ?? true {
             count += try countBucket(index, from: start, to: end, without: unflushed)
             index += 1
         }
         return count
+    }
+
+    /// Counts the first `RangeCountIndex.keysPerStep` stored keys of a range that `uncountedBucket` has returned.
+    func index(_ range: KeyRange) throws(StorageError) {
+        try reader.withSnapshot { () throws(StorageError) in
+            let unflushed = try unflushedTombstones()
+            for _ in 0..<RangeCountIndex.keysPerStep / countIndex.keysPerBucket {
+                guard let bucket = countIndex.uncountedBucket(in: range) else { return }
+                let start = KeyBytes(bucket.start)
+                _ = try countBucket(countIndex.bucketIndex(of: start), from: start, to: nil, without: unflushed)
+            }
+        }
     }
 
     /// Counts the keys of the bucket at `index` that lie between `start` and `end`.
@@ -34,7 +46,6 @@ extension BufferedMVCCTable {
         let subrange = KeyRange(
             max(bucket.start, start).bytes, [bucketEnd, end].compactMap { $0 }.min().map { .before($0.bytes) } ?? .open)
         if isPartial { return try storedCount(subrange, without: unflushed) + bufferedDelta(subrange, without: unflushed) }
-        bucketBudget -= 1
         let next = try mapErrors { () throws(SQLiteError) in try rows?.key(atOffset: countIndex.keysPerBucket, in: subrange) }
         let counted = next.map { KeyRange(subrange.start, .before($0)) } ?? subrange
         let stored = next != nil && unflushed.isEmpty ? countIndex.keysPerBucket : try storedCount(counted, without: unflushed)

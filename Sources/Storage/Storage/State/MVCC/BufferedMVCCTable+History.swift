@@ -22,12 +22,14 @@ extension BufferedMVCCTable {
     }
 
     /// The progress and results of a history read.
-    private struct HistoryCollector {
+    struct HistoryCollector {
         let request: HistoryRequest
         var events: [MVCCEvent] = []
         private var scannedChanges = 0
         private var bytes = 0
         private var revision: Int64 = 0
+        /// Whether the read should end as soon as it can be continued.
+        private var isOverdue = false
         /// The first revision that is not in `events`, once it is known.
         private(set) var next: Int64?
 
@@ -43,14 +45,14 @@ extension BufferedMVCCTable {
         /// - Parameter position: The position of the change within a tombstone, if `change` is its first.
         mutating func admits(_ revision: Int64, change: Int64, at position: (end: Int64, key: [UInt8])? = nil) -> Bool {
             if revision != self.revision {
-                let isFull = scannedChanges >= request.maxChanges || bytes >= request.maxBytes
+                let isFull = scannedChanges >= request.maxChanges || bytes >= request.maxBytes || isOverdue
                 if revision > request.last || isFull && scannedChanges > 0 {
                     next = min(revision, request.last + 1)
                     return false
                 }
                 (self.revision, revisionStart) = (revision, (change, scannedChanges, bytes, events.count))
             } else if scannedChanges - revisionStart.scanned >= request.pieceLimit.keys
-                || bytes - revisionStart.bytes >= request.pieceLimit.bytes
+                || bytes - revisionStart.bytes >= request.pieceLimit.bytes || isOverdue && request.cursor != nil
             {
                 next = revision
                 if let cursor = request.cursor {
@@ -84,6 +86,22 @@ extension BufferedMVCCTable {
             events.append(MVCCEvent(state, isDeletion: isDeletion, previous: previous))
             bytes += state.key.count + state.value.count + (previous?.value.count ?? 0) + 64
         }
+
+        /// Collects the stored changes from number `first` to `last`.
+        mutating func read(_ rows: MVCCReader, from first: Int64, upTo last: Int64, shouldStop: () -> Bool = { false })
+            throws(SQLiteError)
+        {
+            try rows.changes(from: first) { (row, state) throws(SQLiteError) in
+                guard row.change <= last, admits(row.revision, change: row.change) else { return false }
+                if matches(row.key), row.key.compareBytes(to: firstUnreadKey(at: row.change)) >= 0 {
+                    let wantsPrevious = wantsPrevious(revision: row.revision, version: row.version)
+                    let previous = wantsPrevious ? try rows.state(after: row.previous, key: row.key, withValue: true) : nil
+                    append(state(), version: row.version, previous: previous)
+                }
+                isOverdue = shouldStop()
+                return true
+            }
+        }
     }
 
     /// - Returns: The events, and the revision to resume from. With a cursor in the request, the events are one piece of its
@@ -95,7 +113,9 @@ extension BufferedMVCCTable {
             let first = if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
             // The states that a flushed tombstone has deleted may be compacted, so its own rows are read.
             let buffers = try unflushedTombstones().count < tombstones.count ? [active] : [frozen, active].compactMap { $0 }
-            if first < buffers[0].first { try readStored(from: first, upTo: buffers[0].first - 1, &scan) }
+            if first < buffers[0].first, let rows {
+                try mapErrors { () throws(SQLiteError) in try scan.read(rows, from: first, upTo: buffers[0].first - 1) }
+            }
             for buffer in buffers {
                 var number = max(first, buffer.first)
                 while scan.next == nil, number < buffer.end {
@@ -137,22 +157,5 @@ extension BufferedMVCCTable {
     private func state(after change: Int64, _ key: KeyBytes) throws(StorageError) -> KeyValue? {
         if let change = bufferedChange(change) { return change.version == 0 ? nil : change.state }
         return try mapErrors { () throws(SQLiteError) in try rows?.state(after: change, key: key.bytes, withValue: true) }
-    }
-
-    private func readStored(from first: Int64, upTo last: Int64, _ scan: inout HistoryCollector) throws(StorageError) {
-        var draft = scan
-        try mapErrors { () throws(SQLiteError) in
-            try rows?.changes(from: first) { (row, state) throws(SQLiteError) in
-                guard row.change <= last, draft.admits(row.revision, change: row.change) else { return false }
-                guard draft.matches(row.key), row.key.compareBytes(to: draft.firstUnreadKey(at: row.change)) >= 0 else {
-                    return true
-                }
-                let wantsPrevious = draft.wantsPrevious(revision: row.revision, version: row.version)
-                let previous = wantsPrevious ? try rows?.state(after: row.previous, key: row.key, withValue: true) : nil
-                draft.append(state(), version: row.version, previous: previous)
-                return true
-            }
-        }
-        scan = draft
     }
 }

@@ -6,7 +6,6 @@ extension BufferedMVCCTable {
     /// Iterates over the keys of a range at some revision, merging the write buffers with the state database.
     struct MergeIterator {
         private let table: BufferedMVCCTable
-        private let range: KeyRange
         /// The last visible change; nil for the latest state.
         private let bound: Int64?
         private let withValues: Bool
@@ -14,8 +13,7 @@ extension BufferedMVCCTable {
         private var cursor: MVCCReader.RangeCursor?
         /// The parts of the range that follow that of `cursor`. Deleted ranges are left out, so that their rows are not scanned.
         private var parts: ArraySlice<KeyRange>
-        private let touched: (frozen: SortedKeys, current: SortedKeys)
-        private var positions: (frozen: SortedKeys.Position, current: SortedKeys.Position)
+        private var bufferedKeys: BufferedKeys
         private var stored: (key: KeyBytes, known: CachedKey)?
         private var buffered: KeyBytes?
 
@@ -24,10 +22,8 @@ extension BufferedMVCCTable {
             throws(StorageError)
         {
             withDeleted = bound != nil && !isAfterStored
-            (self.table, self.range, self.bound, self.withValues) = (table, range, bound, withValues)
-            touched = table.touchedKeys()
-            let start = KeyBytes(range.start)
-            positions = (touched.frozen.start(at: start), touched.current.start(at: start))
+            (self.table, self.bound, self.withValues) = (table, bound, withValues)
+            bufferedKeys = BufferedKeys(table.touchedKeys(), in: range)
             parts = try table.unflushedTombstones().filter { $0.first <= bound ?? .max }.remainder(of: range)[...]
             try advanceStored()
             advanceBuffered()
@@ -44,13 +40,7 @@ extension BufferedMVCCTable {
             }
         }
 
-        private mutating func advanceBuffered() {
-            let (one, other) = (touched.frozen.element(at: positions.frozen), touched.current.element(at: positions.current))
-            let next = [one?.key, other?.key].compactMap { $0 }.min()
-            if let next, one?.key == next { touched.frozen.advance(&positions.frozen) }
-            if let next, other?.key == next { touched.current.advance(&positions.current) }
-            buffered = next.flatMap { range.contains($0.bytes) ? $0 : nil }
-        }
+        private mutating func advanceBuffered() { buffered = bufferedKeys.next() }
 
         /// The next live key; nil at the end.
         mutating func next() throws(StorageError) -> KeyValue? {
@@ -84,81 +74,23 @@ extension BufferedMVCCTable {
             defer { iterator.stop() }
             var states: [KeyValue] = []
             var remaining = limit
-            while !remaining.isExhausted, keyBudget >= 0, let state = try iterator.next() {
-                keyBudget -= 1
+            while !remaining.isExhausted, let state = try iterator.next() {
                 remaining.subtract(state)
                 states.append(state)
-            }
-            if remaining.isExhausted, let revision, let last = states.last {
-                pageCounts.recordPage(range, at: revision, count: states.count, last: last.key)
             }
             return states
         }
     }
 
     package func count(in range: KeyRange, at revision: Int64?) throws(StorageError) -> Int64 {
-        // The request has exceeded its budget, so its result is discarded anyway.
-        if keyBudget < 0 { return 0 }
-        if let cached = knownCount(in: range, at: revision) { return cached }
-        let count = try reader.withSnapshot { () throws(StorageError) -> Int64 in
+        try reader.withSnapshot { () throws(StorageError) -> Int64 in
             guard let bound = try bound(at: revision) else { return try countLatest(range) }
-            return try countHistorical(range, at: revision ?? latestRevision, upTo: bound)
+            var iterator = try MergeIterator(self, range, upTo: bound, withValues: false)
+            defer { iterator.stop() }
+            var count: Int64 = 0
+            while try iterator.next() != nil { count += 1 }
+            return count
         }
-        // The count is incomplete.
-        if keyBudget < 0 || bucketBudget < 0 { return count }
-        if let revision { pageCounts.recordCount(range, at: revision, count) }
-        return count
-    }
-
-    package func knownCount(in range: KeyRange, at revision: Int64?) -> Int64? {
-        revision.flatMap { pageCounts.count(of: range, at: $0) }
-    }
-
-    /// Counts at an old revision as far as the budget allows, resuming a partial count.
-    private func countHistorical(_ range: KeyRange, at revision: Int64, upTo bound: Int64) throws(StorageError) -> Int64 {
-        let partial = partialCounts.firstIndex { $0.revision == revision && $0.range == range }.map {
-            partialCounts.remove(at: $0)
-        }
-        let rest = partial.map { KeyRange($0.next, range.end) } ?? range
-        // Always make progress, however much of the budget the listing has used.
-        let (count, next) = try count(rest, upTo: bound, maxKeys: max(keyBudget, PartialCount.minKeys))
-        let sum = (partial?.count ?? 0) + count
-        guard let next else {
-            keyBudget = max(0, keyBudget - Int(count))
-            return sum
-        }
-        // Only a single range is retried.
-        if bucketBudget == .max {
-            keyBudget = -1
-        } else {
-            bucketBudget = -1
-            if partialCounts.count == PartialCount.maxRetained { partialCounts.removeFirst() }
-            partialCounts.append(PartialCount(range: range, revision: revision, count: sum, next: next))
-        }
-        return sum
-    }
-
-    /// Counts one chunk of a long range.
-    ///
-    /// - Returns: The count, and the key to resume from if `maxKeys` was reached.
-    func countChunk(of range: KeyRange, at revision: Int64, maxKeys: Int) throws(StorageError) -> (count: Int64, next: [UInt8]?) {
-        try reader.withSnapshot { () throws(StorageError) in
-            guard let bound = try bound(at: revision) else { return (try countLatest(range), nil) }
-            return try count(range, upTo: bound, maxKeys: maxKeys)
-        }
-    }
-
-    private func count(_ range: KeyRange, upTo bound: Int64, maxKeys: Int) throws(StorageError) -> (count: Int64, next: [UInt8]?)
-    {
-        var iterator = try MergeIterator(self, range, upTo: bound, withValues: false)
-        defer { iterator.stop() }
-        var count = 0
-        while let state = try iterator.next() {
-            // This key starts the next chunk.
-            if count >= maxKeys { return (Int64(count), state.key) }
-            count += 1
-        }
-        return (Int64(count), nil)
     }
 
     /// The last change that is visible at `revision`; nil for the latest revision.
@@ -177,9 +109,10 @@ extension BufferedMVCCTable {
     /// The number of the last change at or before `revision`.
     func lastChange(upTo revision: Int64) throws(StorageError) -> Int64 {
         if let change = active.lastChange(upTo: revision) ?? frozen?.lastChange(upTo: revision) { return change }
+        let newest = frozen?.first ?? active.first
+        if revision >= storedRevision { return newest - 1 }
         if let lastBound, lastBound.revision == revision { return lastBound.change }
         // The revision is no lower bound for the change number: a store imported from etcd has fewer changes than revisions.
-        let newest = frozen?.first ?? active.first
         let change = try mapErrors { () throws(SQLiteError) in
             try rows?.findLastChange(upTo: revision, from: 0, to: newest - 1) ?? 0
         }
@@ -225,22 +158,9 @@ extension BufferedMVCCTable {
             } else if let cached = bufferedChange(change) {
                 (creation, change) = (change, cached.previous)
             } else {
-                let pointers = try mapErrors { () throws(SQLiteError) in try rows?.pointers(of: change) }
-                guard let pointers else { return 0 }
-                change = pointers.jump > bound ? pointers.jump : pointers.previous
+                return try mapErrors { () throws(SQLiteError) in try rows?.change(from: change, upTo: bound) ?? 0 }
             }
         }
         return change
     }
-}
-
-/// The saved progress of a count at an old revision.
-struct PartialCount {
-    let range: KeyRange
-    let revision: Int64
-    let count: Int64
-    let next: [UInt8]
-
-    static let maxRetained = 16
-    static let minKeys = 1000
 }

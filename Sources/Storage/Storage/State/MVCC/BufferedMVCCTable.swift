@@ -38,13 +38,6 @@ package final class BufferedMVCCTable: MVCCTable {
     var lastBound: (revision: Int64, change: Int64)?
     var pageCounts = PageCountCache()
     var countIndex = RangeCountIndex()
-    /// The number of keys that the current request may still scan. Negative means exhausted, and the result is incomplete.
-    var keyBudget = Int.max
-    /// The number of buckets that the request may still count. Negative means that buckets, or keys at an old revision, remain;
-    /// the progress is saved.
-    var bucketBudget = Int.max
-    /// Interrupted counts at old revisions, resumed when the request is retried.
-    var partialCounts: [PartialCount] = []
     /// The revision of the last change.
     private(set) var latestRevision: Int64
 
@@ -63,6 +56,12 @@ package final class BufferedMVCCTable: MVCCTable {
 
     /// The number of the last change.
     var change: Int64 { active.end - 1 }
+
+    /// The last revision before the write buffers. The state database has reached it.
+    var storedRevision: Int64 {
+        let firstChange = frozen?.changes.first?.revision ?? active.changes.first?.revision
+        return min((firstChange ?? .max) - 1, (tombstones.first?.deletion.revision ?? .max) - 1, latestRevision)
+    }
 
     // MARK: Single keys
 
@@ -255,6 +254,30 @@ package final class BufferedMVCCTable: MVCCTable {
     // MARK: Cache
 
     func findCached(_ key: KeyBytes) -> CachedKey? { cache.find(KeyCache.Key(key)) }
+
+    /// Whether the latest state of a key, with its value, is known without the database.
+    func isInMemory(_ key: KeyBytes) -> Bool {
+        let key = KeyCache.Key(key)
+        guard let cached = cache.find(key) else { return !existenceFilter.mayContain(key.bytes.bytes) }
+        lastRead = LastRead(key: key, cached: cached)
+        return cached.hasValue
+    }
+
+    /// Caches the latest state of a key as another connection has read it, unless the key may have changed since.
+    ///
+    /// The cache has every key that a write buffer has changed. Without tombstones, any other key last changed at or before
+    /// `self.storedRevision`, so a transaction that had reached that revision has seen its latest state.
+    ///
+    /// - Parameter storedRevision: The revision that the other connection's transaction had reached.
+    func learn(_ key: KeyBytes, _ latest: CachedKey, storedRevision: Int64) {
+        guard storedRevision >= self.storedRevision, tombstones.isEmpty else { return }
+        guard latest.state?.value.count ?? 0 < BufferCache<KeyCache>.maxBytesRead / 16 else { return }
+        let key = KeyCache.Key(key)
+        // Only a missing value is added to what is cached.
+        if let cached = cache.find(key), cached.hasValue || cached.change != latest.change { return }
+        lastRead = nil
+        addToCache(latest, at: key)
+    }
 
     private func addToCache(_ cached: CachedKey, at key: KeyCache.Key) {
         if cached.bufferNumber == 0 {

@@ -16,7 +16,7 @@ final class MVCCReader {
     private let selectChange: Statement
     private let selectLastUpTo: Statement
     private let selectChangesFrom: Statement
-    private let selectLastChange: Statement
+    private let selectCounters: Statement
 
     init(_ connection: Connection) throws(SQLiteError) {
         self.connection = connection
@@ -29,7 +29,7 @@ final class MVCCReader {
         selectChange = try connection.prepare("SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
         selectLastUpTo = try connection.prepare(
             "SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
-        selectLastChange = try connection.prepare("SELECT change FROM state")
+        selectCounters = try connection.prepare("SELECT revision, compacted, change FROM state")
         selectChangesFrom = try connection.prepare(
             "SELECT change, revision, key, created, version, lease, previous, length(value), value FROM revisions WHERE change >= ? ORDER BY change"
         )
@@ -89,6 +89,16 @@ final class MVCCReader {
         return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1)) : nil
     }
 
+    /// Follows a key's change chain from `newest` back to the last change at or before `bound`; 0 if there is none.
+    func change(from newest: Int64, upTo bound: Int64) throws(SQLiteError) -> Int64 {
+        var change = newest
+        while change > bound {
+            guard let pointers = try pointers(of: change) else { return 0 }
+            change = pointers.jump > bound ? pointers.jump : pointers.previous
+        }
+        return change
+    }
+
     /// The key's state after a change; nil for a deletion or a change that is not stored.
     func state(after change: Int64, key: [UInt8], withValue: Bool) throws(SQLiteError) -> KeyValue? {
         try selectChange.bind(1, change)
@@ -121,9 +131,14 @@ final class MVCCReader {
     }
 
     /// The number of the last flushed change.
-    func lastChange() throws(SQLiteError) -> Int64 {
-        defer { selectLastChange.reset() }
-        return try selectLastChange.step() ? selectLastChange.integer(0) : 0
+    func lastChange() throws(SQLiteError) -> Int64 { try counters().change }
+
+    /// Without the skipped revisions.
+    func counters() throws(SQLiteError) -> MVCCCounters {
+        defer { selectCounters.reset() }
+        guard try selectCounters.step() else { return MVCCCounters() }
+        return MVCCCounters(
+            current: selectCounters.integer(0), compacted: selectCounters.integer(1), change: selectCounters.integer(2))
     }
 
     private var leaseKeyStatements: [Bool: Statement] = [:]

@@ -5,8 +5,7 @@ import MVCC
 /// Clients list with a limit, continue after the last key at the same revision, and get the remaining count with each page.
 /// Recounting for every page would be quadratic in the length of the list.
 ///
-/// Only requests that name their revision are cached. A named revision is complete and never changes, so no entry is ever
-/// invalidated. The latest state is not cached: inside a transaction it changes without getting a new revision.
+/// Only reads outside the log use it. Their revision is complete and never changes, so no entry is ever invalidated.
 struct PageCountCache {
     private struct Page {
         let range: KeyRange
@@ -16,29 +15,17 @@ struct PageCountCache {
 
     /// The expected next page of each recent list.
     private var pages: [Page] = []
-    private static let maxPages = 64
-    /// The page that was last returned and is not counted yet.
-    private var lastPage: (range: KeyRange, revision: Int64, count: Int, last: [UInt8])?
+    private static let maxPages = 256
+    private static let maxKeyBytes = 16 << 10
 
-    mutating func recordPage(_ range: KeyRange, at revision: Int64, count: Int, last: [UInt8]) {
-        // A single key has no next page.
-        if range.end != .single { lastPage = (range, revision, count, last) }
-    }
-
-    mutating func recordCount(_ range: KeyRange, at revision: Int64, _ count: Int64) {
-        guard let page = lastPage, page.revision == revision, page.range == range else { return }
-        lastPage = nil
+    mutating func record(_ count: Int64, of range: KeyRange, at revision: Int64) {
+        guard range.start.count + range.rangeEnd.count <= PageCountCache.maxKeyBytes else { return }
         if pages.count == PageCountCache.maxPages { pages.removeFirst() }
-        // The successor of a key is that key plus a zero byte.
-        pages.append(Page(range: KeyRange(page.last + [0], range.end), revision: revision, count: count - Int64(page.count)))
+        pages.append(Page(range: range, revision: revision, count: count))
     }
 
-    mutating func count(of range: KeyRange, at revision: Int64) -> Int64? {
-        guard let index = pages.lastIndex(where: { $0.revision == revision && $0.range == range }) else { return nil }
-        // The list has advanced, so one entry per list is enough.
-        let count = pages.remove(at: index).count
-        // Cache the count of the following page, which will be requested next.
-        recordCount(range, at: revision, count)
-        return count
+    /// Removes the entry, because its list advances.
+    mutating func take(_ range: KeyRange, at revision: Int64) -> Int64? {
+        pages.lastIndex { $0.revision == revision && $0.range == range }.map { pages.remove(at: $0).count }
     }
 }

@@ -1,4 +1,5 @@
 import Algorithms
+import MVCC
 
 /// Key counts for buckets of the key space. Built lazily by count requests, and updated whenever a key is created or deleted.
 ///
@@ -18,6 +19,8 @@ struct RangeCountIndex {
     let keysPerBucket: Int64
     private var bytes = 0
     private static let maxBytes = 32 << 20
+    /// The keys that are counted between two turns of other work.
+    static let keysPerStep: Int64 = 4096
 
     init(keysPerBucket: Int64 = 1024) { self.keysPerBucket = keysPerBucket }
 
@@ -26,6 +29,41 @@ struct RangeCountIndex {
 
     /// Whether a bucket starts at `key`.
     func isBoundary(_ key: KeyBytes) -> Bool { !buckets.isEmpty && buckets[bucketIndex(of: key)].start == key }
+
+    /// The keys in the counted buckets that lie within `range`, and the parts of it that remain.
+    func count(_ range: KeyRange) -> (known: Int64, parts: [CountPlan.Part]) {
+        guard !buckets.isEmpty else { return (0, [CountPlan.Part(range: range, isIndexed: false)]) }
+        var (known, parts) = (Int64(0), [CountPlan.Part]())
+        let (start, end) = (KeyBytes(range.start), range.exclusiveEnd)
+        var index = bucketIndex(of: start)
+        while index < buckets.count, end.map({ buckets[index].start < $0 }) ?? true {
+            let (bucket, bucketEnd) = (buckets[index], self.end(ofBucket: index))
+            index += 1
+            let endsInside = end.map { end in bucketEnd.map { end < $0 } ?? true } ?? false
+            if let keys = bucket.keys, !(bucket.start < start), !endsInside {
+                known += keys
+            } else {
+                let part = KeyRange(max(bucket.start, start).bytes, endsInside ? range.end : KeyRange.End(bucketEnd))
+                parts.append(CountPlan.Part(range: part, isIndexed: bucket.keys != nil))
+            }
+        }
+        return (known, parts)
+    }
+
+    /// Aligns the uncounted buckets with the ends of `range`, and returns the first one in it.
+    mutating func uncountedBucket(in range: KeyRange) -> KeyRange? {
+        let (start, end) = (KeyBytes(range.start), range.exclusiveEnd)
+        split(at: start)
+        if let end { split(at: end) }
+        var index = bucketIndex(of: start)
+        while index < buckets.count, end.map({ buckets[index].start < $0 }) ?? true {
+            if buckets[index].keys == nil { return KeyRange(buckets[index].start.bytes, KeyRange.End(self.end(ofBucket: index))) }
+            index += 1
+        }
+        return nil
+    }
+
+    private func end(ofBucket index: Int) -> KeyBytes? { index + 1 < buckets.count ? buckets[index + 1].start : nil }
 
     /// Records that a key was created or deleted.
     mutating func recordChange(_ key: KeyBytes, exists: Bool) {
@@ -61,4 +99,13 @@ struct RangeCountIndex {
     }
 
     private static func bytes(of bucket: KeyBucket) -> Int { 100 + bucket.start.bytes.count }
+}
+
+extension KeyRange {
+    /// Nil for an open range.
+    fileprivate var exclusiveEnd: KeyBytes? { MVCCReader.condition(self).end.map { KeyBytes($0) } }
+}
+
+extension KeyRange.End {
+    fileprivate init(_ end: KeyBytes?) { self = end.map { .before($0.bytes) } ?? .open }
 }

@@ -49,10 +49,14 @@ extension [RangeTombstone] {
         contains { change < $0.first && $0.first <= bound ?? .max && $0.target.covers(state.key, lease: state.lease) }
     }
 
+    func remainder(of range: KeyRange) -> [KeyRange] { map(\.target).remainder(of: range) }
+}
+
+extension [LargeDeletion.Target] {
     /// The parts of `range` outside the deleted ranges, in key order.
     func remainder(of range: KeyRange) -> [KeyRange] {
-        reduce([range]) { parts, tombstone in
-            guard case .range(let deleted) = tombstone.target else { return parts }
+        reduce([range]) { parts, target in
+            guard case .range(let deleted) = target else { return parts }
             return parts.flatMap { $0.subtracting(deleted) }
         }
     }

@@ -3,11 +3,10 @@ import ReplicaCore
 import Storage
 import Synchronization
 
-/// Runs MVCC reads that scan too many keys for the apply thread, such as a transaction with many ranges or a range sorted by
+/// Runs MVCC reads that exceed `ReadLimits`, such as a transaction with many ranges or a range sorted by
 /// value.
 ///
-/// Each read runs on a thread of a `ScanPool` and requests chunks of one revision from the apply thread, which serves other work in
-/// between.
+/// Each read runs on a thread of a `ScanPool` and requests chunks of one revision, which the read pool serves between other reads.
 final class V3ScanWorker: Sendable {
     struct Read: Sendable {
         let number: UInt64
@@ -17,7 +16,7 @@ final class V3ScanWorker: Sendable {
         let skippedRevisions: Range<Int64>
     }
 
-    /// A request for one chunk. The apply thread replies with nil if the revision has been compacted.
+    /// A request for one chunk. The reply is nil if the revision has been compacted.
     struct ChunkQuery: Sendable {
         let kind: PagedSnapshot<Interruption>.Query
         let revision: Int64
@@ -34,18 +33,22 @@ final class V3ScanWorker: Sendable {
 
     private let pool = ScanPool(threadName: "long read", maxThreads: 4)
     private let mailbox: LoopMailbox
+    private let request: @Sendable (V3Reads.Request) -> Void
     /// Held by the one thread that builds a response above `maxOrdinaryBytes`.
     private let largeResponse = Mutex(())
 
-    /// The memory limit for a response that the apply thread builds itself, or that is built concurrently with other long reads.
-    static let maxOrdinaryBytes = 16 << 20
+    /// The memory limit for a response that is built concurrently with others.
+    static let maxOrdinaryBytes = ReadLimits().responseBytes
 
-    init(mailbox: LoopMailbox) { self.mailbox = mailbox }
+    /// - Parameter request: Queues a request for the apply thread.
+    init(mailbox: LoopMailbox, request: @escaping @Sendable (V3Reads.Request) -> Void) {
+        (self.mailbox, self.request) = (mailbox, request)
+    }
 
     /// Returns false if the queue is full.
-    func submit(_ read: Read, to applyWorker: ApplyWorker) -> Bool {
+    func submit(_ read: Read) -> Bool {
         let cancellation = CancellationToken()
-        return pool.submit(number: read.number, cancellation: cancellation) { [self] in serve(read, cancellation, applyWorker) }
+        return pool.submit(number: read.number, cancellation: cancellation) { [self] in serve(read, cancellation) }
     }
 
     /// Cancels a read whose client has disconnected.
@@ -54,26 +57,28 @@ final class V3ScanWorker: Sendable {
     /// Must be called before the apply thread stops serving chunks.
     func stop() { pool.stop() }
 
-    private func serve(_ read: Read, _ cancellation: CancellationToken, _ applyWorker: ApplyWorker) {
-        let outcome = Result { () throws(Interruption) in try execute(read, cancellation, applyWorker) }
+    private func serve(_ read: Read, _ cancellation: CancellationToken) {
+        let outcome = Result { () throws(Interruption) in try execute(read, cancellation) }
         switch outcome {
-        case .success(let result): mailbox.postWithBackpressure([.v3Read(number: read.number, result)], bytes: result.bytes)
+        case .success(let result):
+            let message = LoopMessage.v3Read(number: read.number, result)
+            mailbox.postWithBackpressure([message], bytes: message.resultBytes)
         case .failure(.cancelled): break
         // Restart the read at the current revision.
-        case .failure(.compacted): applyWorker.submit(.readMVCC(read.number, read.operation))
+        case .failure(.compacted): request(.read(V3Reads.ClientRead(number: read.number, operation: read.operation)))
         case .failure(.tooLarge): mailbox.post([.v3Read(number: read.number, .unavailable(.overloaded))])
         }
     }
 
     private func execute(
-        _ read: Read, _ cancellation: CancellationToken, _ applyWorker: ApplyWorker
+        _ read: Read, _ cancellation: CancellationToken
     ) throws(Interruption) -> MVCCResult<OperationResult> {
         let reply = Inbox<PagedSnapshot<Interruption>.Page?>()
         cancellation.onCancel { reply.wake() }
         let snapshot = PagedSnapshot<Interruption>(at: read.revisions.current) {
-            (kind, revision) throws(Interruption) in
+            [request] (kind, revision) throws(Interruption) in
             if cancellation.isCancelled { throw .cancelled }
-            applyWorker.submit(.chunk(ChunkQuery(kind: kind, revision: revision, reply: reply)))
+            request(.chunk(ChunkQuery(kind: kind, revision: revision, reply: reply)))
             guard let answer = reply.takeAll().first else { throw .cancelled }
             guard let chunk = answer else { throw .compacted }
             return chunk
@@ -87,9 +92,6 @@ final class V3ScanWorker: Sendable {
             }
         }
         guard let result else { throw .tooLarge }
-        return switch result {
-        case .success(let found): .done(found, revision: store.current)
-        case .failure(let error): .refused(error, revision: store.current)
-        }
+        return MVCCResult(result, revision: store.current)
     }
 }

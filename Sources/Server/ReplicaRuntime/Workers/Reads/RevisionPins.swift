@@ -11,6 +11,8 @@ final class RevisionPins: Sendable {
     private struct State {
         /// By revision; times are monotonic nanoseconds.
         var pins: [Int64: Pin] = [:]
+        /// The revisions of the ranges in the read pool.
+        var held: [Int64] = []
         /// Rows that only revisions below this one need may have been deleted.
         var removedBefore: Int64 = 0
         /// Expired pins are purged when there are more pins than this.
@@ -35,12 +37,19 @@ final class RevisionPins: Sendable {
         }
     }
 
+    /// Keeps the rows of `revision`, if they still exist, until `release`.
+    func hold(_ revision: Int64) { state.withLock { $0.held.append(revision) } }
+
+    func release(_ revision: Int64) {
+        state.withLock { state in if let position = state.held.firstIndex(of: revision) { state.held.remove(at: position) } }
+    }
+
     /// Returns the revision up to which the rows of a compaction at `revision` may be deleted now. Earlier revisions are
     /// unavailable from then on.
     func claimRemovable(of revision: Int64, at now: Int64) -> Int64 {
         state.withLock { state in
             state.pins = state.pins.filter { Self.isActive($0.value, at: now) }
-            let removable = min(revision, state.pins.keys.min() ?? revision)
+            let removable = min(revision, state.pins.keys.min() ?? revision, state.held.min() ?? revision)
             state.removedBefore = max(state.removedBefore, removable)
             return removable
         }
@@ -49,7 +58,7 @@ final class RevisionPins: Sendable {
     /// Records the compaction revision of an installed snapshot.
     func recordRemoval(before revision: Int64) { state.withLock { $0.removedBefore = max($0.removedBefore, revision) } }
 
-    /// Call this after a read. If it returns true, all rows that the read needed were present.
+    /// If this returns true, every read transaction that has already begun has all rows of the revision.
     func isAvailable(_ revision: Int64) -> Bool { state.withLock { revision >= $0.removedBefore } }
 
     private static func isActive(_ pin: Pin, at now: Int64) -> Bool {

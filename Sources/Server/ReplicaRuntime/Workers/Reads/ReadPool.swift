@@ -1,0 +1,178 @@
+import DequeModule
+import Glibc
+import ReplicaCore
+import Storage
+import Synchronization
+
+/// A bounded queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
+///
+/// While pages are in the kernel's cache, one thread runs a whole batch and posts its results together. A read that turns out
+/// slow wakes a thread for each read that is waiting, so that the disk has many requests in flight. Threads start on demand, and
+/// end with their connections when idle.
+final class ReadPool: Sendable {
+    /// A read, and its result for the event loop.
+    struct Job: Sendable {
+        let run: @Sendable (RevisionReader) throws(StorageError) -> LoopMessage?
+    }
+
+    /// What all pools of a member share.
+    struct Environment: Sendable {
+        let path: String
+        let pins: RevisionPins
+        let mailbox: LoopMailbox
+        let fail: @Sendable (StorageError) -> Never
+
+        func makeReader(_ reader: StateReader) throws(StorageError) -> RevisionReader {
+            try RevisionReader(reader, now: { WallClock.monotonic }, isRetained: pins.isAvailable)
+        }
+    }
+
+    private struct State {
+        var jobs = Deque<Job>()
+        /// The wake-up signals of the idle threads. The last one has the warmest cache, and is woken first.
+        var idle: [Inbox<Void>] = []
+        var threads = 0
+        /// The files that the member has open; nil while the pool is suspended.
+        var files: FilePresence?
+    }
+
+    private let name: String
+    private let maxThreads: Int
+    private let maxQueued: Int
+    private let environment: Environment
+    private let state: Mutex<State>
+    private let threadEnded = Condition()
+    /// Receives the queued jobs when a thread cannot open a connection.
+    let onUnavailable = Hook<[Job]>()
+
+    /// Longer than a read from the kernel's cache, and shorter than one from a disk.
+    private static let slowNanoseconds: Int64 = 80_000
+    private static let jobsPerThread = 64
+    private static let idleMilliseconds = 5000
+
+    init(name: String, maxThreads: Int, maxQueued: Int, _ environment: Environment) {
+        (self.name, self.maxQueued, self.environment) = (name, maxQueued, environment)
+        // A connection takes two file descriptors, which count against the few that are reserved for files.
+        self.maxThreads = min(maxThreads, max(1, sysconf(Int32(_SC_OPEN_MAX)) / 64))
+        state = Mutex(State(files: FilePresence(database: environment.path)))
+    }
+
+    /// The number of jobs that may still be submitted. The caller decides what becomes of the others.
+    var capacity: Int { state.withLock { max(0, maxQueued - $0.jobs.count) } }
+
+    func submit(_ jobs: [Job]) {
+        guard !jobs.isEmpty else { return }
+        state.withLock { $0.jobs += jobs }
+        wake(1 + jobs.count / Self.jobsPerThread)
+    }
+
+    /// Blocks until all connections are closed. Queued jobs wait for `resume`.
+    func suspend() {
+        let idle = state.withLock { state in
+            defer { (state.idle, state.files) = ([], nil) }
+            return state.idle
+        }
+        for signal in idle { signal.wake() }
+        threadEnded.wait { state.withLock { $0.threads == 0 } }
+    }
+
+    /// Continues with the file that is now at the path.
+    func resume() {
+        let files = FilePresence(database: environment.path)
+        state.withLock { $0.files = files }
+        wake(1)
+    }
+
+    /// Wakes or starts up to `count` threads, but no more than there are jobs.
+    private func wake(_ count: Int) {
+        let (signals, started, files) = state.withLock { state -> ([Inbox<Void>], Int, FilePresence?) in
+            let wanted = state.files == nil ? 0 : min(count, state.jobs.count)
+            let signals = Array(state.idle.suffix(wanted))
+            state.idle.removeLast(signals.count)
+            let started = min(wanted - signals.count, maxThreads - state.threads)
+            state.threads += started
+            return (signals, started, state.files)
+        }
+        for signal in signals { signal.wake() }
+        guard let files else { return }
+        for _ in 0..<started { WorkerThread(name: name) { [self] in run(files) }.detach() }
+    }
+
+    // MARK: One thread
+
+    private func run(_ files: FilePresence) {
+        if let file = open(files) {
+            let signal = Inbox<Void>()
+            do {
+                repeat { try runJobs(file) } while waitForJobs(signal)
+            } catch {
+                environment.fail(error)
+            }
+            file.close()
+        } else {
+            onUnavailable.call(
+                state.withLock { state in
+                    defer { state.jobs = [] }
+                    return Array(state.jobs)
+                })
+        }
+        let isLast = state.withLock { state in
+            state.threads -= 1
+            return state.threads == 0
+        }
+        threadEnded.notifyAll()
+        // A job that arrived while this thread was ending may have found no other.
+        wake(1)
+        if isLast { Allocator.returnFreePages() }
+    }
+
+    /// Returns nil without a free file descriptor, or if the path no longer leads to the member's files.
+    private func open(_ files: FilePresence) -> RevisionReader? {
+        guard files.isIntact, let reader = try? StateReader(path: environment.path, as: .pooledReader) else { return nil }
+        if files.isIntact, let file = try? environment.makeReader(reader) { return file }
+        reader.close()
+        return nil
+    }
+
+    private func runJobs(_ file: RevisionReader) throws(StorageError) {
+        var (messages, bytes) = ([LoopMessage](), 0)
+        func post() throws(StorageError) {
+            try file.endRead()
+            if bytes > ApplyWorker.largeResultBytes {
+                environment.mailbox.postWithBackpressure(messages, bytes: bytes)
+            } else {
+                environment.mailbox.post(messages)
+            }
+            (messages, bytes) = ([], 0)
+        }
+        while let job = state.withLock({ $0.files == nil ? nil : $0.jobs.popFirst() }) {
+            let start = WallClock.monotonic
+            if let message = try job.run(file) {
+                bytes += message.resultBytes
+                messages.append(message)
+            }
+            let isSlow = WallClock.monotonic - start > Self.slowNanoseconds
+            if isSlow { wake(maxThreads) }
+            if isSlow || bytes > ApplyWorker.largeResultBytes || messages.count == Self.jobsPerThread { try post() }
+        }
+        try post()
+    }
+
+    /// Returns false if the thread must end.
+    private func waitForJobs(_ signal: Inbox<Void>) -> Bool {
+        let answer = state.withLock { state -> Bool? in
+            guard state.files != nil else { return false }
+            guard state.jobs.isEmpty else { return true }
+            state.idle.append(signal)
+            return nil
+        }
+        if let answer { return answer }
+        _ = signal.takeAll(timeoutMilliseconds: Self.idleMilliseconds)
+        // Whoever wakes a thread has removed its signal.
+        return state.withLock { state in
+            guard let position = state.idle.firstIndex(where: { $0 === signal }) else { return true }
+            state.idle.remove(at: position)
+            return false
+        }
+    }
+}

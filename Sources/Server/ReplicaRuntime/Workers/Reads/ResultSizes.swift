@@ -1,0 +1,34 @@
+import Codec
+import MVCC
+import ReplicaCore
+
+extension LoopMessage {
+    /// The approximate memory of the keys and values that a v3 read returns.
+    var resultBytes: Int {
+        switch self {
+        case .v3Read(_, .done(let result, _)): result.bytes
+        // Thousands of streams may catch up at once, each with its own copy of the same large events.
+        case .changes(_, let events, _, _): events.reduce(0) { $0 + $1.state.bytes + ($1.previous?.bytes ?? 0) }
+        default: 0
+        }
+    }
+}
+
+extension AppliedOutcome {
+    /// The approximate memory of the ranges and previous states that it reports to a client.
+    var responseBytes: Int {
+        if case .revisions(.success(.operation(let result)), _, _) = self { result.bytes } else { 0 }
+    }
+}
+
+extension OperationResult {
+    fileprivate var bytes: Int {
+        func sum(_ states: [KeyValue]) -> Int { states.reduce(0) { $0 + $1.bytes } }
+        return switch self {
+        case .range(let result): sum(result.keyValues)
+        case .put(let previous): sum(previous.map { [$0] } ?? [])
+        case .deleted(_, let previous): sum(previous)
+        case .txn(_, let results): results.reduce(0) { $0 + $1.bytes }
+        }
+    }
+}

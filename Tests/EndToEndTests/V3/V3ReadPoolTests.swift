@@ -1,0 +1,66 @@
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("The read pool of a server", .blocking)
+struct V3ReadPoolTests {
+    static let failpoints = ["tree.read.scan"]
+
+    private func hasThread(_ name: String, _ server: Server) -> Bool {
+        let tasks = "/proc/\(server.child.pid)/task"
+        return ((try? FileManager.default.contentsOfDirectory(atPath: tasks)) ?? []).contains {
+            (try? String(contentsOfFile: "\(tasks)/\($0)/comm", encoding: .utf8)) == name + "\n"
+        }
+    }
+
+    private func get(_ key: String, _ client: V3JSONClient) throws -> [String] {
+        let found = try #require(try client.call("kv/range", ["key": V3JSONClient.base64(key)]))
+        return (found["kvs"] as? [[String: Any]] ?? []).map { V3JSONClient.KeyState($0).value }
+    }
+
+    /// A restarted server, which has `/a` and `/b` only in its file.
+    private func startWithStoredKeys(_ testDir: TestDirectory, environment: [String: String] = [:]) throws -> Server {
+        let server = try Server(testDir("data"))
+        for key in ["/a", "/b"] { _ = try #require(try V3JSONClient(port: server.port).put(key, "stored")) }
+        try server.stop()
+        try server.restart(environment: environment)
+        return server
+    }
+
+    @Test func rangeThatWaitsForTheDiskDelaysNeitherPutsNorGets() throws {
+        let testDir = try TestDirectory()
+        let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_FAILPOINT": Self.failpoints[0] + ":600000ms"])
+        defer { server.kill() }
+        let port = server.port
+        Thread.detachNewThread { _ = try? V3JSONClient(port: port, timeoutSeconds: 600).range("/") }
+        try #require(eventually { hasThread("range", server) })
+        let client = V3JSONClient(port: port)
+        #expect(try client.put("/a", "new") != nil)
+        #expect(try get("/a", client) + get("/b", client) == ["new", "stored"])
+    }
+
+    @Test("A thread of the pool does not open another file that has taken the place of tree.db")
+    func readsUseTheOpenFileAfterItWasReplaced() throws {
+        let testDir = try TestDirectory()
+        let server = try startWithStoredKeys(testDir)
+        defer { server.kill() }
+        let path = testDir("data") + "/member/tree.db"
+        try FileManager.default.moveItem(atPath: path, toPath: path + ".moved")
+        try Data("not a database".utf8).write(to: URL(fileURLWithPath: path))
+        let client = V3JSONClient(port: server.port)
+        #expect(try get("/a", client) == ["stored"])
+        #expect(try client.range("/").states.map(\.key) == ["/a", "/b"])
+    }
+
+    @Test("Prefetching changes no result, and the pool's threads end when the member is idle")
+    func prefetchingIsInvisibleAndEndsWhenIdle() throws {
+        let testDir = try TestDirectory()
+        let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_PREFETCH_BLOCKS": "0"])
+        let (client, v2) = (V3JSONClient(port: server.port), server.client())
+        #expect(try eventually { try client.put("/a", "new") != nil && hasThread("prefetch", server) })
+        _ = try v2.put("/k", "v2")
+        #expect(try v2.files("/", "").files["/k"]?.value == "v2")
+        #expect(try client.range("/").states.map(\.value) == ["new", "stored"])
+        #expect(eventually(within: 60) { !["prefetch", "read", "range"].contains { hasThread($0, server) } })
+    }
+}

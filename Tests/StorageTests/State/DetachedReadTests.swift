@@ -1,0 +1,161 @@
+import Codec
+import MVCC
+import TestSupport
+import Testing
+
+@testable import Storage
+
+@Suite("Reads on other connections")
+struct DetachedReadTests {
+    private let directory: TemporaryDirectory
+    private let store: MVCCFixture
+
+    init() throws {
+        directory = try TemporaryDirectory()
+        store = try MVCCFixture(directory.file("tree.db"))
+    }
+
+    private func open(now: @escaping () -> Int64 = { 0 }, isRetained: Bool = false) throws -> RevisionReader {
+        try RevisionReader(StateReader(path: store.path, as: .pooledReader), now: now, isRetained: { _ in isRetained })
+    }
+
+    private func put(_ key: UInt8, _ value: UInt8) throws {
+        try store.apply(.operation(.put(PutRequest(key: [key], value: [UInt8](repeating: value, count: 200)))))
+    }
+
+    private func result(of read: DetachedRead, on file: RevisionReader) throws -> Result<OperationResult, MVCCError>? {
+        if case .finished(let result) = try read.run(on: file).outcome { result } else { nil }
+    }
+
+    @Test(
+        "A read has the result of its revision, however writes, flushes and compactions overtake it, even between its rows",
+        arguments: Soak.seeds(8, soak: 200))
+    func delayedReadsAgreeWithModel(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let commands = RandomCommands(keys: seed % 2 == 0 ? 8 : 30, valueBytes: 300)
+        func change() throws {
+            switch random.below(16) {
+            case 0: store.fixture.freeze()
+            case 1: try store.fixture.write()
+            case 2: try store.fixture.finishWriting()
+            case 3: _ = try store.fixture.store.compactStep(maxChanges: 1 + random.below(30))
+            default:
+                store.stateMachine.largeDeletionLimit = random.chance(50) ? RangeLimit(keys: 1 + random.below(3)) : nil
+                try store.apply(commands.next(&random, current: store.model.current, compacted: store.model.compacted))
+            }
+        }
+        var (now, changesWithinReads): (Int64, Bool) = (0, true)
+        let file = try open {
+            if changesWithinReads, random.chance(10) { #expect(throws: Never.self) { try change() } }
+            now += Int64(random.below(3_000_000))
+            return now
+        }
+        var pending: [(read: DetachedRead, expected: Result<OperationResult, MVCCError>)] = []
+        var (findings, finished) = ([ReadFindings](), 0)
+        for _ in 0..<700 {
+            var limits = ReadLimits()
+            if random.chance(30) {
+                (limits.bufferedKeys, limits.keysPerCountStep) = (random.below(8), Int64(1 + random.below(4)))
+            }
+            var request = commands.range(&random, current: store.model.current, compacted: store.model.compacted)
+            switch random.below(12) {
+            case 0, 1:
+                pending.append((store.stateMachine.detach(.range(request), limits: limits), store.model.read(.range(request))))
+            case 2:
+                let compare = Compare(commands.keyRange(&random), .less, .version(Int64(random.below(4))))
+                let txn = Operation.txn(
+                    Txn(compares: [compare], success: [.range(request)], failure: [.range(RangeRequest(compare.range))]))
+                pending.append((store.stateMachine.detach(txn, limits: limits), store.model.read(txn)))
+            case 3...5 where !pending.isEmpty:
+                let (read, expected) = pending.remove(at: random.below(pending.count))
+                let (outcome, found) = try read.run(on: file)
+                findings.append(found)
+                switch outcome {
+                case .finished(let result):
+                    try #require(result == expected, "\(read.operation)")
+                    finished += 1
+                case .compacted: #expect(read.oldestRevision < store.model.compacted)
+                case .unindexed, .tooLarge: #expect(read.limits.bufferedKeys < 8)
+                }
+            // A stale key in the cache would change the results of later writes.
+            case 6 where !findings.isEmpty: store.stateMachine.learn(findings.remove(at: random.below(findings.count)))
+            case 7:
+                (limits.listedKeys, limits.countSteps, changesWithinReads) = (1 + random.below(4), random.below(2), false)
+                if random.chance(50) { request.isCountOnly = true }
+                try #require(
+                    try store.readInChunks(.range(request), on: file, limits: limits) == store.model.read(.range(request)),
+                    "\(request)")
+                changesWithinReads = true
+            default: try change()
+            }
+        }
+        #expect(finished > 50)
+        try file.endRead()
+        try store.compareEverything()
+    }
+
+    @Test func compactionEndsReadUnlessItsRowsAreRetained() throws {
+        try put(1, 1)
+        try store.fixture.flush()
+        let operation = Operation.range(RangeRequest(KeyRange([1])))
+        let (read, expected) = (store.stateMachine.detach(operation), store.model.read(operation))
+        try put(1, 2)
+        try store.apply(.compact(revision: store.model.current))
+        try store.fixture.flush()
+        #expect(try result(of: read, on: open(isRetained: true)) == expected)
+        while try store.fixture.store.compactStep() {}
+        guard case .compacted = try read.run(on: open()).outcome else { throw StorageError.failed("the read has a result") }
+    }
+
+    @Test func transactionFromBeforeFlushIsNotShared() throws {
+        let (file, operation) = (try open(), Operation.range(RangeRequest(KeyRange([1]))))
+        for value in 1...2 as ClosedRange<UInt8> {
+            try put(1, value)
+            try store.fixture.flush()
+            #expect(try result(of: store.stateMachine.detach(operation), on: file) == store.model.read(operation))
+        }
+    }
+
+    @Test("A key that a read has found is cached, unless a later write may have changed it")
+    func findingsAreCachedOnlyWhileFresh() throws {
+        try put(1, 1)
+        try store.fixture.restart()
+        let operation = Operation.range(RangeRequest(KeyRange([1])))
+        let findings = try store.stateMachine.detach(operation).run(on: open()).findings
+        #expect(!store.stateMachine.isInMemory(operation))
+        store.stateMachine.learn(findings)
+        #expect(store.stateMachine.isInMemory(operation))
+        try put(1, 2)
+        try store.fixture.restart()
+        store.stateMachine.learn(findings)
+        #expect(!store.stateMachine.isInMemory(operation))
+    }
+
+    @Test("A page takes only the buffered keys that it needs, and leaves the count for the next one")
+    func pageHasSmallOverlayAndKnowsNextCount() throws {
+        for key in 1...100 as ClosedRange<UInt8> { try put(key, key) }
+        var request = RangeRequest(KeyRange([1], .open))
+        request.limit = 10
+        _ = try store.read(request)
+        (request.range.start, request.revision) = ([10, 0], store.model.current)
+        try put(200, 1)
+        let read = store.stateMachine.detach(.range(request))
+        #expect(read.overlays.map(\.entries.count) == [11] && read.counts.map(\.known) == [90])
+        #expect(try result(of: read, on: open()) == store.model.read(.range(request)))
+    }
+
+    @Test func prefetchAcceptsAnyEntry() throws {
+        for value in 1...5 as ClosedRange<UInt8> { try put(1, value) }
+        try store.fixture.flush()
+        let file = try open()
+        let txn = Txn(success: [.put(PutRequest(key: [1], value: [1])), .delete(DeleteRequest(KeyRange([], .open)))])
+        var payload = MVCCCodec.encode(.operation(.txn(txn)), time: 0, client: [], request: 0)
+        for options in [payload.options, [0xff, 0xff], []] {
+            payload.options = options
+            for kind in 0...8 as ClosedRange<UInt8> {
+                payload.kind = kind
+                #expect(throws: Never.self) { try file.prefetch(for: payload) }
+            }
+        }
+    }
+}
