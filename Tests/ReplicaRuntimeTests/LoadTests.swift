@@ -135,21 +135,23 @@ struct LoadTests {
         let finish = Finish()
         for _ in 0..<3 {
             let known = acknowledged.value
-            let (path, hash, size) = try await withCheckedThrowingContinuation {
-                (continuation: CheckedContinuation<(String, String, UInt64), any Error>) in
+            let (source, hash) = try await withCheckedThrowingContinuation {
+                (continuation: CheckedContinuation<(CopySource, String), any Error>) in
                 host.loop.execute {
                     host.service.backup { result in
                         if case .success(let copy) = result { finish.done = copy.done }
-                        continuation.resume(with: result.map { ($0.path, $0.stateHash, $0.size) }.mapError { $0 as any Error })
+                        continuation.resume(with: result.map { ($0.source, $0.stateHash) }.mapError { $0 as any Error })
                     }
                 }
             }
+            let copies = try TemporaryDirectory()
+            defer { withExtendedLifetime(copies) {} }
+            let path = copies.file("backup.db")
+            try Files.write(try source.read(0, Int(source.size)), to: path)
             let manifest = try BackupFile.verify(path)
             #expect(manifest.keysIndex >= known)
             #expect(manifest.stateHash == hash && manifest.member == MemberID(0x8e9e_05c5_2164_694d))
-            #expect(size == UInt64(FileOperations.size(path) ?? 0))
             try await host.onLoop { finish.done?() }
-            #expect(!FileOperations.exists(path))
         }
         let soFar = acknowledged.value
         try await eventually { acknowledged.value > soFar }

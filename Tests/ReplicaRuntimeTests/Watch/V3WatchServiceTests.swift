@@ -127,6 +127,8 @@ private final class PausableSink: MVCCWatchSink, @unchecked Sendable {
         onFirstEvents = nil
     }
 
+    func hold(_ events: [SharedMVCCEvent], watch: Int64) { calls.append("hold \(watch)") }
+    func endHolding(watch: Int64, sendingAt revision: Int64?) { calls.append("end holding \(watch)") }
     func progress(watch: Int64?, revision: Int64) { calls.append("progress \(revision)") }
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) { calls.append("cancelled \(watch)") }
     func flush() {}
