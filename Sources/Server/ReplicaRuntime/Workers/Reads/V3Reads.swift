@@ -77,11 +77,17 @@ final class V3Reads: @unchecked Sendable {
 
     // MARK: One turn of the apply thread
 
-    /// Passes on what earlier reads have found.
+    /// Passes on what earlier reads have found, and reads ahead for the Bloom filter.
     func beginTurn(_ machine: StateMachine) {
         var found = ReadFindings()
         findings.withLock { swap(&$0, &found) }
         machine.learn(found)
+        guard let (key, count) = machine.takeFilterReadAhead(), prefetches.capacity > 0 else { return }
+        let job = ReadPool.Job { (file) throws(StorageError) in
+            try file.prefetch(count, keysOf: KeyRange(key, .open))
+            return nil
+        }
+        prefetches.submit([job])
     }
 
     /// Returns the result if there is one already.

@@ -83,6 +83,9 @@ extension StateMachine {
         for (range, revision, count) in findings.counts { mvccTable.pageCounts.record(count, of: range, at: revision) }
     }
 
+    /// The keys that the Bloom filter will load next, if they should be prefetched now.
+    package func takeFilterReadAhead() -> (after: [UInt8], count: Int)? { mvccTable.existenceFilter.takeReadAhead() }
+
     /// The first bucket of `range` that `RangeCountIndex` has not counted.
     package func uncountedBucket(in range: KeyRange) -> KeyRange? { mvccTable.countIndex.uncountedBucket(in: range) }
 
