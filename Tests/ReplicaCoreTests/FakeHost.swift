@@ -26,6 +26,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     private(set) var logReads: [ClosedRange<UInt64>] = []
     private(set) var applied: [LogEntry] = []
     private(set) var commitIndex: Index = 0
+    private(set) var heldRevisions: [Int64] = []
+    private(set) var v3Reads: [(operation: Operation, number: UInt64)] = []
     private(set) var v2Reads: [(request: V2Read, handle: Handle)] = []
 
     static func configuration() -> ReplicaConfiguration {
@@ -73,7 +75,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         v2Reads.append((request, handle))
         return handle
     }
-    func read(_ operation: Operation, number: UInt64) {}
+    func read(_ operation: Operation, number: UInt64) { v3Reads.append((operation, number)) }
     func cancelV3Read(_ number: UInt64) {}
     func watch(_ lookup: V2WatchLookup) -> any Cancellable { Handle() }
     func unwatch(_ path: TreePath) {}
@@ -85,6 +87,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func flushState() {}
     func free(_ value: any Sendable) {}
     func makeDurable(upTo index: Index) {}
+    func holdRevision(_ revision: Int64) { heldRevisions.append(revision) }
+    func releaseRevision(_ revision: Int64) { heldRevisions.removeFirst() }
     func vacuum(completion: @escaping () -> Void) {}
 
     var memberDirectory: String { "member" }

@@ -105,6 +105,9 @@ package protocol StateQueue: AnyObject {
     func flushState()
     /// Checkpoints the state database. Result: `stateDurable`.
     func makeDurable(upTo index: Index)
+    /// Keeps the rows of an MVCC revision despite later compactions, until a matching `releaseRevision`.
+    func holdRevision(_ revision: Int64)
+    func releaseRevision(_ revision: Int64)
     /// Returns free space to the file system.
     func vacuum(completion: @escaping () -> Void)
     /// Releases a large value where no client waits for it.

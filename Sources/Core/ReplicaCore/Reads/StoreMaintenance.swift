@@ -6,6 +6,7 @@ package final class StoreMaintenance: ReplicaComponent {
     let context: ReplicaContext
     private let reads: Reads
     private let v3Watches: V3Watches
+    private var runningHashes = 0
 
     init(_ context: ReplicaContext, _ reads: Reads, _ v3Watches: V3Watches) {
         self.context = context
@@ -19,11 +20,26 @@ package final class StoreMaintenance: ReplicaComponent {
         stateQueue.vacuum { completion(nil) }
     }
 
+    /// The rows of the revision are kept for as long as the scan takes, whatever is compacted meanwhile. That is safe because this
+    /// member sets its pace, not the client, and because no scan begins at a compacted revision.
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         let now = v3Watches.revisions
         let targetRevision = revision == 0 ? now.current : revision
+        guard runningHashes < Self.maxRunningHashes else { return completion(.unavailable(.overloaded)) }
+        // The first chunk is refused if the revision is compacted by then. Any later compaction finds this hold.
+        let held = max(targetRevision, now.compacted)
+        runningHashes += 1
+        stateQueue.holdRevision(held)
         let sum = KeyValueHash(revision: targetRevision)
-        hash(sum, from: [0], MVCCHash(hash: 0, compacted: now.compacted, revision: targetRevision), completion)
+        hash(sum, from: [0], MVCCHash(hash: 0, compacted: now.compacted, revision: targetRevision)) { [self] result in
+            runningHashes -= 1
+            stateQueue.releaseRevision(held)
+            // The apply thread was ahead of this loop, and had already compacted what was the latest revision here.
+            if revision == 0, case .refused(.compacted, _) = result, v3Watches.revisions.current > targetRevision {
+                return hash(revision: 0, completion: completion)
+            }
+            completion(result)
+        }
     }
 
     /// Hashes the keys at one revision chunk by chunk, so that other requests are not delayed for long.
@@ -32,9 +48,10 @@ package final class StoreMaintenance: ReplicaComponent {
     ) {
         var request = RangeRequest(KeyRange(key, .open))
         (request.revision, request.limit, request.maxChunkBytes) = (result.revision, Self.hashChunkKeys, Self.hashChunkBytes)
+        // Also for the first chunk, which would otherwise count all keys.
+        request.isContinuation = true
         // A concurrent compaction does not abort the scan.
-        request.isContinuation = key != [0]
-        request.isInProgress = request.isContinuation
+        request.isInProgress = key != [0]
         _ = reads.read(.range(request), isSerializable: true) { [weak self] found in
             switch found {
             case .done(.range(let page), let revision):
@@ -54,6 +71,8 @@ package final class StoreMaintenance: ReplicaComponent {
         }
     }
 
+    /// A scan outlives a client that gives up, and each further one slows the others.
+    private static let maxRunningHashes = 16
     private static let hashChunkKeys: Int64 = 512
     private static let hashChunkBytes = 1 << 20
 }

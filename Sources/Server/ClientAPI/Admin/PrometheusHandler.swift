@@ -52,7 +52,7 @@ final class PrometheusHandler {
         // Only the apply thread can count the keys. If it is busy, respond without that metric.
         let once = NIOLoopBound(Once(completion), eventLoop: loop)
         once.value.timer = loop.scheduleTask(in: Self.keyCountTimeout) { once.value.complete(nil) }
-        // The first count of a large store takes minutes, and the scrapes meanwhile must not start further ones.
+        // The first count of a large store reads its whole key index, and the scrapes meanwhile must not start further ones.
         let isCounting = awaitingCount != nil
         awaitingCount = (awaitingCount ?? []).filter(\.isPending) + [once.value]
         if isCounting { return }

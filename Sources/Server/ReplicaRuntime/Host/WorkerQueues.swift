@@ -99,6 +99,8 @@ final class WorkerQueues: LogQueue, StateQueue {
     func flushState() { submit(.flush) }
     func free(_ value: any Sendable) { threads?.flushWorker.free(value) }
     func makeDurable(upTo index: Index) { threads?.flushWorker.submit(.makeDurable(upTo: index)) }
+    func holdRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.hold(revision) }
+    func releaseRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.release(revision) }
 
     func vacuum(completion: @escaping () -> Void) {
         let (bound, loop) = (NIOLoopBound(completion, eventLoop: loop), loop)

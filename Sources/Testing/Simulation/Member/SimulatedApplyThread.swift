@@ -241,6 +241,9 @@ final class SimulatedApplyThread: StateQueue {
     func free(_ value: any Sendable) {}
     func flushState() { submit { [flushThread] in flushThread.requestFlush(upTo: $0.stateMachine.applied.index) } }
     func makeDurable(upTo index: Index) { flushThread.requestCheckpoint() }
+    /// Only HashKV holds revisions, and no simulated client calls it.
+    func holdRevision(_ revision: Int64) {}
+    func releaseRevision(_ revision: Int64) {}
     /// The flush thread vacuums at random.
     func vacuum(completion: @escaping () -> Void) { loop.execute(completion) }
 }
