@@ -39,8 +39,9 @@ package struct LogContents {
         return max(compactionPoint.position.index, Index(UInt64(max(last, 0))))
     }
 
-    /// The most that the start-up check reads from the end of the log, unless a single entry is larger.
-    static let quickCheckBytes = 16 << 20
+    /// The most that the start-up check covers at the end of the log, unless a single entry is larger. It reads that twice, a page
+    /// at a time.
+    static let quickCheckBytes = 2 << 20
 
     /// Verifies the checksum chain of the last `rows` entries (fewer if they are large) and returns the last link.
     package func verifiedTail(rows: UInt64) throws(StorageError) -> ChainLink {
