@@ -124,9 +124,6 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         }
     }
 
-    package func cachedResponse(to request: RangeRequest) -> ByteBuffer? { nil }
-    package func cacheResponse(_ response: ByteBuffer, to request: RangeRequest, revision: Int64) {}
-
     // MARK: Watches
 
     package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink) -> WatchToken {
