@@ -32,8 +32,14 @@ package enum ConnectionProfile: Sendable {
     /// SQLite evicts clean pages first. Once dirty pages fill the cache, each lookup reads its whole path from the root again: 9 reads
     /// for a random update instead of 4.
     package static func stateCachePragma(dirtyBytes: Int) -> String {
-        "PRAGMA cache_size=-\(min(max(dirtyBytes / 1024 / 8 * 9 + 1000, 18000), 48000))"
+        "PRAGMA cache_size=-\(min(max(dirtyBytes / 1024 / 8 * 9 + 1000, 18000), 48000)); " + spillPragma(pages: 6144)
     }
+
+    /// The cache of `stateWriter` for a large deletion, which fits in no cache and changes its pages in order.
+    package static let streamingCachePragma = "PRAGMA cache_size=-4000; " + spillPragma(pages: 1000)
+
+    /// SQLite also reads the number as a boolean, of which it keeps one byte: alone, a multiple of 256 turns spilling off.
+    private static func spillPragma(pages: Int) -> String { "PRAGMA cache_spill=\(pages); PRAGMA cache_spill=ON" }
 
     /// The pragmas to run, in order, when the connection is opened.
     var pragmas: [String] {
@@ -64,7 +70,6 @@ package enum ConnectionProfile: Sendable {
                 ConnectionProfile.incrementalVacuumPragma, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL",
                 "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
                 "PRAGMA journal_size_limit=67108864", ConnectionProfile.stateCachePragma(dirtyBytes: 0),
-                "PRAGMA cache_spill=6144",
             ]
         case .segmentWriter:
             // A segment only grows, so a rollback journal holds a few pages, whereas a WAL would write every page twice.

@@ -33,6 +33,15 @@ struct FlushPagesTests {
         #expect((4096...30 * 4096).contains(try flush(0..<80)))
     }
 
+    @Test("A transaction that exceeds the page cache spills, so its memory is bounded")
+    func spillingIsOn() throws {
+        #expect(try store.connection.integer("PRAGMA cache_spill") == 6144)
+        try store.sizeCache(forDirtyBytes: 0, hasLargeDeletion: true)
+        #expect((1...1000).contains(try #require(try store.connection.integer("PRAGMA cache_spill"))))
+        try store.sizeCache(forDirtyBytes: 0)
+        #expect(try store.connection.integer("PRAGMA cache_spill") == 6144)
+    }
+
     @Test("The page cache grows beyond the dirty pages of a flush, up to a limit, and shrinks again")
     func cacheFollowsDirtyPages() throws {
         func cacheBytes(forDirtyBytes bytes: Int) throws -> Int64 {

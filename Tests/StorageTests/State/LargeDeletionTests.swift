@@ -186,6 +186,8 @@ struct LargeDeletionTests {
         #expect(twins.largeDeletions == 2 && twins.large.stateMachine.bufferedChanges == 1)
         try compareCounts()
         twins.both { $0.freeze() }
+        // The flush spills pages before it commits.
+        try twins.large.store.connection.execute("PRAGMA cache_size=10; PRAGMA cache_spill=10")
         try twins.both { try $0.write() }
         try compareCounts()
         twins.both { $0.completeFlush() }

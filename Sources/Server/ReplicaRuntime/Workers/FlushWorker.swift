@@ -399,7 +399,7 @@ final class FlushWorker: @unchecked Sendable {
         var removedHash = StateHash()
         let isWritten = try retrying { () throws(StorageError) in
             let start = WallClock.monotonic
-            try store.sizeCache(forDirtyBytes: policy.dirtyBytes)
+            try store.sizeCache(forDirtyBytes: policy.dirtyBytes, hasLargeDeletion: buffer.hasLargeDeletion)
             let written = try store.measureWrittenBytes { () throws(StorageError) in removedHash = try store.write(buffer) }
             if !buffer.hasLargeDeletion { overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed) }
             mailbox.post([.commitDuration(nanoseconds: UInt64(WallClock.monotonic - start), isLog: false)])

@@ -3,8 +3,10 @@ import SQLite
 /// Measures the pages that a flush writes, and makes room for them in the page cache.
 extension StateWriter {
     /// Sizes the page cache for transactions that dirty pages of this size.
-    package func sizeCache(forDirtyBytes bytes: Int) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in try connection.execute(ConnectionProfile.stateCachePragma(dirtyBytes: bytes)) }
+    package func sizeCache(forDirtyBytes bytes: Int, hasLargeDeletion: Bool = false) throws(StorageError) {
+        let pragma =
+            hasLargeDeletion ? ConnectionProfile.streamingCachePragma : ConnectionProfile.stateCachePragma(dirtyBytes: bytes)
+        try mapErrors { () throws(SQLiteError) in try connection.execute(pragma) }
     }
 
     /// Returns the size of the pages that `body` writes to the WAL.
