@@ -2,7 +2,7 @@ import MVCC
 import NIOCore
 import V2Store
 
-/// What a connection loop needs to reach the replica. It is the only object that both sides hold; see
+/// A connection loop's access to the replica. It is the only object that both sides hold; see
 /// docs/architecture/threads.md.
 package struct ReplicaLink: Sendable {
     let number: Int
@@ -16,7 +16,7 @@ package struct ReplicaLink: Sendable {
     let storeLimit: StoreLimit
 }
 
-/// What one connection loop has asked of the replica in one tick.
+/// One connection loop's requests to the replica in one tick.
 struct CommandBatch: Sendable {
     /// Runs on the replica's loop. It can capture nothing that belongs to the connection loop.
     typealias Command = @Sendable (LinkEnd) -> Void
@@ -25,7 +25,7 @@ struct CommandBatch: Sendable {
     let commands: [Command]
 }
 
-/// What the replica has produced for one connection loop in one tick, in order.
+/// The replica's replies to one connection loop in one tick, in order.
 struct ReplyBatch: Sendable {
     /// Events have cases of their own, because a fan-out must not allocate for each watcher.
     enum Reply: Sendable {

@@ -9,7 +9,7 @@ import Storage
 /// The event loops that serve clients: the connection loops or, if there are none, the replica's loop. See
 /// docs/architecture/threads.md.
 struct ClientLoops: Sendable {
-    /// What one loop has for itself. Confined to that loop.
+    /// One loop's own objects. Confined to that loop.
     final class Part {
         let loop: any EventLoop
         let router: ClientRouter
