@@ -82,7 +82,7 @@ struct PowerLossStartTests {
             _ = try reader.members()
             #expect(try member.store.checkpointIfDue(force: true))
             try member.commit(transactions: 3)
-            disk.kill("/sim/m")
+            disk.crash("/sim/m", seed: 1, keep: .everything)
             #expect(disk.flip(Self.path + "-wal", at: end + 1000 - (isCheckpointed ? Self.frameBytes : 0), bit: 0))
             var doubt: StateWriter.Doubt?
             let store = try? StateWriter(Self.path, historyEvents: 1000) { doubt = $0 }
@@ -97,7 +97,7 @@ struct PowerLossStartTests {
             let disk = SimulatedDisk(seed: 1)
             let member = try Member()
             try member.commit(transactions: 4)
-            disk.kill("/sim/m")
+            disk.crash("/sim/m", seed: 1, keep: .everything)
             #expect(disk.flip(Self.path + "-wal", at: 1000, bit: 0))
             let marker = Self.path + "-checkpoint"
             if isRemoved { try FileOperations.remove(marker) } else { #expect(disk.flip(marker, at: 0, bit: 0)) }
