@@ -30,8 +30,9 @@ package final class StateWriter {
     package internal(set) var budget = SpaceBudget.unlimited
     /// The frame at which a reader blocked the last checkpoint.
     private var blockedAtFrame: Int?
-    /// Set while a transfer reads the main file. No checkpoint is attempted then, so the transfer never counts as a long reader.
-    weak var frozen: FrozenState?
+    /// Set while a transfer reads the main file. No checkpoint is attempted then, and earlier attempts are forgotten, so the
+    /// transfer never counts as a long reader.
+    weak var frozen: FrozenState? { didSet { if frozen != nil { backlog = CheckpointBacklog() } } }
     /// As last committed; needed to compute `StateChecksum`.
     private var members: [Member]
     private var access: V2AuthStore
