@@ -75,4 +75,70 @@ struct ProxiedWatchTests {
         for id in 0..<watches { #expect(received[id] == Array(2...puts + 1)) }
         try await host.stop()
     }
+
+    /// Accepts nothing after a large revision, until a moment after it has been asked.
+    private final class StallingSink: MVCCWatchSink {
+        var resume: () -> Void = {}
+        private let loop: any EventLoop
+        private let received: EventLoopPromise<[Int]>
+        private var counts: [Int] = []
+        private var held = 0
+        private var isStalled = false
+
+        /// - Parameter received: The number of events in each of the first two large revisions.
+        init(_ received: EventLoopPromise<[Int]>, on loop: any EventLoop) { (self.received, self.loop) = (received, loop) }
+
+        var acceptsEvents: Bool {
+            guard isStalled else { return true }
+            loop.assumeIsolated().scheduleTask(in: .milliseconds(3)) { [self] in
+                isStalled = false
+                resume()
+            }
+            return false
+        }
+
+        func hold(_ events: [SharedMVCCEvent], watch: Int64) {
+            #expect(!isStalled)
+            held += events.count
+        }
+
+        func endHolding(watch: Int64, sendingAt revision: Int64?) {
+            counts.append(held)
+            (held, isStalled) = (0, true)
+            if counts.count == 2 { received.succeed(counts) }
+        }
+
+        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) { received.fail(TestReplica.Unexpected()) }
+        func progress(watch: Int64?, revision: Int64) {}
+        func created(watch: Int64, revision: Int64) {}
+        func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}
+        func flush() {}
+        func ended(_ reason: Unavailable) { received.fail(reason) }
+    }
+
+    @Test(.timeLimit(.minutes(3)))
+    func nextLargeRevisionWaitsUntilTheSinkAcceptsEvents() async throws {
+        let host = try await TestReplica(directory.file("data"))
+        let (prefixes, txns, putsPerTxn): ([UInt8], UInt8, UInt8) = ([1, 2], 125, 120)
+        for prefix in prefixes {
+            for txn in 0..<txns {
+                let puts = (0..<putsPerTxn).map { MVCC.Operation.put(PutRequest(key: [prefix, txn, $0], value: [])) }
+                _ = await host.change(.operation(.txn(Txn(success: puts))))
+            }
+        }
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let link = try await host.loop.submit { try host.service.link(to: loop) }.get()
+        let received = loop.makePromise(of: [Int].self)
+        loop.execute {
+            let (proxy, sink) = (ReplicaProxy(link), StallingSink(received, on: loop))
+            let stream = proxy.openWatches(sink)
+            sink.resume = { proxy.resume(stream) }
+            proxy.add(MVCCWatch(id: 0, range: KeyRange([1], .open)), to: stream)
+            for prefix in prefixes {
+                proxy.propose(.operation(.delete(DeleteRequest(KeyRange([prefix], .before([prefix + 1]))))), client: [3]) { _ in }
+            }
+        }
+        #expect(try await received.futureResult.get() == prefixes.map { _ in Int(txns) * Int(putsPerTxn) })
+        try await host.stop()
+    }
 }

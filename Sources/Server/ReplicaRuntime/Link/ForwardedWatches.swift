@@ -187,16 +187,19 @@ private final class ForwardedStream: MVCCWatchSink {
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
         let (positions, bytes) = watches.add(events)
         watches.end.reply(.v3Events(stream: number, watch: watch, events: positions, revision: revision))
-        guard bytes >= Self.largeDeliveryBytes else { return }
-        isPaused = true
-        call { $0.resumeIfAccepting() }
+        if bytes >= Self.largeDeliveryBytes { pause() }
     }
 
     func hold(_ events: [SharedMVCCEvent], watch: Int64) {
         watches.end.reply(.v3Hold(stream: number, watch: watch, events: watches.add(events).positions))
     }
 
-    func endHolding(watch: Int64, sendingAt revision: Int64?) { call { $0.endHolding(watch: watch, sendingAt: revision) } }
+    func endHolding(watch: Int64, sendingAt revision: Int64?) {
+        call { $0.endHolding(watch: watch, sendingAt: revision) }
+        // The connection loop never refuses a large revision, so only this keeps the next one from a client that does not read.
+        if revision != nil { pause() }
+    }
+
     func created(watch: Int64, revision: Int64) { call { $0.sink.created(watch: watch, revision: revision) } }
     func progress(watch: Int64?, revision: Int64) { call { $0.progress(watch: watch, revision: revision) } }
     func flush() { watches.end.reply(.v3Flush(stream: number)) }
@@ -209,6 +212,12 @@ private final class ForwardedStream: MVCCWatchSink {
         watches.streams[number] = nil
         watches.blocked.remove(number)
         watches.end.reply(.call { [number] in $0.watches.streams.removeValue(forKey: number)?.sink.ended(reason) })
+    }
+
+    /// Accepts no events until the real sink does.
+    private func pause() {
+        isPaused = true
+        call { $0.resumeIfAccepting() }
     }
 
     private func call(_ body: @escaping @Sendable (ProxiedStream) -> Void) {
