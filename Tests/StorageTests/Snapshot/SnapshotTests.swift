@@ -87,6 +87,24 @@ struct SnapshotTests {
         #expect(throws: StorageError.self) { try SnapshotFile.verify(file, cluster: Logs.identity.cluster) }
     }
 
+    @Test func keysOfASnapshotWithoutPageChecksumsAreVerified() throws {
+        let directory = DataDirectory(path: temporary.file("old"))
+        try FileOperations.makeDirectories(directory.member)
+        // The first write decides whether pages have room for checksums.
+        let empty = try Connection(directory.stateDatabase, as: .scratch)
+        try empty.execute(ConnectionProfile.incrementalVacuumPragma + "; CREATE TABLE first(x); DROP TABLE first")
+        empty.close()
+        let old = try MemberDatabases(directory.path)
+        try old.write(1...100, applied: 90)
+        let manifest = try old.snapshot(to: file)
+        #expect(try SnapshotFile.verify(file, cluster: Logs.identity.cluster) == manifest)
+        let connection = try Connection(file, as: .scratch)
+        try connection.execute("UPDATE nodes SET value = 'x' WHERE name = '7'")
+        #expect(!connection.hasPageChecksums)
+        connection.close()
+        #expect(throws: StorageError.self) { try SnapshotFile.verify(file, cluster: Logs.identity.cluster) }
+    }
+
     @Test("Another cluster's snapshot, a truncated one and a missing one are rejected", arguments: [0, 1, 2])
     func foreignTruncatedOrMissingSnapshotIsRejected(variant: Int) throws {
         _ = try sender.snapshot(to: file)

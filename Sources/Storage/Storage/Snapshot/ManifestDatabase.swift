@@ -29,17 +29,21 @@ enum ManifestDatabase {
             if let object = (difference.mismatched + difference.extra).first {
                 throw .corrupted(file: path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
             }
-            guard checksIntegrity else { return connection }
-            try mapErrors { () throws(SQLiteError) in
-                let result = try connection.text("PRAGMA integrity_check(1)") ?? ""
-                guard result == "ok" else {
-                    throw SQLiteError(extendedCode: 11, message: result, file: path, sql: "PRAGMA integrity_check")
-                }
-            }
+            if checksIntegrity { try requireIntegrity(connection) }
             return connection
         } catch {
             connection.close()
             throw error
+        }
+    }
+
+    /// Runs SQLite's integrity check, which reads every page.
+    static func requireIntegrity(_ connection: Connection) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in
+            let result = try connection.text("PRAGMA integrity_check(1)") ?? ""
+            guard result == "ok" else {
+                throw SQLiteError(extendedCode: 11, message: result, file: connection.path, sql: "PRAGMA integrity_check")
+            }
         }
     }
 

@@ -103,7 +103,8 @@ package enum SnapshotFile {
 
     /// Checks that a received, untrusted file belongs to this cluster and can be installed: the schema, the manifest, the
     /// counters, the members and the users. It does not read the keys. The sender has verified their pages, the transfer has a
-    /// checksum, and the scrub reads them after the installation.
+    /// checksum, and the scrub reads them after the installation. None of that protects a file so old that it has no page
+    /// checksums, which is therefore verified completely.
     ///
     /// - Parameter checkVersion: Returns the reason, if any, why the receiver cannot run at the given cluster version.
     package static func verify(
@@ -119,6 +120,10 @@ package enum SnapshotFile {
         let manifest = try readManifest(connection)
         guard manifest.cluster == cluster else {
             throw .rejected("\(path) is a snapshot of cluster \(manifest.cluster), not of \(cluster)")
+        }
+        if !connection.hasPageChecksums {
+            try ManifestDatabase.requireIntegrity(connection)
+            try ManifestDatabase.verify(connection) { _ in [] }
         }
         let reader = try StateReader(connection)
         let state = try reader.state()
