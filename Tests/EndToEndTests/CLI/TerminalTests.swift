@@ -5,7 +5,7 @@ import Testing
 @Suite("Terminal and pipe", .blocking)
 struct TerminalTests {
     @Test(
-        "member list prints a coloured table in a terminal, a plain table if colour is disabled, and etcdctl's format in a pipe",
+        "v2 member list prints a table in a terminal, coloured unless that is disabled, and etcdctl's format in a pipe",
         .enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
     func memberListAdaptsToTerminalAndPipe() throws {
         let testDir = try TestDirectory()
@@ -13,7 +13,7 @@ struct TerminalTests {
         let url = "http://127.0.0.1:\(server.port)"
         let words = ["--endpoints", url, "member", "list"]
         func inTerminal(_ environment: [String: String]) throws -> String {
-            let line = ([Program.client] + words).joined(separator: " ")
+            let line = (["ETCDCTL_API=2", Program.client] + words).joined(separator: " ")
             return try Run("script", ["-qec", line, "/dev/null"], environment: environment).text
         }
         let coloured = try inTerminal(["TERM": "xterm", "NO_COLOR": ""])
@@ -22,7 +22,7 @@ struct TerminalTests {
             let plain = try inTerminal(environment)
             #expect(plain.hasPrefix("ID ") && plain.contains("  leader  ") && !plain.contains("\u{1b}"), "\(plain)")
         }
-        let piped = try Run(Program.client, words, environment: ["TERM": "xterm"]).text
+        let piped = try Run(Program.client, words, environment: ["TERM": "xterm", "ETCDCTL_API": "2"]).text
         #expect(
             piped.wholeMatch(
                 of: /[0-9a-f]+: name=default peerURLs=http:\/\/127.0.0.1:\d+ clientURLs=http:\/\/127.0.0.1:\d+ isLeader=true\n/)

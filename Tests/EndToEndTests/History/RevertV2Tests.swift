@@ -96,7 +96,8 @@ struct RevertV2Tests {
         try store.remove("/app")
         func ctl(_ arguments: String...) throws -> Run {
             try Run(
-                Program.client, ["--endpoints", "http://127.0.0.1:\(store.server.port)", "--total-timeout", "60s"] + arguments)
+                Program.client, ["--endpoints", "http://127.0.0.1:\(store.server.port)", "--total-timeout", "60s"] + arguments,
+                environment: arguments.contains("revert") ? [:] : ["ETCDCTL_API": "2"])
         }
         try #require(try ctl("user", "add", "root:pw").succeeded && ctl("auth", "enable").succeeded)
         try #require(try ctl("--username", "root:pw", "role", "revoke", "guest", "--path", "/*", "--write").succeeded)
