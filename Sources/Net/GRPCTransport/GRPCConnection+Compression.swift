@@ -59,12 +59,16 @@ extension GRPCConnection {
 
     fileprivate func takeInflateTurn() {
         isWaitingToInflate = false
-        while !isClosing, server.inflateAllowance > 0, let call = inflatingCalls.popFirst() {
+        while !isClosing, server.inflateAllowance > 0, let call = nextInflatingCall() {
             call.isWaitingToInflate = false
             if !call.isClosed { resumeInput(of: call) }
         }
         if !isClosing, !inflatingCalls.isEmpty { awaitInflateTurn() }
     }
+
+    /// See `GRPCServer.nextInflatingConnection`.
+    @inline(never)
+    private func nextInflatingCall() -> GRPCCall? { inflatingCalls.popFirst() }
 }
 
 extension GRPCServer {
@@ -77,6 +81,11 @@ extension GRPCServer {
 
     private func runInflateTurn() {
         inflateAllowance = GRPCLimits.inflateBytesPerTurn
-        while inflateAllowance > 0, let connection = inflatingConnections.popFirst() { connection.takeInflateTurn() }
+        while let connection = nextInflatingConnection() { connection.takeInflateTurn() }
     }
+
+    /// Not inlined, because Swift 6.3's optimizer would hold the access to the queue for the whole loop of the caller. A connection
+    /// that requeues itself would then end the process with an exclusivity violation.
+    @inline(never)
+    private func nextInflatingConnection() -> GRPCConnection? { inflateAllowance > 0 ? inflatingConnections.popFirst() : nil }
 }
