@@ -89,7 +89,9 @@ struct SnapshotTests {
     @Test("A rejected or unsendable snapshot reports the reason")
     func rejectedOrUnsendableSnapshotReportsReason() throws {
         let path = source.write("tree", [1, 2, 3])
-        let (one, two) = try pair()
+        var limits = PeerLimits()
+        limits.transferResumeSeconds = 1
+        let (one, two) = try pair(limits)
         try two.onLoop { $0.record.offerRejection = "too old" }
         try send(path, from: one, to: two.id)
         #expect(try outcome(one) == .rejected("too old"))
@@ -103,10 +105,11 @@ struct SnapshotTests {
         try two.onLoop { $0.record.rejections[MemberID(1)] = HandshakeRejection(.senderNotFound, "error sender not found") }
         try send(path, from: one, to: two.id)
         #expect(try outcome(one, 4) == .failed("error sender not found"))
+        // The receiver keeps the file of the unreadable snapshot until its sender can no longer resume.
+        #expect(try two.eventually { _ in destination.names == [] })
         try two.stop()
         try send(path, from: one, to: two.id)
         #expect(try outcome(one, 5) == .failed("Connection refused"))
-        #expect(try two.eventually { _ in destination.names == [] })
         // A member without a transfer directory.
         try one.onLoop { $0.record.outcomes = [] }
         let three = try TestMember(3)

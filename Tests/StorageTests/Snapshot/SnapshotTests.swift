@@ -73,7 +73,8 @@ struct SnapshotTests {
         arguments: [
             "UPDATE snapshot SET \"index\" = 91", "UPDATE snapshot SET term = 1", "UPDATE snapshot SET checksum = -1",
             "UPDATE snapshot SET state_hash = '00'", "UPDATE snapshot SET schema = 2", "UPDATE state SET keys_index = 7",
-            "DELETE FROM snapshot", "DROP TABLE snapshot",
+            "UPDATE nodes SET value = 'x' WHERE name = '7'", "DELETE FROM nodes WHERE name = '7'",
+            "UPDATE snapshot SET nodes = nodes + 1", "DELETE FROM snapshot", "DROP TABLE snapshot",
             "CREATE TRIGGER trap AFTER INSERT ON nodes BEGIN DELETE FROM nodes; END", "CREATE TABLE extra(x)",
             "UPDATE snapshot SET \"index\" = 9223372036854775807",
             "UPDATE members SET id = 'zz'; INSERT INTO members VALUES ('zz','','','',0,0,'')",
@@ -102,7 +103,7 @@ struct SnapshotTests {
         try connection.execute("UPDATE nodes SET value = 'x' WHERE name = '7'")
         #expect(!connection.hasPageChecksums)
         connection.close()
-        #expect(throws: StorageError.self) { try SnapshotFile.verify(file, cluster: Logs.identity.cluster) }
+        #expect(throws: StorageError.self) { try SnapshotFile.verify(file, cluster: Logs.identity.cluster, fullCheckBytes: 0) }
     }
 
     @Test("Another cluster's snapshot, a truncated one and a missing one are rejected", arguments: [0, 1, 2])

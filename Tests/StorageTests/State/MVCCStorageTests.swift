@@ -134,6 +134,9 @@ struct MVCCStorageTests {
                 _ = try store.fixture.store.compactStep(upTo: readFrom, maxChanges: 1 + random.below(30))
             case 6...10: try store.compareReads(&random, commands)
             case 11: try store.compareHistory(&random, commands)
+            case 12:
+                var scrub = StateScrub(path)
+                #expect(try scrub.step { _ in true })
             default:
                 let command = commands.next(&random, current: store.model.current, compacted: store.model.compacted)
                 try store.apply(command, wantsPrevious: random.chance(50))

@@ -1,3 +1,4 @@
+import MVCC
 import SQLite
 import Storage
 import TestSupport
@@ -66,6 +67,28 @@ struct ScrubTests {
             try fixture.flush()
             try fixture.restart()
         }
+    }
+
+    @Test(
+        "A wrong v3 row is found although its page has a valid checksum",
+        arguments: [
+            "UPDATE revisions SET value = zeroblob(500) WHERE change = 2", "UPDATE revisions SET value = x'07' WHERE change = 1",
+            "UPDATE newest SET version = 9", "DELETE FROM revisions WHERE change = 2", "DELETE FROM newest WHERE key = x'02'",
+        ])
+    func wrongV3RowIsFound(change: String) throws {
+        let temporary = try TemporaryDirectory()
+        let store = try MVCCFixture(temporary.file("tree.db"))
+        try store.apply(.operation(.put(PutRequest(key: [1], value: [1]))))
+        try store.apply(.operation(.put(PutRequest(key: [2], value: [UInt8](repeating: 2, count: 500)))))
+        try store.fixture.flush()
+        try store.fixture.close()
+        _ = try scrubState(store.path)
+        let connection = try Connection(store.path, as: .stateWriter)
+        try connection.execute(change)
+        #expect(connection.changes > 0)
+        connection.close()
+        let error = #expect(throws: StorageError.self) { try scrubState(store.path) }
+        #expect(error?.description.contains("newest") == true)
     }
 
     @Test func logScrubFollowsCompactionAndFindsChangedEntry() throws {

@@ -102,13 +102,17 @@ package enum SnapshotFile {
     }
 
     /// Checks that a received, untrusted file belongs to this cluster and can be installed: the schema, the manifest, the
-    /// counters, the members and the users. It does not read the keys. The sender has verified their pages, the transfer has a
-    /// checksum, and the scrub reads them after the installation. None of that protects a file so old that it has no page
-    /// checksums, which is therefore verified completely.
+    /// counters, the members and the users.
     ///
-    /// - Parameter checkVersion: Returns the reason, if any, why the receiver cannot run at the given cluster version.
+    /// The keys of a large file are not read: the sender has verified their pages, the transfer has a checksum, and `StateScrub`
+    /// checks them after the installation. None of that protects a file so old that it has no page checksums, which is therefore
+    /// verified completely, like a small one.
+    ///
+    /// - Parameters:
+    ///   - fullCheckBytes: The largest file that is verified completely. The default takes a few seconds.
+    ///   - checkVersion: Returns the reason, if any, why the receiver cannot run at the given cluster version.
     package static func verify(
-        _ path: String, cluster: MemberID, checkVersion: (String) -> String? = { _ in nil }
+        _ path: String, cluster: MemberID, fullCheckBytes: Int = 128 << 20, checkVersion: (String) -> String? = { _ in nil }
     ) throws(StorageError) -> SnapshotManifest {
         try FileOperations.requireFile(path, followLinks: false)
         guard
@@ -121,9 +125,9 @@ package enum SnapshotFile {
         guard manifest.cluster == cluster else {
             throw .rejected("\(path) is a snapshot of cluster \(manifest.cluster), not of \(cluster)")
         }
-        if !connection.hasPageChecksums {
+        if !connection.hasPageChecksums || FileOperations.size(path) ?? 0 <= fullCheckBytes {
             try ManifestDatabase.requireIntegrity(connection)
-            try ManifestDatabase.verify(connection) { _ in [] }
+            try ManifestDatabase.verify(connection) { [("snapshot.nodes", "\(manifest.nodes)", "\($0.summary.nodes)")] }
         }
         let reader = try StateReader(connection)
         let state = try reader.state()

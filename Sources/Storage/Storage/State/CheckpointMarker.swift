@@ -72,7 +72,7 @@ struct CheckpointMarker {
     /// Whether the marker names the end of a WAL, so that `inspect` has an answer.
     var hasPosition: Bool { read()?.end != nil }
 
-    /// What the marker shows about the file, which `connection` reads together with its WAL.
+    /// Compares the marker with the file, which `connection` reads together with its WAL.
     ///
     /// - Parameter wal: The end of the frames that SQLite accepts; nil if the WAL is missing or has no valid header.
     func inspect(_ connection: Connection, wal: WALPosition?) -> Finding {

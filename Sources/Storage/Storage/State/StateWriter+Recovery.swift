@@ -3,7 +3,7 @@ import V2Store
 
 /// Decides at start-up whether the state database and its WAL belong together, and verifies the whole file if that is in doubt.
 extension StateWriter {
-    /// Why a start has to read the whole file.
+    /// The reason why a start has to read the whole file.
     package enum Doubt: Sendable {
         /// The WAL has lost frames that a checkpoint may have copied. A power loss alone never causes this.
         case lostCheckpointedFrames

@@ -15,7 +15,7 @@ final class ReadPool: Sendable {
         let run: @Sendable (RevisionReader) throws(StorageError) -> LoopMessage?
     }
 
-    /// What all pools of a member share.
+    /// The settings and state that all pools of a member share.
     struct Environment: Sendable {
         let path: String
         let pins: RevisionPins
@@ -168,7 +168,7 @@ final class ReadPool: Sendable {
         }
         if let answer { return answer }
         _ = signal.takeAll(timeoutMilliseconds: Self.idleMilliseconds)
-        // Whoever wakes a thread has removed its signal.
+        // A signal is removed from the list before it wakes its thread.
         return state.withLock { state in
             guard let position = state.idle.firstIndex(where: { $0 === signal }) else { return true }
             state.idle.remove(at: position)

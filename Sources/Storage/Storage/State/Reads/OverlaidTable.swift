@@ -11,7 +11,7 @@ final class OverlaidTable: MVCCTable {
     private let revision: Int64
     private let overlays: [Overlay]
     private let counts: [CountPlan]
-    /// What the read may still use.
+    /// The remaining allowance of the read.
     private var limits: ReadLimits
     var findings = ReadFindings()
 

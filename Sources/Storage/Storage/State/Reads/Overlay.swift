@@ -28,7 +28,7 @@ struct Overlay: Sendable {
     var entries: [Entry] = []
     var deletions: [Deletion] = []
 
-    /// What hides rows in a file at `storedRevision`.
+    /// The deletions that hide rows in a file at `storedRevision`.
     func deletions(after storedRevision: Int64) -> [LargeDeletion.Target] {
         deletions.filter { $0.revision > storedRevision }.map(\.target)
     }
@@ -64,7 +64,7 @@ struct CountPlan: Sendable {
     var mayIndex = false
 }
 
-/// What reads have found that the apply thread can reuse. `StateMachine.learn` drops what has become stale.
+/// The findings of reads that the apply thread can reuse. `StateMachine.learn` drops what has become stale.
 package struct ReadFindings: Sendable {
     /// The latest states of keys in a transaction of the file that had reached `storedRevision`.
     var keys: [(key: KeyBytes, latest: CachedKey, storedRevision: Int64)] = []
