@@ -299,7 +299,7 @@ struct ReplicaClusterTests {
                 #expect(index - target.value >= retained)
                 compacted = target.value
             }
-            #expect(index - compacted <= 2 * retained + 10_000)
+            #expect(index - compacted <= retained + 10_000)
         }
     }
 
@@ -327,7 +327,7 @@ struct ReplicaClusterTests {
         #expect(sizes.lastIndex(followedBy: 100) == 90)
         for index: UInt64 in 51...60 { sizes.recordAppend(bytes: 10, upTo: Index(index)) }
         #expect(sizes.lastIndex(followedBy: 50) == 55 && sizes.lastIndex(followedBy: 100) == 51)
-        sizes.compact(at: 55)
+        sizes.compact(from: 0, to: 55)
         #expect(sizes.bytes == 50)
     }
 

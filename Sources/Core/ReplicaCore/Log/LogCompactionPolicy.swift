@@ -122,8 +122,8 @@ package struct LogCompactionPolicy: Sendable {
             if fitsOnDisk, isShort || bytes / Int(factor) < proportionalBytes { return nil }
             pin.giveUp()
         }
+        sizes.compact(from: compactedIndex, to: target)
         compactedIndex = target
-        sizes.compact(at: target)
         return target
     }
 

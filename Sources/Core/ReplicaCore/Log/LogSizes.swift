@@ -49,7 +49,13 @@ struct LogSizes: Sendable {
         return Index(start.value + UInt64(share * Double(first.index.value - start.value)))
     }
 
-    mutating func compact(at index: Index) {
+    /// Moves the compaction point from `start` to `index`. Before the first sample, it estimates as `estimatedIndex` does.
+    mutating func compact(from start: Index, to index: Index) {
+        if let first = marks.first, start < index, index < first.index, first.total > compactedBytes {
+            let share = Double(index.value - start.value) / Double(first.index.value - start.value)
+            compactedBytes += Int(share * Double(first.total - compactedBytes))
+            return
+        }
         compactedBytes = marks.first { $0.index >= index }?.total ?? total
         marks.removeAll { $0.index < index }
     }
