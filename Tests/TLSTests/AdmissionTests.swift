@@ -49,6 +49,56 @@ struct AdmissionTests {
         }
     }
 
+    @Test func allowedCommonNamesAreComparedAsBytes() throws {
+        var settings = directory.settings
+        settings.allowedCommonNames = ["Kube"]
+        let policy = try TLSPolicy(settings)
+        #expect(try rejection(policy, authority.issue("Kube")) == nil)
+        #expect(try rejection(policy, authority.issue("\u{212A}ube")) != nil)
+    }
+
+    @Test func commonNameIsTheLastOneInTheEncoding() throws {
+        let info = try CertificateInfo(certificate(authority.issue("root", printableName: "mary")), in: nil)
+        #expect(info.commonName == "mary")
+    }
+
+    @Test func nameWithANULByteIsNotResolved() throws {
+        let info = try CertificateInfo(certificate(authority.issue("x", hosts: ["localhost\0.ok.test"])), in: nil)
+        let admission = TLSPolicy.admitByDNSLookup(info, from: "127.0.0.1", isCancelled: { false })
+        let isAdmitted = if case .admitted = admission { true } else { false }
+        #expect(!isAdmitted)
+    }
+
+    /// The reason for which a client's chain is rejected; empty if it is accepted.
+    private func chainRejection(_ pairs: [TestAuthority.Pair]) throws -> String {
+        let verifier = ChainVerifier(try TrustRoots(file: directory.path + "/ca.pem"), nil)
+        let chain = try pairs.map { try certificate($0) }
+        do {
+            try verifier.verify(chain, for: .client)
+            return ""
+        } catch {
+            return "\(error)"
+        }
+    }
+
+    @Test func nameWithANULByteDoesNotPassNameConstraints() throws {
+        let issuer = try TestAuthority("Limited", parent: authority, excludedDomains: ["no.test"])
+        let good = try chainRejection([issuer.issue("x", hosts: ["ok.test"]), issuer.pair])
+        let bad = try chainRejection([issuer.issue("x", hosts: ["no.test\0.ok.test"]), issuer.pair])
+        #expect(good == "")
+        #expect(bad.contains("not authorized to sign for this name"), "\(bad)")
+    }
+
+    @Test(arguments: [false, true])
+    func nameConstraintsAreLimitedAndCheckedAfterTheIssuers(maySign: Bool) throws {
+        let upper = try TestAuthority("Upper", parent: authority, maySign: maySign)
+        let lower = try TestAuthority("Lower", parent: upper, excludedDomains: (0..<501).map { "no\($0).test" })
+        let leaf = try lower.issue("x", hosts: (0..<500).map { "ok\($0).test" })
+        let reason = try chainRejection([leaf, lower.pair, upper.pair])
+        let expected = maySign ? "too many names" : "may not sign certificates"
+        #expect(reason.contains(expected), "\(reason)")
+    }
+
     @Test("A peer's address must match its certificate's subject alternative names, if it has any")
     func peerAddressMustMatchSubjectAlternativeNames() throws {
         var settings = directory.settings

@@ -29,13 +29,20 @@ package final class TestAuthority: Sendable {
     /// - Parameters:
     ///   - days: The validity period, in days relative to now.
     ///   - parent: Signs an intermediate authority; nil makes a root.
-    package init(_ name: String = "Test CA", days: ClosedRange<Double> = -0.05...30, parent: TestAuthority? = nil) throws {
+    ///   - maySign: False makes a certificate that is not a CA, whose key signs all the same.
+    ///   - excludedDomains: Name constraints.
+    package init(
+        _ name: String = "Test CA", days: ClosedRange<Double> = -0.05...30, parent: TestAuthority? = nil, maySign: Bool = true,
+        excludedDomains: [String] = []
+    ) throws {
         self.name = name
         let key = P256.Signing.PrivateKey()
         let subject = try DistinguishedName {
             OrganizationName("etclite tests")
             CommonName(name)
         }
+        let constraints: BasicConstraints = maySign ? .isCertificateAuthority(maxPathLength: nil) : .notCertificateAuthority
+        let excluded = excludedDomains.map { GeneralName.dnsName($0) }
         let now = Date()
         let certificate = try Certificate(
             version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey),
@@ -43,8 +50,9 @@ package final class TestAuthority: Sendable {
             notValidAfter: now + days.upperBound * 86_400, issuer: parent?.subject ?? subject, subject: subject,
             signatureAlgorithm: .ecdsaWithSHA256,
             extensions: Certificate.Extensions {
-                Critical(BasicConstraints.isCertificateAuthority(maxPathLength: nil))
+                Critical(constraints)
                 Critical(KeyUsage(keyCertSign: true, cRLSign: true))
+                if !excluded.isEmpty { NameConstraints(excludedSubtrees: excluded) }
             }, issuerPrivateKey: .init(parent?.key ?? key))
         (self.key, self.subject) = (key, subject)
         let text = try certificate.serializeAsPEM().pemString + "\n"
@@ -55,10 +63,14 @@ package final class TestAuthority: Sendable {
     /// - Parameters:
     ///   - hosts: DNS names and IPv4 addresses.
     ///   - days: The validity period, in days relative to now.
+    ///   - printableName: A second common name in the same set, as a PrintableString.
     package func issue(
         _ commonName: String, hosts: [String] = [], isForServers: Bool = true, isForClients: Bool = true,
-        days: ClosedRange<Double> = -1...10
+        days: ClosedRange<Double> = -1...10, printableName: String? = nil
     ) throws -> Pair {
+        var attributes = [RelativeDistinguishedName.Attribute(type: .RDNAttributeType.commonName, utf8String: commonName)]
+        if let printableName { attributes.append(try .init(type: .RDNAttributeType.commonName, printableString: printableName)) }
+        let holder = DistinguishedName([RelativeDistinguishedName(attributes)])
         let key = P256.Signing.PrivateKey()
         let serial = Certificate.SerialNumber()
         let names: [GeneralName] = hosts.map { host in
@@ -69,7 +81,7 @@ package final class TestAuthority: Sendable {
         let now = Date()
         let certificate = try Certificate(
             version: .v3, serialNumber: serial, publicKey: .init(key.publicKey), notValidBefore: now + days.lowerBound * 86_400,
-            notValidAfter: now + days.upperBound * 86_400, issuer: subject, subject: DistinguishedName { CommonName(commonName) },
+            notValidAfter: now + days.upperBound * 86_400, issuer: subject, subject: holder,
             signatureAlgorithm: .ecdsaWithSHA256,
             extensions: Certificate.Extensions {
                 Critical(BasicConstraints.notCertificateAuthority)

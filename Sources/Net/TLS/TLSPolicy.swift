@@ -147,7 +147,9 @@ package final class TLSPolicy: Sendable {
     }
 
     private func nameRejection(in info: CertificateInfo) -> String? {
-        if !settings.allowedCommonNames.isEmpty, !settings.allowedCommonNames.contains(info.commonName) {
+        // Bytes are compared, because equal strings can differ: the Kelvin sign equals "K".
+        let isAllowed = settings.allowedCommonNames.contains { $0.utf8.elementsEqual(info.commonName.utf8) }
+        if !settings.allowedCommonNames.isEmpty, !isAllowed {
             let names = settings.allowedCommonNames.joined(separator: " or ")
             return "tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)"
         }
@@ -175,7 +177,8 @@ package final class TLSPolicy: Sendable {
         resolve: (String) -> [[UInt8]]
     ) -> Admission {
         guard let bytes = IPAddress.bytes(address) else { return .rejected(mismatchMessage(address, info)) }
-        for name in info.dnsNames.filter({ !$0.hasPrefix("*.") }).prefix(maxDNSLookups) {
+        // The resolver would read a name only up to a NUL byte.
+        for name in info.dnsNames.filter({ !$0.hasPrefix("*.") && !$0.utf8.contains(0) }).prefix(maxDNSLookups) {
             if isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
             if resolve(name).contains(bytes) { return .admitted(info) }
         }

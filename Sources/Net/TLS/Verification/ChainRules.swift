@@ -9,6 +9,8 @@ struct ChainRules {
     let purpose: ChainVerifier.Purpose
     let revocations: RevocationList?
 
+    /// Go's limit for one CA.
+    private static let maxNameComparisons = 250_000
     private static let policyConstraints: ASN1ObjectIdentifier = [2, 5, 29, 36]
     /// The extensions that may be critical. The numbered ones are CRL distribution points, and certificate policies with their
     /// mappings and inhibition, which restrict nothing without `policyConstraints`.
@@ -25,6 +27,8 @@ struct ChainRules {
             try check(certificate, isAnchor: isAnchor)
             if index > 0 { try checkIssuer(certificate, of: path[..<index], isAnchor: isAnchor) }
         }
+        // Names come last, from the anchor down. They are costly, and the holder of any leaf can sign a CA with many constraints.
+        for index in path.indices.dropFirst().reversed() { try checkNames(of: path[..<index], below: path[index]) }
     }
 
     private func check(_ certificate: ParsedCertificate, isAnchor: Bool) throws {
@@ -59,10 +63,18 @@ struct ChainRules {
         guard maySign else {
             throw TLSError("x509: certificate signed by unknown authority: \(issuer.info.subject) may not sign certificates")
         }
+    }
+
+    private func checkNames(of issued: ArraySlice<ParsedCertificate>, below issuer: ParsedCertificate) throws {
         guard let constraints = try NameRules(of: issuer) else { return }
+        var comparisons = 0
         for certificate in issued {
-            for name in try certificate.extensions.subjectAlternativeNames ?? SubjectAlternativeNames()
-            where !constraints.allows(name) {
+            let names = try certificate.extensions.subjectAlternativeNames ?? SubjectAlternativeNames()
+            comparisons += names.count * constraints.count
+            guard comparisons <= Self.maxNameComparisons else {
+                throw TLSError("x509: too many names to compare with the name constraints of \(issuer.info.subject)")
+            }
+            for name in names where !constraints.allows(name) {
                 throw TLSError("x509: \(issuer.info.subject) is not authorized to sign for this name: \(name)")
             }
         }

@@ -20,6 +20,9 @@ struct NameRules {
         }
     }
 
+    /// The number of subtrees.
+    var count: Int { constraints.permittedSubtrees.count + constraints.excludedSubtrees.count }
+
     /// Whether the name is in no excluded subtree, and in a permitted one if there are any of its kind.
     func allows(_ name: GeneralName) -> Bool {
         let permitted = constraints.permittedSubtrees.compactMap { Self.match(name, $0) }
@@ -64,7 +67,7 @@ struct NameRules {
     /// A domain covers itself and its subdomains, or only the subdomains if it starts with a dot.
     private static func match(host: Substring, _ domain: String) -> Match {
         let labels = host.lowercased().split(separator: ".", omittingEmptySubsequences: false)
-        guard !labels.contains("") else { return .uncertain }
+        guard !labels.contains(""), host.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) else { return .uncertain }
         let suffix = domain.lowercased().split(separator: ".")
         guard labels.count >= suffix.count + (domain.hasPrefix(".") ? 1 : 0) else { return .outside }
         if labels.suffix(suffix.count).elementsEqual(suffix) { return .inside }

@@ -118,22 +118,22 @@ struct ParsedCertificate: Sendable {
 
 extension DistinguishedName {
     /// Converts every string type that Go reads to UTF-8. swift-certificates leaves some of them undecoded.
+    ///
+    /// Each attribute gets a set of its own. A shared set would be sorted again, which can change which common name is the last.
     init(decoding der: [UInt8]) throws {
         var outer = DERReader(der[...])
         var sets = try outer.enter(.sequence)
         var names: [RelativeDistinguishedName] = []
         while sets.nextTag != nil {
             var set = try sets.enter(.set)
-            var attributes: [RelativeDistinguishedName.Attribute] = []
             while set.nextTag != nil {
                 var parts = try set.enter(.sequence)
                 let type = try parts.nextObjectIdentifier()
                 guard let tag = parts.nextTag, let text = Self.text(tag, try parts.next(tag).content) else {
                     throw TLSError("a name has an invalid string")
                 }
-                attributes.append(.init(type: type, utf8String: text))
+                names.append(RelativeDistinguishedName(RelativeDistinguishedName.Attribute(type: type, utf8String: text)))
             }
-            names.append(RelativeDistinguishedName(attributes))
         }
         self.init(names)
     }
