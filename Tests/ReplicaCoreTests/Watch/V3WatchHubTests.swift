@@ -188,6 +188,24 @@ struct V3WatchHubTests {
         #expect(sink.calls == ["hold 1: 2", "discard 1", "events 1: 11 12"])
     }
 
+    @Test("A compaction that overtakes the pieces of a large revision discards them and cancels every waiting watcher")
+    func compactionBetweenPiecesCancelsWatchers() throws {
+        openSynced([1])
+        openSynced([2])
+        driver.applyLargeDeletion()
+        for events in [0, 0, 2] { driver.respond(events: events) }
+        driver.hub.update(current: 12, compacted: 12)
+        for _ in 1...2 {
+            try #require(driver.queries.count == 1)
+            let query = driver.queries.removeFirst()
+            let following = driver.hub.handleHistory(query, [], next: 11, rest: nil, at: 0, into: &driver.callbacks)
+            if let following { driver.queries.append(following) }
+            driver.runCallbacks()
+        }
+        #expect(sink.calls == ["hold 1: 2", "discard 1", "cancelled 1 12", "cancelled 2 12"])
+        #expect(driver.queries.isEmpty && driver.hub.largeReads.isEmpty)
+    }
+
     @Test("Events that are applied during a history query arrive once and in order")
     func eventsAppliedDuringHistoryQueryArriveOnceInOrder() {
         let stream = driver.hub.open(sink)
