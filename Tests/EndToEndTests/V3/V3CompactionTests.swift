@@ -68,6 +68,33 @@ struct V3CompactionTests {
         #expect(try client.range("/k/").states.count == 100)
     }
 
+    @Test("The rows of a compaction during a backup are deleted after it")
+    func compactionWaitsForBackup() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let client = V3JSONClient(port: server.port)
+        func put(_ key: String, bytes: Int) throws -> Int64 {
+            let request = ["key": V3JSONClient.base64(key), "value": V3JSONClient.base64(String(repeating: "v", count: bytes))]
+            return try #require(try client.call("kv/put", request).flatMap(V3JSONClient.revision))
+        }
+        func query(_ sql: String) -> String { (try? Program.sqlite3(testDir("data/member/tree.db"), sql).text) ?? "" }
+        // The backup must not fit into the sockets' buffers.
+        var revision: Int64 = 0
+        for _ in 0..<30 { revision = try put("/large", bytes: 1_000_000) }
+        #expect(eventually { query("SELECT count(*) FROM revisions") == "30\n" })
+        let download = try Socket(connectingTo: server.port, timeoutSeconds: 60)
+        try download.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".utf8))
+        _ = try download.receive()
+        try #require(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
+        // Each flush is followed by a step of the compaction.
+        for rows in 31...32 {
+            _ = try put("/small/\(rows)", bytes: 1)
+            #expect(eventually { query("SELECT count(*) FROM revisions") == "\(rows)\n" })
+        }
+        while let bytes = try? download.receive(), !bytes.isEmpty {}
+        #expect(eventually(within: 30) { query("SELECT count(*) FROM revisions") == "3\n" })
+    }
+
     @Test("A revision that is being read stays readable until the response is complete, and is removed afterwards")
     func compactionWaitsForReadsInProgress() throws {
         let testDir = try TestDirectory()

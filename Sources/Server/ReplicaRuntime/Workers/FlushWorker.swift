@@ -70,7 +70,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Whether an MVCC compaction, possibly from before a restart, may have left rows to delete.
     private var isCompacting = true
-    /// Whether a chunked read still pins some of those rows.
+    /// Whether a chunked read or a transfer still pins some of those rows.
     private var isHistoryPinned = false
     /// The nanoseconds of work that the compaction is still owed for the last flush.
     private var compactionDebt: Int64 = 0
@@ -300,6 +300,11 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Deletes one slice of compacted rows between flushes, so that a flush never waits for long.
     private func compact() throws(StorageError) {
+        // During a transfer every changed page stays in the WAL, and deleting a row changes more pages than writing it did.
+        if store.isFrozen {
+            (isCompacting, isHistoryPinned) = (false, true)
+            return
+        }
         let begin = WallClock.monotonic
         defer { compactionDebt -= WallClock.monotonic - begin }
         do throws(StorageError) {

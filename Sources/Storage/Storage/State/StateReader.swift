@@ -58,6 +58,10 @@ package final class StateReader {
     package convenience init(path: String, as profile: ConnectionProfile) throws(StorageError) {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: profile) }
         do { try Migrator.requireKnown(connection, Schema.state) } catch { throw StorageError(error) }
+        // The checksum has verified each page that a pool reads. Checking its cells too would add a seventh to the cost of a list.
+        if profile == .pooledReader, connection.hasPageChecksums {
+            try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA cell_size_check=OFF") }
+        }
         try self.init(connection)
     }
 
