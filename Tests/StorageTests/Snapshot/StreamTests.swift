@@ -47,6 +47,13 @@ final class StreamTests {
         return try BackupFile.verify(file)
     }
 
+    /// As many reads as a transfer of 100 GB takes.
+    @Test func sourceSurvivesVeryManyReads() throws {
+        try Files.write([7], to: file)
+        let source = try CopySource(consuming: file)
+        #expect(try (0..<400_000).allSatisfy { _ in try source.read(0, 1) == [7] })
+    }
+
     @Test func streamHasTheFrozenStateDespiteLaterWritesAndCheckpoints() throws {
         let (before, source) = (try dump(fixture.path), try stream())
         try write(50...300)

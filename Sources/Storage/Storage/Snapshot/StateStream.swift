@@ -54,16 +54,19 @@ extension CopySource {
     fileprivate init(size: Int, _ read: @escaping Read) {
         let holder = ReadHolder(read)
         self.init(size: UInt64(size)) { offset, count in
-            guard let read = holder.read.withLock({ $0 }) else { throw StorageError.rejected("the transfer has ended") }
+            guard let read = holder.box.withLock({ $0.read }) else { throw StorageError.rejected("the transfer has ended") }
             return try read(offset, count)
         } close: {
-            holder.read.withLock { $0 = nil }
+            holder.box.withLock { $0.read = nil }
         }
     }
 
     private final class ReadHolder: Sendable {
-        let read: Mutex<Read?>
-        init(_ read: @escaping Read) { self.read = Mutex(read) }
+        /// A closure directly in a `Mutex` is wrapped once more by each access, so that calls get slower and deeper without end.
+        struct Box { var read: Read? }
+
+        let box: Mutex<Box>
+        init(_ read: @escaping Read) { box = Mutex(Box(read: read)) }
     }
 
     /// Opens a file and removes its name, so that it disappears with the source.
