@@ -184,10 +184,13 @@ struct ClusterFullDiskTests {
             on: cluster.ports, ledger,
             .init(writers: 4, keysPerWriter: 20, maxValueBytes: 20_000, isPersistent: true, timeoutSeconds: 5))
         #expect(eventually(within: 25) { ledger.acknowledged > 100 })
-        // Large values use up the space preallocated for the logs before flushes to `tree.db` detect the full disk.
+        // Large values use up the space preallocated for the logs before flushes to `tree.db` detect the full disk. They
+        // must continue after the first refusal, because small writes can fit into the other members' files indefinitely.
         let burst = Load(
             on: cluster.ports, ledger,
-            .init(writers: 8, firstWriter: 10, keysPerWriter: 1, maxValueBytes: 1_000_000, postEvery: 0, round: 1))
+            .init(
+                writers: 8, firstWriter: 10, keysPerWriter: 1, maxValueBytes: 1_000_000, postEvery: 0, isPersistent: true,
+                round: 1))
         // Members reclaim their own space first, so the disks are refilled. A member notices a full disk only when it writes, and
         // once a majority cannot write, the last one may never be sent another entry.
         let isMajorityStalled = try eventually(within: 90) {

@@ -45,8 +45,13 @@ struct ClusterHealingTests {
         let id = try follower.id()
         try follower.stop()
         try damage.apply(to: follower.directory)
+        // A follower that missed more than the retained entries would get a snapshot before its divergence is noticed.
+        if damage == .divergedState {
+            try follower.spawn()
+            try #require(eventually(within: 60) { follower.log.contains("published local member") }, "\(follower.log)")
+        }
         let load = startLoad(on: cluster)
-        try follower.spawn()
+        if damage != .divergedState { try follower.spawn() }
         try awaitHealing(of: follower, from: "a snapshot of the leader")
         try load.stop()
         #expect(try follower.id() == id)
