@@ -126,7 +126,9 @@ def answers():
     seen = []
     while sum(count for _, count in seen) < 7:
         one = next(responses)
-        seen.append((one.header.revision, len(one.events)))
+        # The flushed and the buffered part of the history may arrive in separate responses.
+        earlier = seen.pop()[1] if seen and seen[-1][0] == one.header.revision else 0
+        seen.append((one.header.revision, earlier + len(one.events)))
     cancel()
     return seen
 say('in answers', answers)

@@ -52,6 +52,7 @@ struct StoreQuotaTests {
         let server = try Server(testDir("data"), flags: ["--quota-backend-bytes", "4000000", "--strict-alarms"])
         let client = V3JSONClient(port: server.port)
         _ = try fill(client)
+        try #require(try eventually(within: 10) { try health(server).contains("ALARM NOSPACE") })
         let gone = try client.call(
             "kv/deleterange", ["key": V3JSONClient.base64("/full/"), "range_end": V3JSONClient.base64("/full0")])
         let revision = try #require(gone.flatMap(V3JSONClient.revision))
