@@ -211,7 +211,7 @@ extension FakeReplica: MaintenanceBackend {
 
     func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void) { completion(.done) }
 
-    func reclaimSpace(completion: @escaping (Unavailable?) -> Void) { completion(nil) }
+    func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) { completion(nil) }
 
     func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         let (current, compacted) = revisions

@@ -89,7 +89,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func makeDurable(upTo index: Index) {}
     func holdRevision(_ revision: Int64) { heldRevisions.append(revision) }
     func releaseRevision(_ revision: Int64) { heldRevisions.removeFirst() }
-    func vacuum(completion: @escaping () -> Void) {}
+    func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void) {}
 
     var memberDirectory: String { "member" }
     var divergenceMarker: String { "diverged" }

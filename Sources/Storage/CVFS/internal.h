@@ -59,6 +59,9 @@ typedef struct vfs_file {
     wal_writes wal;
     /* The number of bytes after which the VFS syncs by itself (0 for never), and the bytes written since the last sync. */
     int synced_every, unsynced;
+    /* Main database only: see `etclite_vfs_observe_overwrites`. */
+    etclite_overwrite_observer observer;
+    void *observer_context;
     sqlite3_file *real; /* follows this struct, in the same allocation */
 } vfs_file;
 

@@ -19,7 +19,11 @@ typedef struct {
     /* All writes, in their order. */
     change *first, *last;
     int written_bytes;
-    sqlite3_int64 size;
+    /* With and without those writes. */
+    sqlite3_int64 size, stored_size;
+    /* NULL while SQLite opens the file. It then reads only those fields of the header that never change. */
+    etclite_overlay_restorer restorer;
+    void *restorer_context;
     sqlite3_file *real; /* follows this struct, in the same allocation */
 } overlay_file;
 
@@ -41,6 +45,10 @@ static int overlay_read(sqlite3_file *base, void *buffer, int amount, sqlite3_in
         int result = file->real->pMethods->xRead(file->real, bytes + done, part, offset + done);
         if (result != SQLITE_OK && result != SQLITE_IOERR_SHORT_READ) return result;
     }
+    if (file->restorer != NULL && !file->restorer(file->restorer_context, buffer, amount, offset)) return SQLITE_IOERR_READ;
+    /* The file may have grown since. */
+    sqlite3_int64 inside = file->stored_size < offset ? 0 : file->stored_size - offset;
+    if (file->restorer != NULL && inside < amount) memset(bytes + inside, 0, (size_t)(amount - inside));
     for (change *each = file->first; each != NULL; each = each->later) {
         sqlite3_int64 start = each->offset > offset ? each->offset : offset;
         sqlite3_int64 end = each->offset + each->amount < offset + amount ? each->offset + each->amount : offset + amount;
@@ -120,8 +128,7 @@ static int overlay_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base, 
     if (out != NULL) *out = flags;
     int granted = 0;
     int result = etclite_system_vfs->xOpen(etclite_system_vfs, name, file->real, SQLITE_OPEN_READONLY | SQLITE_OPEN_MAIN_DB, &granted);
-    if (result == SQLITE_OK) result = file->real->pMethods->xFileSize(file->real, &file->size);
-    return result == SQLITE_OK ? leave_wal_mode(base) : result;
+    return result == SQLITE_OK ? file->real->pMethods->xFileSize(file->real, &file->size) : result;
 }
 
 /* No other file exists for this VFS. Above all, SQLite must not find the WAL of the real database. */
@@ -143,9 +150,23 @@ int etclite_overlay_register(void) {
     return sqlite3_vfs_register(&checksummed.base, 0);
 }
 
-int etclite_overlay_read(sqlite3 *db, void *buffer, int amount, long long offset) {
+static overlay_file *overlay_of(sqlite3 *db) {
     vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
-    if (file == NULL || file->real->pMethods != &methods) return SQLITE_MISUSE;
-    int result = overlay_read(file->real, buffer, amount, offset);
+    return file == NULL || file->real->pMethods != &methods ? NULL : (overlay_file *)file->real;
+}
+
+int etclite_overlay_show(sqlite3 *db, long long size, etclite_overlay_restorer restorer, void *context) {
+    overlay_file *file = overlay_of(db);
+    if (file == NULL) return SQLITE_MISUSE;
+    file->size = file->stored_size = size;
+    file->restorer = restorer;
+    file->restorer_context = context;
+    return leave_wal_mode(&file->base);
+}
+
+int etclite_overlay_read(sqlite3 *db, void *buffer, int amount, long long offset) {
+    overlay_file *file = overlay_of(db);
+    if (file == NULL) return SQLITE_MISUSE;
+    int result = overlay_read(&file->base, buffer, amount, offset);
     return result == SQLITE_IOERR_SHORT_READ ? SQLITE_OK : result;
 }

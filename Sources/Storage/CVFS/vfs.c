@@ -31,8 +31,12 @@ static int write_any(vfs_file *file, const void *buffer, int amount, sqlite3_int
     if (file->is_wal) return etclite_wal_checksum_write(file, buffer, amount, offset);
     return file->is_main_database ? etclite_page_write(file, buffer, amount, offset) : file->real->pMethods->xWrite(file->real, buffer, amount, offset);
 }
+static void will_overwrite(vfs_file *file, sqlite3_int64 start, sqlite3_int64 end) {
+    if (file->observer != NULL) file->observer(file->observer_context, (struct etclite_stored_file *)file->real, start, end);
+}
 static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite3_int64 offset) {
     vfs_file *file = FILE_OF(base);
+    will_overwrite(file, offset, offset + amount);
     int result = write_any(file, buffer, amount, offset);
     if (result != SQLITE_OK || file->synced_every == 0) return result;
     file->unsynced += amount;
@@ -42,6 +46,7 @@ static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite
     return file->real->pMethods->xSync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
 }
 static int file_truncate(sqlite3_file *base, sqlite3_int64 size) {
+    will_overwrite(FILE_OF(base), size, INT64_MAX);
     int result = etclite_wal_flush(FILE_OF(base));
     FILE_OF(base)->wal.file_bytes = FILE_OF(base)->wal.has_around = 0;
     return result != SQLITE_OK ? result : REAL(base)->pMethods->xTruncate(REAL(base), size);
@@ -127,6 +132,18 @@ void etclite_vfs_sync_every(sqlite3 *db, int bytes) {
     vfs_file *files[] = {etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER), etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER)};
     for (int i = 0; i < 2; i++)
         if (files[i] != NULL) files[i]->synced_every = bytes;
+}
+
+int etclite_vfs_observe_overwrites(sqlite3 *db, etclite_overwrite_observer observer, void *context) {
+    vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    if (file == NULL) return 0;
+    file->observer = observer;
+    file->observer_context = context;
+    return 1;
+}
+
+int etclite_vfs_read_stored(struct etclite_stored_file *file, void *buffer, int amount, long long offset) {
+    return ((sqlite3_file *)file)->pMethods->xRead((sqlite3_file *)file, buffer, amount, offset);
 }
 
 void etclite_vfs_init(vfs_shim *shim, const char *name, sqlite3_vfs *lower) {

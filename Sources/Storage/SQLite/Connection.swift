@@ -8,12 +8,15 @@ package final class Connection {
     private var begin: OpaquePointer?
     private var commit: OpaquePointer?
     private var interruption: Interruption?
+    private(set) lazy var hooks = MainFileHooks()
     package let path: String
     /// Whether the open flags or the file's permissions make the connection read-only.
     private var isReadOnly = true
 
     /// Opens `path` with the settings of `profile`. A writer creates a missing file; a reader throws.
-    package init(_ path: String, as profile: ConnectionProfile) throws(SQLiteError) {
+    ///
+    /// - Parameter earlier: The contents for the `overlay` profile.
+    package init(_ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil) throws(SQLiteError) {
         self.path = path
         var flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_URI
         flags |= profile.opensReadOnly ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE
@@ -36,6 +39,7 @@ package final class Connection {
         if profile == .stateWriter || profile == .segmentWriter { _ = etclite_sqlite_reserve_page_checksum(handle) }
         isReadOnly = sqlite3_db_readonly(handle, "main") == 1
         do throws(SQLiteError) {
+            if let earlier { try show(earlier) }
             for pragma in profile.pragmas {
                 // This pragma would write a page, and the disk may be full.
                 if pragma == ConnectionProfile.incrementalVacuumPragma, try integer("PRAGMA page_count") ?? 0 > 0 { continue }
@@ -73,6 +77,7 @@ package final class Connection {
             rollBack()
             // A statement that is still alive would otherwise keep the locks and block the next writer.
             etclite_wal_keep_locks(handle, 0)
+            _ = etclite_vfs_observe_overwrites(handle, nil, nil)
             sqlite3_close_v2(handle)
         }
         handle = nil

@@ -5,14 +5,6 @@ import Glibc
 extension Connection {
     package var hasPageChecksums: Bool { etclite_page_checksum_is_present(handle) != 0 }
 
-    /// Reads the bytes of a database that was opened with the `overlay` profile. Checksums are not verified.
-    package func readOverlay(at offset: Int, count: Int) throws(SQLiteError) -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: count)
-        let result = etclite_overlay_read(handle, &bytes, Int32(count), Int64(offset))
-        guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read", file: path, systemError: errno) }
-        return bytes
-    }
-
     /// True when the database has page checksums, and other programs can still write pages without them.
     package var needsSeal: Bool { etclite_page_checksum_needs_seal(handle) != 0 }
 

@@ -87,6 +87,26 @@ struct ArchiverTests {
         #expect(try HistoryFiles.restore(testDir("archive"), into: testDir("restored")).files().files.count == 3)
     }
 
+    @Test("A large base snapshot is streamed beside writes, and the archive restores from it", arguments: [true, false])
+    func streamedBaseSnapshotIsRestorable(isKeptLocally: Bool) throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
+        let value = String(repeating: "v", count: 100_000)
+        for number in 0..<100 { try #require(try server.client().putWithoutEcho("/early/\(number)", value).isSuccess) }
+        try server.stop()
+        // A copy with VACUUM INTO would end the process.
+        let environment = ["ETCLITE_VERIFIED_BASE_BYTES": "1", "ETCLITE_TREE_CHECKPOINT_BYTES": "65536"]
+            .merging(["ETCLITE_FAILPOINT": "backup.copied"]) { one, _ in one }
+        try server.restart(
+            environment: environment, moreFlags: flags(testDir) + ["--history-retention", isKeptLocally ? "1h" : "0"])
+        for number in 0..<100 { try #require(try server.client().put("/early/\(number)", "late").isSuccess) }
+        try server.client().awaitArchived()
+        #expect(!isKeptLocally || HistoryFiles(of: server).bases.count == 1)
+        server.kill()
+        let restored = try HistoryFiles.restore(testDir("archive"), into: testDir("restored")).files().files
+        #expect(restored.count == 100 && restored.values.allSatisfy { $0.value == "late" })
+    }
+
     @Test("A forced, a restored and a re-created cluster each get a restorable timeline of their own")
     func forksGetOwnTimelines() throws {
         let testDir = try TestDirectory()

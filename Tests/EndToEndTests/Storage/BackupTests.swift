@@ -242,22 +242,23 @@ struct BackupTests {
         #expect(eventually { Files.names(transfer).isEmpty })
     }
 
-    @Test("A stalled download is aborted when the WAL has grown too much, and neither stops writes nor counts as a long reader")
+    @Test(
+        "A stalled download is aborted when its saved pages take too much space, and neither stops writes nor counts as a long reader"
+    )
     func stalledDownloadIsAbortedAndWritesContinue() throws {
         let testDir = try TestDirectory()
         let limits = ["TRANSFER_GROWTH", "READER_WARNING", "TREE_CHECKPOINT"].map { ("ETCLITE_\($0)_BYTES", "\(4 << 20)") }
-        let server = try Server(testDir("data"), environment: Dictionary(uniqueKeysWithValues: limits))
+        let server = try Server(
+            testDir("data"), flags: ["--history-events", "1"], environment: Dictionary(uniqueKeysWithValues: limits))
         let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
         for number in 0..<20 { #expect(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }
         let socket = try Socket(connectingTo: server.port, timeoutSeconds: 60)
         try socket.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
         var received = try socket.receive().count
-        let tree = server.directory + "/member/tree.db"
-        let frozenBytes = Files.size(tree)
-        // The file grows with the first checkpoint after the abort.
-        for number in 20..<300 where Files.size(tree) == frozenBytes {
-            #expect(try client.putWithoutEcho("/large/\(number)", value).isSuccess)
-        }
+        let frozenBytes = Files.size(server.directory + "/member/tree.db")
+        // New values reuse the pages of the old ones, once those have left the event history.
+        for number in 0..<100 { #expect(try client.putWithoutEcho("/large/\(number % 20)", value).isSuccess) }
+        #expect(eventually { Files.names(server.directory + "/member/transfer").isEmpty })
         while let bytes = try? socket.receive(), !bytes.isEmpty { received += bytes.count }
         #expect(received < frozenBytes)
         #expect(eventually { server.log.contains("the transfer was aborted, because the writes since its start") })

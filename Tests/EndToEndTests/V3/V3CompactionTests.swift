@@ -68,8 +68,27 @@ struct V3CompactionTests {
         #expect(try client.range("/k/").states.count == 100)
     }
 
-    @Test("The rows of a compaction during a backup are deleted after it")
-    func compactionWaitsForBackup() throws {
+    @Test("A physical compaction responds when its rows are deleted, however long that takes")
+    func physicalCompactionWaitsForAllRows() throws {
+        let testDir = try TestDirectory()
+        // At least three steps, which together outlast the wait for a vacuum.
+        let server = try Server(testDir("data"), environment: ["ETCLITE_FAILPOINT": "\(Self.failpoints[0]):1500ms"])
+        let client = V3JSONClient(port: server.port)
+        var revision: Int64 = 0
+        for _ in 1...45 {
+            let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)")]] }
+            revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
+        }
+        let request = #"{"revision":"\#(revision)","physical":true}"#
+        let socket = try Socket(connectingTo: server.port, timeoutSeconds: 300)
+        try socket.send(
+            Array("POST /v3/kv/compaction HTTP/1.1\r\nHost: x\r\nContent-Length: \(request.count)\r\n\r\n\(request)".utf8))
+        #expect(try socket.receive().starts(with: "HTTP/1.1 200".utf8))
+        #expect(try Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text == "100\n")
+    }
+
+    @Test("A backup has the rows that a compaction deletes while it is downloaded")
+    func compactionProceedsBesideBackup() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let client = V3JSONClient(port: server.port)
@@ -84,15 +103,19 @@ struct V3CompactionTests {
         #expect(eventually { query("SELECT count(*) FROM revisions") == "30\n" })
         let download = try Socket(connectingTo: server.port, timeoutSeconds: 60)
         try download.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".utf8))
-        _ = try download.receive()
+        var response = try download.receive()
         try #require(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
-        // Each flush is followed by a step of the compaction.
-        for rows in 31...32 {
-            _ = try put("/small/\(rows)", bytes: 1)
-            #expect(eventually { query("SELECT count(*) FROM revisions") == "\(rows)\n" })
-        }
-        while let bytes = try? download.receive(), !bytes.isEmpty {}
-        #expect(eventually(within: 30) { query("SELECT count(*) FROM revisions") == "3\n" })
+        #expect(eventually(within: 30) { query("SELECT count(*) FROM revisions") == "1\n" })
+        // These reuse the freed pages, and fill the WAL up to a checkpoint.
+        for number in 0..<50 { _ = try put("/other/\(number)", bytes: 1_000_000) }
+        #expect(eventually(within: 30) { Files.names(testDir("data/member/transfer")).contains { $0.hasPrefix("frozen-") } })
+        while let bytes = try? download.receive(), !bytes.isEmpty { response += bytes }
+        let body = response[try #require(response.firstRange(of: Array("\r\n\r\n".utf8))).upperBound...]
+        try Files.write(Array(body), to: testDir("backup.db"))
+        #expect(try Program.sqlite3(testDir("backup.db"), "SELECT count(*) FROM revisions").text == "30\n")
+        let restore = try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", testDir("restored"))
+        #expect(restore.succeeded, "\(restore.text)")
+        #expect(eventually { Files.names(testDir("data/member/transfer")).isEmpty })
     }
 
     @Test("A revision that is being read stays readable until the response is complete, and is removed afterwards")

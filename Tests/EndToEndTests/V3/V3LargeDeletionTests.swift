@@ -58,6 +58,31 @@ struct V3LargeDeletionTests {
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 
+    @Test("Writes proceed while the keys of a deletion are counted, and the count includes them")
+    func keysAreCountedBesideOtherWrites() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let client = V3JSONClient(port: server.port)
+        for start in stride(from: 0, to: 3000, by: 100) {
+            let puts = (start..<start + 100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)")]] }
+            _ = try #require(try client.call("kv/txn", ["success": puts]))
+        }
+        try server.stop()
+        // Only the read pool is slow.
+        try server.restart(
+            environment: Self.environment.merging(["ETCLITE_FAILPOINT": "tree.read.scan:1000ms"]) { one, _ in one })
+        let json = String(decoding: try JSONSerialization.data(withJSONObject: range), as: UTF8.self)
+        let deletion = try Socket(connectingTo: server.port, timeoutSeconds: 60)
+        try deletion.send(
+            Array("POST /v3/kv/deleterange HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)".utf8))
+        let writer = V3JSONClient(port: server.port)
+        for number in 0..<20 { _ = try #require(try writer.put("/k/new/\(number)", "v")) }
+        var response = ""
+        while !response.contains("deleted") { response += String(decoding: try deletion.receive(), as: UTF8.self) }
+        let remaining = try writer.range("/k/").states.count
+        #expect(remaining < 20 && response.contains("\"deleted\":\"\(3020 - remaining)\""), "\(response)")
+    }
+
     @Test("After a crash in the middle of its flush, the deletion is applied again as a whole")
     func crashDuringFlushLosesNothing() throws {
         let testDir = try TestDirectory()

@@ -30,6 +30,12 @@ struct QuotaAlarmTests {
         #expect(quota.requiredAlarmState(inUse: 1550, isRaised: true) == nil)
     }
 
+    @Test func rejectionOfANearlyFullStoreRaisesAlarmEvenIfTheEstimateHasDipped() {
+        var quota = Quota(maxBytes: 1600, isStrict: false)
+        #expect(quota.mayGrow(by: 100, inUse: 1550) == false)
+        #expect(quota.requiredAlarmState(inUse: 900, isRaised: false) == true)
+    }
+
     @Test("A strict alarm stays until it is disarmed, and returns if the store is still full")
     func strictAlarmStaysUntilDisarmed() {
         var quota = Quota(maxBytes: 1600, isStrict: true)

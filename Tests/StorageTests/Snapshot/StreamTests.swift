@@ -1,10 +1,13 @@
 import Codec
+import Foundation
 import Raft
 import SQLite
-import Storage
+import Synchronization
 import TestSupport
 import Testing
 import V2Store
+
+@testable import Storage
 
 @Suite("Streamed backups and snapshots")
 final class StreamTests {
@@ -37,8 +40,12 @@ final class StreamTests {
         try fixture.flush()
     }
 
+    private func freeze() throws -> FrozenState { try #require(try fixture.store.freeze(savingIn: directory.path)) }
+
+    private var savedFiles: [String] { FileOperations.names(in: directory.path).filter { $0.hasPrefix("frozen-") } }
+
     private func stream() throws -> CopySource {
-        try BackupFile.stream(try #require(try fixture.store.freeze(mayBeOlder: false)), identity: Logs.identity).source
+        try BackupFile.stream(try freeze(), identity: Logs.identity).source
     }
 
     private func save() throws -> BackupManifest {
@@ -57,29 +64,91 @@ final class StreamTests {
     @Test func streamHasTheFrozenStateDespiteLaterWritesAndCheckpoints() throws {
         let (before, source) = (try dump(fixture.path), try stream())
         try write(50...300)
-        #expect(try !fixture.store.checkpointIfDue(force: true) && !fixture.store.truncateWAL())
-        #expect(fixture.store.blockedWALBytes == 0 && fixture.store.durable.index == 100)
+        #expect(try fixture.store.checkpointIfDue(force: true) && fixture.store.truncateWAL())
+        #expect(fixture.store.durable.index.value == lastIndex && savedFiles.count == 1)
         try source.write(to: file)
         #expect(try BackupFile.verify(file).applied.index == 100)
         #expect(try dump(file) == before)
         #expect(try source.read(4000, 9000) == Array(Files.read(file)[4000..<13000]))
         source.close()
-        #expect(try fixture.store.checkpointIfDue(force: true))
+        fixture.store.limitFreeze(at: 0)
+        #expect(savedFiles.isEmpty)
         #expect(try save().applied.index.value == lastIndex)
     }
 
-    @Test func frozenStateIsSharedOnlyIfItIsCurrentOrMayBeOlder() throws {
-        let frozen = try #require(try fixture.store.freeze(mayBeOlder: false))
-        #expect(try fixture.store.freeze(mayBeOlder: false) === frozen)
-        try write(1...1)
-        #expect(try fixture.store.freeze(mayBeOlder: false) == nil)
-        #expect(try fixture.store.freeze(mayBeOlder: true) === frozen)
+    @Test func overlappingStreamsEachHaveTheirOwnState() throws {
+        var streams: [(source: CopySource, contents: [String])] = []
+        for round in 1...3 {
+            streams.append((try stream(), try dump(fixture.path)))
+            try write(round * 30...round * 100)
+            #expect(try fixture.store.checkpointIfDue(force: true))
+        }
+        for (source, contents) in streams {
+            try FileOperations.remove(file)
+            try source.write(to: file)
+            _ = try BackupFile.verify(file)
+            #expect(try dump(file) == contents)
+        }
+    }
+
+    @Test func streamThatIsOpenedAfterACheckpointHasTheFrozenState() throws {
+        let (before, frozen) = (try dump(fixture.path), try freeze())
+        try write(1...300)
+        #expect(try fixture.store.checkpointIfDue(force: true))
+        try BackupFile.stream(frozen, identity: Logs.identity).source.write(to: file)
+        #expect(try BackupFile.verify(file).applied.index == 100 && dump(file) == before)
+    }
+
+    @Test func streamSurvivesTheTruncationOfTheFile() throws {
+        let (before, source, size) = (try dump(fixture.path), try stream(), Files.size(fixture.path))
+        for number in 1...100 { try apply(Command(.delete, TreePath("/key/\(number)"))) }
+        try fixture.flush()
+        try fixture.store.connection.execute("PRAGMA incremental_vacuum")
+        #expect(try fixture.store.truncateWAL() && Files.size(fixture.path) < size)
+        try source.write(to: file)
+        #expect(try BackupFile.verify(file).applied.index == 100 && dump(file) == before)
+    }
+
+    @Test func readsConcurrentWithCheckpointsReturnTheFrozenBytes() throws {
+        let source = try stream()
+        let expected = try source.read(0, Int(source.size))
+        let progress = Progress()
+        let reader = Thread {
+            while !progress.isDone.load(ordering: .relaxed) {
+                if (try? source.read(0, Int(source.size))) != expected { progress.differences.add(1, ordering: .relaxed) }
+                progress.reads.add(1, ordering: .sequentiallyConsistent)
+            }
+        }
+        reader.start()
+        defer { progress.isDone.store(true, ordering: .relaxed) }
+        for number in 1...100 {
+            try write(number...number)
+            #expect(try fixture.store.checkpointIfDue(force: true))
+        }
+        let reads = progress.reads.load(ordering: .sequentiallyConsistent)
+        while progress.reads.load(ordering: .sequentiallyConsistent) < reads + 2 { usleep(1000) }
+        #expect(progress.differences.load(ordering: .relaxed) == 0)
+    }
+
+    private final class Progress: Sendable {
+        let isDone = Atomic(false)
+        let reads = Atomic(0)
+        let differences = Atomic(0)
+    }
+
+    @Test func pageThatCannotBeSavedEndsTheTransferButNotTheCheckpoint() throws {
+        let frozen = try #require(try fixture.store.freeze(savingIn: directory.file("missing")))
+        let source = try BackupFile.stream(frozen, identity: Logs.identity).source
+        try write(1...100)
+        #expect(try fixture.store.checkpointIfDue(force: true))
+        let error = try #require(throws: StorageError.self) { try source.read(0, 1) }
+        #expect(error.description.contains("a page could not be saved") && !error.isCorruption)
     }
 
     @Test func fileIsNotFrozenWhileAnotherReaderBlocksTheCheckpoint() throws {
         let reader = try ReadTransaction(on: fixture.path)
         try write(1...1)
-        #expect(try fixture.store.freeze(mayBeOlder: true) == nil)
+        #expect(try fixture.store.freeze(savingIn: directory.path) == nil)
         withExtendedLifetime(reader) {}
     }
 
@@ -149,7 +218,8 @@ final class StreamTests {
             """)
         connection.close()
         let store = try StateWriter(fixture.path, historyEvents: 5)
-        try BackupFile.stream(try #require(try store.freeze(mayBeOlder: false)), identity: Logs.identity).source.write(to: file)
+        try BackupFile.stream(try #require(try store.freeze(savingIn: directory.path)), identity: Logs.identity).source.write(
+            to: file)
         #expect(try BackupFile.verify(file).applied.index == 100)
         #expect(try Files.read(file).firstRange(of: Array("SECRET".utf8)) == nil)
         #expect(try Connection(fixture.path, as: .reader).text("SELECT note FROM mine") == "SECRET")

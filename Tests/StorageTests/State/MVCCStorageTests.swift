@@ -227,6 +227,18 @@ struct MVCCStorageTests {
         #expect(try store.stateMachine.read(.range(request)) == store.model.read(.range(request)))
     }
 
+    @Test func compactionStepEndsEarlyWhenAskedAndResumes() throws {
+        let store = try MVCCFixture(path)
+        for _ in 1...200 { try store.apply(.operation(.put(PutRequest(key: [1], value: [2])))) }
+        try store.apply(.compact(revision: 201))
+        try store.fixture.flush()
+        let writer = store.fixture.store
+        #expect(try writer.compactStep { true })
+        #expect((1..<50).contains(writer.compactedRows) && !writer.isCompacted(upTo: 201))
+        while try writer.compactStep(shouldStop: { true }) {}
+        #expect(writer.compactedRows == 199 && writer.isCompacted(upTo: 201))
+    }
+
     @Test("The SQL views show keys, history and leases")
     func sqlViewsShowKeysHistoryAndLeases() throws {
         let store = try MVCCFixture(path)

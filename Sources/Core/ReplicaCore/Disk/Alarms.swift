@@ -18,10 +18,11 @@ package final class Alarms: ReplicaComponent {
     package var active: [MemberAlarm] { membership.state.alarms }
 
     /// Returns false if the store would exceed the quota. If it is also nearly full, the NOSPACE alarm is raised.
-    package func mayGrow(by bytes: Int) -> Bool {
+    ///
+    /// - Parameter inUse: The size that a connection loop has based its decision on; nil for the present one.
+    package func mayGrow(by bytes: Int, inUse: UInt64? = nil) -> Bool {
         guard quota.maxBytes > 0 else { return true }
-        let inUse = stateQueue.storeBytes.inUse
-        if quota.mayGrow(by: bytes, inUse: inUse) { return true }
+        if quota.mayGrow(by: bytes, inUse: inUse ?? stateQueue.storeBytes.inUse) { return true }
         work.perform { updateQuotaAlarm() }
         return false
     }

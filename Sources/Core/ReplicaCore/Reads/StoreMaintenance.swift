@@ -15,9 +15,9 @@ package final class StoreMaintenance: ReplicaComponent {
     }
 
     /// Space is normally reclaimed when the member is idle. This reclaims it now, concurrently with other requests.
-    package func reclaimSpace(completion: @escaping (Unavailable?) -> Void) {
+    package func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
         guard !disk.isStopping else { return completion(.stopped) }
-        stateQueue.vacuum { completion(nil) }
+        stateQueue.vacuum(awaitsCompaction: awaitsCompaction) { completion(nil) }
     }
 
     /// The rows of the revision are kept for as long as the scan takes, whatever is compacted meanwhile. That is safe because this

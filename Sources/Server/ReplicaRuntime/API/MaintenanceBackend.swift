@@ -28,9 +28,11 @@ package protocol MaintenanceBackend: AnyObject {
     /// Completes when `member` has become the leader.
     func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void)
 
-    /// Completes when compacted revisions are removed from this member's file and as much free space as currently possible is
-    /// returned to the file system.
-    func reclaimSpace(completion: @escaping (Unavailable?) -> Void)
+    /// Removes compacted revisions from this member's file, and returns free space to the file system. If that takes more than two
+    /// seconds, it completes early and the work goes on.
+    ///
+    /// - Parameter awaitsCompaction: Completes no earlier than the revisions are removed, unless a reader or a full disk delays that.
+    func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void)
 
     /// Computes a checksum of the MVCC store at `revision` (0: the latest). It is equal on all members with the same compaction
     /// revision.

@@ -65,7 +65,7 @@ final class DirectoryFiles: ReplicaFiles {
             cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } }
         }
         run(on: "backup") { [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: BackupManifest) in
-            if let frozen = freezer.freeze(mayBeOlder: false, cancellation) {
+            if let frozen = freezer.freeze(cancellation) {
                 return try BackupFile.stream(frozen, identity: identity, cancellation: cancellation)
             }
             archiveWorker?.makeRoomForCopy()
@@ -85,20 +85,13 @@ final class DirectoryFiles: ReplicaFiles {
         return cancellation
     }
 
-    /// An older state serves a lagging member as well, because the log is not compacted past a frozen state.
     func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
-        makeSnapshot(number: number, mayBeOlder: true, completion: completion)
-    }
-
-    func makeSnapshot(number: Int, mayBeOlder: Bool, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void)
-        -> any RunningCopy
-    {
         let path = "\(directory.transfer)/outgoing-\(number)"
         let (statePath, log, cluster, fileLock) = (directory.stateDatabase, directory.log, identity.cluster, fileLock)
         let cancellation = CancellationToken()
         run(on: "snapshot") {
             [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: SnapshotManifest) in
-            if let frozen = freezer.freeze(mayBeOlder: mayBeOlder, cancellation) {
+            if let frozen = freezer.freeze(cancellation) {
                 return try SnapshotFile.stream(frozen, log: log, cluster: cluster, cancellation: cancellation)
             }
             archiveWorker?.makeRoomForCopy()

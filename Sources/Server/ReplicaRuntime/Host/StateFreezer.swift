@@ -1,28 +1,27 @@
 import Storage
 
-/// Asks the flush thread to freeze the state database, for the thread that prepares a backup or a snapshot.
+/// Asks the flush thread to freeze the state database, for the thread that prepares a backup, a snapshot or a base snapshot.
 struct StateFreezer: Sendable {
     let flushWorker: FlushWorker?
     let archiveWorker: ArchiveWorker?
 
-    /// Together about five seconds. The server's own readers end sooner, but a forgotten `sqlite3` shell or another transfer may
-    /// last for hours.
+    /// Together about five seconds. The server's own readers end sooner, but a forgotten `sqlite3` shell may last for hours.
     private static let attempts = 20
     private static let pauseMilliseconds = 200
 
     /// Blocks. Returns nil if the file cannot be frozen; the caller then makes a copy on disk.
-    func freeze(mayBeOlder: Bool, _ cancellation: CancellationToken) -> FrozenState? {
+    func freeze(_ cancellation: CancellationToken) -> FrozenState? {
         guard let flushWorker else { return nil }
         let replies = Inbox<FrozenState?>()
         for _ in 1...Self.attempts {
-            flushWorker.submit(.freeze(mayBeOlder: mayBeOlder) { replies.submit($0) })
+            flushWorker.submit(.freeze { replies.submit($0) })
             var reply: [FrozenState?] = []
             while reply.isEmpty {
                 guard !cancellation.isCancelled, !flushWorker.isDiskFull else { return nil }
                 reply = replies.takeAll(timeoutMilliseconds: Self.pauseMilliseconds)
             }
             if let frozen = reply[0] { return frozen }
-            // A base snapshot is a long reader, and is made again later.
+            // A base snapshot that is not streamed is a long reader, and is made again later.
             archiveWorker?.cancelBase()
             _ = replies.takeAll(timeoutMilliseconds: Self.pauseMilliseconds)
         }

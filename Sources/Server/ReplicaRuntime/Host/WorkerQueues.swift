@@ -102,9 +102,9 @@ final class WorkerQueues: LogQueue, StateQueue {
     func holdRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.hold(revision) }
     func releaseRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.release(revision) }
 
-    func vacuum(completion: @escaping () -> Void) {
+    func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void) {
         let (bound, loop) = (NIOLoopBound(completion, eventLoop: loop), loop)
-        submit(.vacuum { loop.execute { bound.value() } })
+        submit(.vacuum(awaitsCompaction: awaitsCompaction) { loop.execute { bound.value() } })
     }
 
     private func submit(_ item: ApplyWorker.Item) { threads?.applyWorker.submit(item) }

@@ -31,10 +31,10 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
     package var maxStoreBytes: UInt64 { link.storeLimit.maxBytes(now: storeBytes.total) }
 
     package func mayGrow(by bytes: Int) -> Bool {
-        let quota = link.storeLimit.quotaBytes
-        if quota == 0 || storeBytes.inUse + UInt64(max(0, bytes)) <= quota { return true }
+        let (quota, inUse) = (link.storeLimit.quotaBytes, storeBytes.inUse)
+        if quota == 0 || inUse + UInt64(max(0, bytes)) <= quota { return true }
         // The replica decides whether to raise the alarm.
-        send { _ = $0.service.mayGrow(by: bytes) }
+        send { _ = $0.service.onLoop.alarms.mayGrow(by: bytes, inUse: inUse) }
         return false
     }
 
@@ -204,8 +204,8 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         ask(completion) { $0.service.setAlarm(alarm, isRaised: isRaised, completion: $1) }
     }
 
-    package func reclaimSpace(completion: @escaping (Unavailable?) -> Void) {
-        ask(completion) { $0.service.reclaimSpace(completion: $1) }
+    package func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
+        ask(completion) { $0.service.reclaimSpace(awaitsCompaction: awaitsCompaction, completion: $1) }
     }
 
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {

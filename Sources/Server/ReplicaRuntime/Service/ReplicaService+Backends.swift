@@ -113,8 +113,8 @@ extension ReplicaService: V2Backend, KVBackend, AuthBackend, MaintenanceBackend 
     package func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
         onLoop.alarms.set(alarm, isRaised: isRaised, completion: completion)
     }
-    package func reclaimSpace(completion: @escaping (Unavailable?) -> Void) {
-        onLoop.maintenance.reclaimSpace(completion: completion)
+    package func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
+        onLoop.maintenance.reclaimSpace(awaitsCompaction: awaitsCompaction, completion: completion)
     }
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         onLoop.maintenance.hash(revision: revision, completion: completion)

@@ -105,10 +105,10 @@ package final class ReplicaService: @unchecked Sendable {
 
     /// Prepares a snapshot for a member that is healing. The caller asks for one at a time, and closes its source.
     ///
-    /// The log is not compacted past it meanwhile, because a read transaction holds back the checkpoints.
+    /// The log is not pinned for it. If the download outlasts the retained entries, Raft sends the member another snapshot.
     package func makeHealingSnapshot(completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
-        // The replica numbers its own copies from 1. The member rejects a state from before the start of its own log.
-        files.makeSnapshot(number: 0, mayBeOlder: false, completion: completion)
+        // The replica numbers its own copies from 1.
+        files.makeSnapshot(number: 0, completion: completion)
     }
 
     package var archiverStatus: ArchiverStatus {

@@ -36,7 +36,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// Flushes all applied changes and reports completion.
         case flush
         /// Flushes all applied changes, reclaims free space and calls the closure.
-        case vacuum(@Sendable () -> Void)
+        case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
         /// Calls the closure with the applied position once that is flushed; with nil if the flush stalls or the wait is cancelled.
         case awaitFlush(CancellationToken, @Sendable (HistoryPosition?) -> Void)
         /// Replaces the state database with the staged snapshot. The log has already been reset to the snapshot.
@@ -73,7 +73,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     private enum FlushWaiter {
         case flush
-        case vacuum(@Sendable () -> Void)
+        case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
         case listing(V2ScanWorker.Listing)
         case query(HistoryPosition, CancellationToken, @Sendable (HistoryPosition?) -> Void)
     }
@@ -209,7 +209,8 @@ final class ApplyWorker: @unchecked Sendable {
         case .digests: messages.append(.digests(stateMachine.digests()))
         case .expiry(let time): requestedExpiry = time
         case .flush: flushWaiters.append((stateMachine.applied.index, .flush))
-        case .vacuum(let done): flushWaiters.append((stateMachine.applied.index, .vacuum(done)))
+        case .vacuum(let awaitsCompaction, let done):
+            flushWaiters.append((stateMachine.applied.index, .vacuum(awaitsCompaction: awaitsCompaction, done)))
         case .awaitFlush(let cancellation, let done):
             flushWaiters.append((stateMachine.applied.index, .query(StateMark(stateMachine.state).position, cancellation, done)))
         case .install(let manifest, let done): try install(manifest, &messages, done)
@@ -290,8 +291,8 @@ final class ApplyWorker: @unchecked Sendable {
         for (index, waiter) in flushWaiters {
             switch waiter {
             case .flush where index <= stateMachine.flushed.index: messages.append(.flushed)
-            case .vacuum(let done) where index <= stateMachine.flushed.index || flushWorker.isDiskFull:
-                flushWorker.submit(.vacuum(done))
+            case .vacuum(let awaitsCompaction, let done) where index <= stateMachine.flushed.index || flushWorker.isDiskFull:
+                flushWorker.submit(.vacuum(awaitsCompaction: awaitsCompaction, done))
             case .listing(let listing) where index <= stateMachine.flushed.index:
                 if !v2ScanWorker.submit(listing) { reject(listing, .overloaded, &messages) }
             case .listing(let listing) where flushWorker.isDiskFull:

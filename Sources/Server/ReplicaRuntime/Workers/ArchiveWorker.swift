@@ -19,6 +19,7 @@ final class ArchiveWorker: @unchecked Sendable {
     private final class Shared: Sendable {
         let inbox = Inbox<Item>()
         let throttle = Hook<Void>()
+        let freezer = Mutex<StateFreezer?>(nil)
         /// The base snapshot that was started last, and whether no further one may be.
         let base = Mutex<(cancellation: CancellationToken?, isForbidden: Bool)>((nil, false))
         let running = Atomic<Int>(0)
@@ -47,6 +48,7 @@ final class ArchiveWorker: @unchecked Sendable {
             start: { [shared] in ArchiveWorker.start($0, shared) },
             runCommand: { (path, name, cancellation) throws(StorageError) in try command.run(path: path, name: name, cancellation)
             },
+            freeze: { [shared] cancellation in shared.freezer.withLock { $0 }?.freeze(cancellation) },
             report: { event in if let text = event.text { logEvent(.history(text, isWarning: event.isWarning)) } })
         archiver = Archiver(directory, settings, writer: writer, logEnd: logEnd, lock: fileLock, host: host)
     }
@@ -91,7 +93,8 @@ final class ArchiveWorker: @unchecked Sendable {
     }
 
     /// Starts the thread. Base snapshots are throttled like backups while `isUnderLoad` returns true.
-    func start(isUnderLoad: @escaping @Sendable () -> Bool) {
+    func start(flushWorker: FlushWorker, isUnderLoad: @escaping @Sendable () -> Bool) {
+        shared.freezer.withLock { $0 = StateFreezer(flushWorker: flushWorker, archiveWorker: nil) }
         shared.throttle.set { _ in if isUnderLoad() { WorkerThread.yieldCPU() } }
         WorkerThread(name: "history") { [self] in run() }.detach()
     }

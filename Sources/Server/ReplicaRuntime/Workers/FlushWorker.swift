@@ -9,7 +9,7 @@ import V2Store
 /// compacts and vacuums the file.
 ///
 /// `@unchecked Sendable`: `store`, `files`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
-/// `isCompacting`, `isHistoryPinned`, `compactionDebt`, the step sizes and `vacuumWaiters` are confined to its thread; the rest is
+/// `isCompacting`, `isHistoryPinned`, `compactionDebt`, `vacuumPages` and `vacuumWaiters` are confined to its thread; the rest is
 /// Sendable itself.
 final class FlushWorker: @unchecked Sendable {
     enum Item: Sendable {
@@ -22,10 +22,10 @@ final class FlushWorker: @unchecked Sendable {
         /// Replaces the file with the staged snapshot, then calls the closure on this thread.
         case swap(@Sendable () -> Void)
         /// Reclaims free space step by step, then calls the closure. Under load it is called after a short time, with only part
-        /// of the space reclaimed.
-        case vacuum(@Sendable () -> Void)
+        /// of the space reclaimed. With `awaitsCompaction`, it is not called before the rows of the last MVCC compaction are gone.
+        case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
         /// Calls the closure with the result of `StateWriter.freeze`.
-        case freeze(mayBeOlder: Bool, @Sendable (FrozenState?) -> Void)
+        case freeze(@Sendable (FrozenState?) -> Void)
         case stop
     }
 
@@ -75,11 +75,16 @@ final class FlushWorker: @unchecked Sendable {
     /// The nanoseconds of work that the compaction is still owed for the last flush.
     private var compactionDebt: Int64 = 0
     private static let maxCompactionDebt: Int64 = 1_000_000_000
-    private var compactionStep = StepSize(16...2000)
     private var vacuumPages = StepSize(1...256)
 
-    /// The callers that wait for a vacuum, with their deadlines in monotonic nanoseconds.
-    private var vacuumWaiters: [(until: Int64, done: @Sendable () -> Void)] = []
+    private struct VacuumWaiter {
+        /// In monotonic nanoseconds. It applies once the compaction at `compacted` is complete.
+        let deadline: Int64
+        let compacted: Int64
+        let done: @Sendable () -> Void
+    }
+
+    private var vacuumWaiters: [VacuumWaiter] = []
     private static let vacuumWaitNanoseconds: Int64 = 2_000_000_000
 
     /// Whether the page cache may hold pages that were useful only while writes were arriving.
@@ -183,9 +188,12 @@ final class FlushWorker: @unchecked Sendable {
                     case .swap(let swapped):
                         try swap()
                         swapped()
-                    case .vacuum(let done): vacuumWaiters.append((WallClock.monotonic + Self.vacuumWaitNanoseconds, done))
-                    case .freeze(let mayBeOlder, let done):
-                        done(try store.freeze(mayBeOlder: mayBeOlder))
+                    case .vacuum(let awaitsCompaction, let done):
+                        let deadline = WallClock.monotonic + Self.vacuumWaitNanoseconds
+                        let compacted = awaitsCompaction ? store.state.revisions.compacted : 0
+                        vacuumWaiters.append(VacuumWaiter(deadline: deadline, compacted: compacted, done: done))
+                    case .freeze(let done):
+                        done(try store.freeze(savingIn: DataDirectory(path: directory).transfer))
                         mailbox.post([.stateDurable(store.durable.index)])
                     case .stop: isStopping = true
                     }
@@ -243,8 +251,8 @@ final class FlushWorker: @unchecked Sendable {
             case .swap(let swapped):
                 try swap()
                 swapped()
-            case .vacuum(let done): done()
-            case .freeze(_, let done): done(nil)
+            case .vacuum(_, let done): done()
+            case .freeze(let done): done(nil)
             case .stop: isStopping = true
             case .write, .free, .makeDurable: break
             }
@@ -277,9 +285,14 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     private func completeVacuumWaiters(isStopping: Bool) {
-        let isVacuumed = !needsVacuum && !isCompacting && !isHistoryPinned
-        for waiter in vacuumWaiters where isVacuumed || isStopping || WallClock.monotonic >= waiter.until { waiter.done() }
-        vacuumWaiters.removeAll { isVacuumed || isStopping || WallClock.monotonic >= $0.until }
+        let (isVacuumed, now) = (!needsVacuum && !isCompacting && !isHistoryPinned, WallClock.monotonic)
+        // A compaction that a reader or a full disk holds up may take any time.
+        func isDue(_ waiter: VacuumWaiter) -> Bool {
+            isVacuumed || isStopping || now >= waiter.deadline && (!isCompacting || store.isCompacted(upTo: waiter.compacted))
+        }
+        let due = vacuumWaiters.filter(isDue)
+        vacuumWaiters = vacuumWaiters.filter { !isDue($0) }
+        for waiter in due { waiter.done() }
     }
 
     private var waitMilliseconds: Int? {
@@ -300,8 +313,8 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Deletes one slice of compacted rows between flushes, so that a flush never waits for long.
     private func compact() throws(StorageError) {
-        // During a transfer every changed page stays in the WAL, and deleting a row changes more pages than writing it did.
-        if store.isFrozen {
+        // The vacuum waits for transfers, and the freelist must stay short.
+        if store.isFrozen, try store.isCompactionAheadOfVacuum() {
             (isCompacting, isHistoryPinned) = (false, true)
             return
         }
@@ -316,8 +329,7 @@ final class FlushWorker: @unchecked Sendable {
             let (start, rows) = (WallClock.monotonic, store.compactedRows)
             let removable = revisionPins.claimRemovable(of: compacted, at: start)
             isHistoryPinned = removable < compacted
-            isCompacting = try store.compactStep(upTo: removable, maxChanges: compactionStep.count)
-            if isCompacting { compactionStep.record(nanoseconds: WallClock.monotonic - start) }
+            isCompacting = try store.compactStep(upTo: removable) { WallClock.monotonic - start > StepSize.targetNanoseconds / 2 }
             compactionReport.recordStep(
                 of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !isHistoryPinned)
             if isCompacting { try checkpoint(force: false) }
@@ -329,7 +341,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Runs one step of returning free pages and the WAL's space to the file system.
     private func vacuum() throws(StorageError) {
-        guard needsVacuum, !retriesCheckpoint, !isHistoryPinned else { return }
+        guard needsVacuum, !retriesCheckpoint, !isHistoryPinned, !store.isFrozen else { return }
         hasCachedPages = true
         // Before the step: if the disk has filled up since the last flush, the step fits only at the start of the WAL file.
         try checkpoint(force: false)

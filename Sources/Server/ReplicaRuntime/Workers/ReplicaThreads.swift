@@ -43,7 +43,7 @@ final class ReplicaThreads: Sendable {
         let fetcher = LogFetcher(log: directory.log, mailbox: mailbox, fail: fail)
         WorkerThread(name: "fetch") { fetcher.run() }.detach()
         archiveWorker = opened.archiveWorker
-        archiveWorker?.start { applyWorker.isUnderLoad }
+        archiveWorker?.start(flushWorker: flushWorker) { applyWorker.isUnderLoad }
         self.fetcher = fetcher
         self.log = log
         self.applyWorker = applyWorker

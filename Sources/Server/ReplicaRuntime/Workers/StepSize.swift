@@ -1,12 +1,12 @@
 /// The amount of work in one step of background maintenance, adjusted so that a step does not hold up flushes for long.
 ///
-/// A fixed amount would not do: deleting a row or moving a page takes microseconds in a small cached file, and milliseconds on a
-/// cold disk, with large values, or with a long freelist.
+/// A fixed amount would not do: moving a page takes microseconds in a small cached file, and milliseconds on a cold disk or with a
+/// long freelist.
 struct StepSize {
     private(set) var count: Int
     private let limits: ClosedRange<Int>
 
-    private static let targetNanoseconds: Int64 = 50_000_000
+    static let targetNanoseconds: Int64 = 50_000_000
 
     /// Starts small, because nothing is known about the cost yet.
     init(_ limits: ClosedRange<Int>) { (count, self.limits) = (max(limits.lowerBound, limits.upperBound / 16), limits) }

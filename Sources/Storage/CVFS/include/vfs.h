@@ -23,6 +23,19 @@ const char *etclite_vfs_self_test(void);
  * writes much and rarely syncs: otherwise all its data reaches the disk at once, and delays the fsync of other small writes. */
 void etclite_vfs_sync_every(struct sqlite3 *db, int bytes);
 
+/* --- Observing the main file (vfs.c). --- */
+
+struct etclite_stored_file;
+
+/* Called before the bytes from `start` up to `end` are overwritten or truncated. `file` is valid during the call. */
+typedef void (*etclite_overwrite_observer)(void *context, struct etclite_stored_file *file, long long start, long long end);
+
+/* Sets the observer of the connection's main file; NULL removes it. Returns 0 if another VFS has opened the file. */
+int etclite_vfs_observe_overwrites(struct sqlite3 *db, etclite_overwrite_observer observer, void *context);
+
+/* Reads at most a page of that file as it is stored. Returns a SQLite result code. */
+int etclite_vfs_read_stored(struct etclite_stored_file *file, void *buffer, int amount, long long offset);
+
 /* --- Checksums in the last 8 bytes of every page of a database file (page_checksum.c).
  *
  * SQLite checks the structure of a page but not its contents, so a bit flip in a value or a B-tree key would be served as is.
@@ -59,8 +72,14 @@ unsigned int etclite_page_checksum_damaged_page(void);
 
 /* --- A second VFS, "etclite-overlay" (overlay.c).
  *
- * It shows the main file of a database with page checksums as a private database without a WAL or a seal. It takes no locks, and
- * keeps writes in memory. The file must not change meanwhile, and the journal mode must be MEMORY. */
+ * It shows an earlier state of the main file of a database with page checksums, as a private database without a WAL or a seal. It
+ * takes no locks, and keeps writes in memory. The journal mode must be MEMORY. */
+
+/* Called after each read of the file, to replace the bytes that have changed since that state. Returns 0 after an error. */
+typedef int (*etclite_overlay_restorer)(void *context, void *buffer, int amount, long long offset);
+
+/* Call it right after opening. `size` is the file's size in that state. Returns a SQLite result code. */
+int etclite_overlay_show(struct sqlite3 *db, long long size, etclite_overlay_restorer restorer, void *context);
 
 /* Reads that database's bytes, with its committed changes and without verifying checksums. Returns a SQLite result code. */
 int etclite_overlay_read(struct sqlite3 *db, void *buffer, int amount, long long offset);

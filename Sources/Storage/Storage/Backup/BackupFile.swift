@@ -55,6 +55,25 @@ package enum BackupFile {
         }
     }
 
+    /// Writes a streamed backup to a new, durable file. Its pages are verified, but its keys are not read.
+    static func write(_ frozen: FrozenState, identity: Identity, to path: String, _ cancellation: CancellationToken)
+        throws(StorageError)
+    {
+        let partial = path + ".partial"
+        try FileOperations.remove(partial)
+        let source = try stream(frozen, identity: identity, cancellation: cancellation).source
+        defer { source.close() }
+        do {
+            try StateCopy.requireFreeSpace(toCopy: Int(source.size), of: frozen.path, in: FileOperations.directoryOf(path))
+            try source.write(to: partial, isCancelled: cancellation.isCancelledAfterPause)
+            Failpoint.hit("backup.before-rename")
+            try FileOperations.renameWithoutReplacing(partial, to: path)
+        } catch {
+            try? FileOperations.remove(partial)
+            throw error
+        }
+    }
+
     /// Makes a backup offline: the stored state, plus the entries that are known to be committed.
     package static func make(
         of reader: DirectoryReader, to path: String, progress: ProgressReport?

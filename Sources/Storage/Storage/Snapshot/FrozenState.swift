@@ -1,44 +1,23 @@
-import Raft
 import SQLite
 import Synchronization
 
-/// A period in which the main file of the state database is one complete state and does not change, so that it can be read like
-/// any other file. Commits go on, and collect in the WAL. See docs/architecture/storage.md#streaming-a-copy.
+/// The main file of the state database as it was after one complete checkpoint, when it held one complete state. It can be read
+/// while commits and checkpoints go on. See docs/architecture/storage.md#streaming-a-copy.
 ///
-/// It is a read transaction that began right after a complete checkpoint: no checkpoint copies a later frame while that lasts
-/// (sqlite.org/wal.html#concurrency). It ends with the last reference, or earlier when the writer calls `thaw`.
-///
-/// `@unchecked Sendable`: the variables are confined to the writer's thread, and the rest is Sendable itself.
-package final class FrozenState: @unchecked Sendable {
+/// It ends with the last reference, or earlier when the writer calls `thaw`.
+package final class FrozenState: Sendable {
     let path: String
-    fileprivate let applied: LogPosition
-    private let log: String
-    private let initialBytes: Int
-    private var transaction: ReadTransaction?
-    /// In monotonic nanoseconds.
-    private var lastUse: Int64?
-    private let isUsed = Atomic(true)
-    private let thawReason = Mutex<String?>(nil)
+    fileprivate let file: FrozenFile
 
-    /// Longer than a transfer between members may stall or take to resume.
-    private static let maxIdleSeconds: Int64 = 100
-    /// The files may grow by this much or by the size of the store, whichever is more. A long WAL slows reads and start-up.
-    private static let minGrowthBytes = Failpoint.limit("ETCLITE_TRANSFER_GROWTH_BYTES", otherwise: 1 << 30)
+    fileprivate init(_ path: String, _ file: FrozenFile) { (self.path, self.file) = (path, file) }
 
-    fileprivate init(_ path: String, applied: LogPosition) throws(StorageError) {
-        (self.path, self.applied) = (path, applied)
-        log = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path))).log
-        initialBytes = Self.bytesOfGrowingFiles(path, log)
-        transaction = try ReadTransaction(on: path)
-    }
-
-    /// The log grows too, because it is compacted only up to the last checkpoint.
-    private static func bytesOfGrowingFiles(_ path: String, _ log: String) -> Int {
-        (FileOperations.size(path + "-wal") ?? 0) + (FileOperations.size(log) ?? 0)
+    /// Opens the frozen database. Changes stay in memory.
+    func connect() throws(StorageError) -> Connection {
+        try mapErrors { () throws(SQLiteError) in try Connection(path, as: .overlay, showing: file) }
     }
 
     /// Runs `body`, which reads the file, and throws unless the file was frozen until `body` ended. Whatever `body` has found in
-    /// a thawed file is discarded, corruption included. The writer therefore never waits for a reader.
+    /// a thawed file is discarded, corruption included. The writer therefore never waits for a transfer.
     func reading<Value>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
         try requireFrozen()
         let result = Result<Value, StorageError>(catching: body)
@@ -48,55 +27,141 @@ package final class FrozenState: @unchecked Sendable {
 
     /// Also counts as a use of the file.
     func requireFrozen() throws(StorageError) {
-        isUsed.store(true, ordering: .relaxed)
-        if let reason = thawReason.withLock({ $0 }) { throw .rejected("the transfer was aborted, because \(reason)") }
+        file.isUsed.store(true, ordering: .relaxed)
+        if let reason = file.thawReason.withLock({ $0 }) { throw .rejected("the transfer was aborted, because \(reason)") }
+    }
+}
+
+/// The part of a frozen state that the writer and the reader share: a copy-on-write image of the main file.
+///
+/// The writer saves a page before it overwrites it, and the reader looks for a saved page after it has read the file. A page that
+/// the reader does not find there was therefore unchanged throughout its read, unless the file was thawed.
+private final class FrozenFile: EarlierFile, Sendable {
+    let size: Int
+    let saved: SavedPages
+    let isUsed = Atomic(true)
+    let thawReason = Mutex<String?>(nil)
+    private let pageBytes: Int
+
+    init(size: Int, pageBytes: Int, directory: String) {
+        (self.size, self.pageBytes, saved) = (size, pageBytes, SavedPages(in: directory, pageBytes: pageBytes))
     }
 
-    fileprivate func thaw(because reason: String) {
-        thawReason.withLock { $0 = reason }
-        transaction = nil
+    /// The offsets of the frozen pages that overlap `range`.
+    private func pages(in range: Range<Int>) -> StrideTo<Int> {
+        stride(from: range.lowerBound / pageBytes * pageBytes, to: min(range.upperBound, size), by: pageBytes)
     }
 
-    fileprivate func exceededLimit(at now: Int64) -> String? {
-        if isUsed.exchange(false, ordering: .relaxed) { lastUse = now }
-        if let lastUse, now - lastUse > Self.maxIdleSeconds * 1_000_000_000 {
-            return "it has made no progress for \(Self.maxIdleSeconds) s; check the receiver, and try again"
+    func save(before overwrite: PendingOverwrite) throws(StorageError) {
+        for start in pages(in: overwrite.range) where !saved.contains(UInt32(start / pageBytes)) {
+            var page = [UInt8](repeating: 0, count: pageBytes)
+            guard overwrite.read(into: &page, at: start) else { throw .failed("cannot read page \(start / pageBytes + 1)") }
+            try saved.add(page, number: UInt32(start / pageBytes))
         }
-        // The checkpoint afterwards may need as much space again.
-        let free = [path, log].compactMap(FileOperations.freeBytes).min() ?? .max
-        let growth = Self.bytesOfGrowingFiles(path, log) - initialBytes
-        guard growth > min(free / 4, max(Self.minGrowthBytes, FileOperations.size(path) ?? 0)) else { return nil }
-        return
-            "the writes since its start take \(growth >> 20) MiB; try again with fewer writes, a faster link or more free space"
+    }
+
+    func restore(_ bytes: UnsafeMutableRawBufferPointer, at offset: Int) -> Bool {
+        pages(in: offset..<offset + bytes.count).allSatisfy { start in
+            let part = max(start, offset)..<min(start + pageBytes, offset + bytes.count)
+            let target = UnsafeMutableRawBufferPointer(rebasing: bytes[part.lowerBound - offset..<part.upperBound - offset])
+            return saved.read(UInt32(start / pageBytes), into: target, from: part.lowerBound - start)
+        }
+    }
+
+    /// The reason comes first, so that a reader that misses a discarded page finds it.
+    func thaw(because reason: String) {
+        thawReason.withLock { $0 = reason }
+        saved.discard()
+    }
+}
+
+/// The frozen states of one `StateWriter`. Confined to its thread.
+final class FrozenStates {
+    private struct Entry {
+        let file: FrozenFile
+        weak var reader: FrozenState?
+        /// In monotonic nanoseconds.
+        var lastUse: Int64?
+    }
+
+    private var entries: [Entry] = []
+
+    /// Longer than a transfer between members may stall or take to resume.
+    private static let maxIdleSeconds: Int64 = 100
+    /// The index of this many saved pages takes about 150 MB of memory.
+    private static let maxSavedBytes = Failpoint.limit("ETCLITE_TRANSFER_GROWTH_BYTES", otherwise: 32 << 30)
+
+    /// Without the writer's connection, nothing would save pages any more.
+    deinit { thaw(because: "the member has closed its state database; try again") }
+
+    var isEmpty: Bool { entries.allSatisfy { $0.reader == nil } }
+
+    /// - Precondition: The last checkpoint of `connection` was complete.
+    fileprivate func add(_ connection: Connection, savingIn directory: String) throws(StorageError) -> FrozenState? {
+        let pageBytes = try mapErrors { () throws(SQLiteError) in try connection.pageBytes() }
+        guard let size = FileOperations.size(connection.path), connection.observeOverwrites({ [self] in save(before: $0) }) else {
+            return nil
+        }
+        let state = FrozenState(connection.path, FrozenFile(size: size, pageBytes: pageBytes, directory: directory))
+        entries.append(Entry(file: state.file, reader: state))
+        return state
+    }
+
+    /// An error ends the transfer, and never the checkpoint.
+    private func save(before overwrite: PendingOverwrite) {
+        thaw { entry in
+            do throws(StorageError) { try entry.file.save(before: overwrite) } catch {
+                return "a page could not be saved for it (\(error)); check the member's disk, and try again"
+            }
+            return nil
+        }
+    }
+
+    fileprivate func enforceLimits(at now: Int64, freeBytes: () -> Int?) {
+        thaw { entry in
+            if entry.file.isUsed.exchange(false, ordering: .relaxed) { entry.lastUse = now }
+            if let lastUse = entry.lastUse, now - lastUse > Self.maxIdleSeconds * 1_000_000_000 {
+                return "it has made no progress for \(Self.maxIdleSeconds) s; check the receiver, and try again"
+            }
+            let bytes = entry.file.saved.bytes
+            guard bytes > min((freeBytes() ?? .max) / 4, Self.maxSavedBytes) else { return nil }
+            return "the writes since its start take \(bytes >> 20) MiB; "
+                + "try again with fewer writes, a faster link or more free space"
+        }
+    }
+
+    fileprivate func thaw(because reason: String) { thaw { _ in reason } }
+
+    /// Ends the states that are no longer read, and those for which `reason` returns a text.
+    private func thaw(_ reason: (inout Entry) -> String?) {
+        for index in entries.indices.reversed() {
+            guard let text = entries[index].reader == nil ? "it has ended" : reason(&entries[index]) else { continue }
+            entries.remove(at: index).file.thaw(because: text)
+        }
     }
 }
 
 extension StateWriter {
-    package var isFrozen: Bool { frozen != nil }
+    package var isFrozen: Bool { !frozen.isEmpty }
 
     /// Checkpoints, and freezes the main file at the last commit.
     ///
-    /// - Parameter mayBeOlder: Whether the state of an earlier call will do, if the file is still frozen for that.
+    /// - Parameter directory: Receives the pages that later checkpoints overwrite.
     /// - Returns: Nil if a reader or a full disk prevents the checkpoint, or if the file is so old that it has no page checksums
     ///   or no pointer map.
-    package func freeze(mayBeOlder: Bool) throws(StorageError) -> FrozenState? {
-        if let frozen { return mayBeOlder || frozen.applied == state.applied ? frozen : nil }
+    package func freeze(savingIn directory: String) throws(StorageError) -> FrozenState? {
         let hasPointerMap = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA auto_vacuum") != 0 }
         guard hasPointerMap, connection.hasPageChecksums, try reclaimSpace() else { return nil }
-        // A lack of descriptors must not stop the member.
-        let new = try? FrozenState(connection.path, applied: state.applied)
-        frozen = new
-        return new
+        return try frozen.add(connection, savingIn: directory)
     }
 
-    /// Lets checkpoints change the file again. The transfers that read it fail with `reason`.
-    package func thaw(because reason: String) {
-        frozen?.thaw(because: reason)
-        frozen = nil
-    }
+    /// Ends all frozen states. The transfers that read them fail with `reason`.
+    package func thaw(because reason: String) { frozen.thaw(because: reason) }
 
-    /// Thaws a file that is no longer read, or for which the other files have grown too much. Call it at least once a second.
+    /// Ends the frozen states that are no longer read, or whose saved pages take too much space. Call it at least once a second.
     ///
     /// - Parameter now: Monotonic nanoseconds.
-    package func limitFreeze(at now: Int64) { if let reason = frozen?.exceededLimit(at: now) { thaw(because: reason) } }
+    package func limitFreeze(at now: Int64) {
+        frozen.enforceLimits(at: now) { FileOperations.freeBytes(connection.path) }
+    }
 }

@@ -24,8 +24,8 @@ package struct SnapshotManifest: Equatable, Sendable {
 /// A Raft snapshot, for a peer that needs compacted entries: one SQLite file with the tables of the state database and a
 /// `snapshot` table. It does not identify the member that made it.
 package enum SnapshotFile {
-    /// Makes a snapshot that is read from the state database while it is sent. The log still has the entry at its position,
-    /// because no checkpoint follows while the file is frozen.
+    /// Makes a snapshot that is read from the state database while it is sent. Like `make`, it throws `rejected` if the log no
+    /// longer has the entry at its position.
     package static func stream(
         _ frozen: FrozenState, log: String, cluster: MemberID, cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> (source: CopySource, manifest: SnapshotManifest) {

@@ -12,7 +12,7 @@ package enum StateCopy {
             let source = try mapErrors { () throws(SQLiteError) in try Connection(database, as: .copier) }
             defer { source.close() }
             source.interrupt { cancellation.isCancelled }
-            try requireFreeSpace(for: source, in: String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
+            try requireFreeSpace(toCopy: try bytesInUse(source), of: database, in: FileOperations.directoryOf(path))
             try FileOperations.createPrivateFile(path)
             try mapErrors { () throws(SQLiteError) in
                 // The caller syncs a file that it keeps.
@@ -23,12 +23,12 @@ package enum StateCopy {
     }
 
     /// Fails early, because a copy that cannot finish would use up the space that concurrent writers need.
-    private static func requireFreeSpace(for source: Connection, in directory: String) throws(StorageError) {
+    static func requireFreeSpace(toCopy bytes: Int, of database: String, in directory: String) throws(StorageError) {
         guard let free = FileOperations.freeBytes(directory) else { return }
-        let needed = freeBytesNeeded(toCopy: try bytesInUse(source))
+        let needed = freeBytesNeeded(toCopy: bytes)
         if free < needed {
             throw .diskFull(
-                "a copy of \(source.path) needs \(needed >> 20) MB in \(directory), but only \(free >> 20) MB are free")
+                "a copy of \(database) needs \(needed >> 20) MB in \(directory), but only \(free >> 20) MB are free")
         }
     }
 

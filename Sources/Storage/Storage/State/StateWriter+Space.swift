@@ -55,7 +55,7 @@ extension StateWriter {
             }
             (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
             let spare = spareBytes(isIdle: isIdle) / 4096
-            // A frozen file cannot shrink, and the moved pages would only lengthen its WAL.
+            // Each page that is cut off would have to be saved for the transfer.
             guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
             Failpoint.hit("tree.give-back")
             try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages, maxPages)))")
@@ -133,7 +133,6 @@ extension StateWriter {
 
     /// Checkpoints, and truncates the WAL and the database file. Returns false if a reader blocks that.
     package func truncateWAL() throws(StorageError) -> Bool {
-        guard !isFrozen else { return false }
         let result = try checkpoint(.truncate, timeoutMilliseconds: 50)
         guard result.isComplete else { return false }
         recordCheckpoint(result)

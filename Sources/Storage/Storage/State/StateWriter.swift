@@ -30,9 +30,8 @@ package final class StateWriter {
     package internal(set) var budget = SpaceBudget.unlimited
     /// The frame at which a reader blocked the last checkpoint.
     private var blockedAtFrame: Int?
-    /// Set while a transfer reads the main file. No checkpoint is attempted then, and earlier attempts are forgotten, so the
-    /// transfer never counts as a long reader.
-    weak var frozen: FrozenState? { didSet { if frozen != nil { backlog = CheckpointBacklog() } } }
+    /// The earlier states of the main file that transfers are reading.
+    let frozen = FrozenStates()
     /// As last committed; needed to compute `StateChecksum`.
     private var members: [Member]
     private var access: V2AuthStore
@@ -212,14 +211,17 @@ package final class StateWriter {
     /// - Parameters:
     ///   - revision: Caps the compaction revision, because a reader still needs the history from there on.
     ///   - maxChanges: The number of changes to scan.
+    ///   - shouldStop: Ends the step earlier. A change takes microseconds in the cache, and milliseconds on a cold disk.
     /// - Returns: False if nothing is left to do.
-    package func compactStep(upTo revision: Int64 = .max, maxChanges: Int = 2000) throws(StorageError) -> Bool {
+    package func compactStep(upTo revision: Int64 = .max, maxChanges: Int = 2000, shouldStop: () -> Bool = { false })
+        throws(StorageError) -> Bool
+    {
         let compacted = min(state.revisions.compacted, revision)
         if mvcc.isSwept(compacted) { return false }
         try requireSpaceForBlockedCheckpoint()
         do {
             let swept = try connection.transaction { () throws(SQLiteError) in
-                let swept = try mvcc.sweep(compacted, maxChanges: maxChanges)
+                let swept = try mvcc.sweep(compacted, maxChanges: maxChanges, shouldStop: shouldStop)
                 Failpoint.hit("tree.compact.before-commit")
                 return swept
             }
@@ -230,6 +232,9 @@ package final class StateWriter {
         }
         return !mvcc.isSwept(compacted)
     }
+
+    /// Whether `compactStep` has deleted all rows for a compaction at `revision`.
+    package func isCompacted(upTo revision: Int64) -> Bool { mvcc.isSwept(revision) }
 
     /// The rows that `compactStep` has deleted since the file was opened.
     package var compactedRows: Int { mvcc.compactedRows }
@@ -253,7 +258,7 @@ package final class StateWriter {
 
     /// Runs a checkpoint if one is due or `force` is set. Returns true if it was complete, which advances `durable`.
     package func checkpointIfDue(force: Bool = false) throws(StorageError) -> Bool {
-        guard !isFrozen, backlog.isDue(frames.frames, every: checkpointFrames) || force else { return false }
+        guard backlog.isDue(frames.frames, every: checkpointFrames) || force else { return false }
         Failpoint.hit("tree.checkpoint.begin")
         // The server's own readers are brief, so wait for them, and the next commit restarts the WAL. A reader that also blocked
         // the previous checkpoint is not one of them.

@@ -245,7 +245,7 @@ final class SimulatedApplyThread: StateQueue {
     func holdRevision(_ revision: Int64) {}
     func releaseRevision(_ revision: Int64) {}
     /// The flush thread vacuums at random.
-    func vacuum(completion: @escaping () -> Void) { loop.execute(completion) }
+    func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void) { loop.execute(completion) }
 }
 
 extension ReadLimits {

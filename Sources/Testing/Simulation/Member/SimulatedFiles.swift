@@ -35,10 +35,10 @@ final class SimulatedFiles: ReplicaFiles {
 
     // MARK: Sending
 
-    /// Freezes the state in one step and reads it in a later one, so that flushes and attempts to checkpoint come between.
+    /// Freezes the state in one step and reads it in a later one, so that flushes and checkpoints come between.
     func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
         loop.run(after: loop.random.within(1_000...10_000)) { [self] (member) throws(StorageError) in
-            member.frozenStates[number] = try member.stateWriter.freeze(mayBeOlder: true)
+            member.frozenStates[number] = try member.stateWriter.freeze(savingIn: loop.host.directory.transfer)
             loop.post(.stateDurable(member.stateWriter.durable.index))
             loop.run(after: loop.random.within(1_000...300_000)) { [self] (member) throws(StorageError) in
                 completion(try makeSnapshot(number, from: member.frozenStates.removeValue(forKey: number)))

@@ -39,10 +39,25 @@ final class KVService {
             try context.authorizer.checkPermissions(of: caller, to: .delete(request))
             try checkSize(message)
             try context.checkAlarms(adds: nil)
-            change(.delete(request), caller, completion)
+            if request.range.end == .single { return change(.delete(request), caller, completion) }
+            countKeys(in: request.range, caller) { [self] in
+                do throws(V3Error) {
+                    try context.authorizer.checkPermissions(of: caller, to: .delete(request))
+                    change(.delete(request), caller, completion)
+                } catch { completion(.failure(error)) }
+            }
         } catch {
             completion(.failure(error))
         }
+    }
+
+    /// Applying a deletion counts its keys, and later writes wait for that. A read counts them beside other requests, and leaves
+    /// the counts in an index. Its result does not matter.
+    private func countKeys(in range: KeyRange, _ caller: V3Caller, then proceed: @escaping () -> Void) {
+        var count = RangeRequest(range)
+        // The metrics leave out a continuation.
+        (count.isCountOnly, count.isContinuation) = (true, true)
+        context.withdraw(context.kv.read(.range(count), isSerializable: true) { _ in proceed() }, onCancelOf: caller)
     }
 
     func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
@@ -76,7 +91,7 @@ final class KVService {
             let token = context.kv.propose(.compact(revision: revision), client: caller.client) { [context] result in
                 let response = context.makeResponse(result) { _, header in ByteBuffer(header: header) }
                 guard isPhysical, case .success = response else { return completion(response) }
-                context.cluster.reclaimSpace { _ in completion(response) }
+                context.cluster.reclaimSpace(awaitsCompaction: true) { _ in completion(response) }
             }
             context.withdraw(token, onCancelOf: caller)
         } catch {

@@ -79,7 +79,9 @@ final class MaintenanceService {
     /// Free space is reclaimed automatically. This call does it now, so that the caller sees the effect.
     func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         // etcd's response does not even have a header.
-        context.cluster.reclaimSpace { reason in completion(reason.map { .failure(V3Error($0)) } ?? .success(ByteBuffer())) }
+        context.cluster.reclaimSpace(awaitsCompaction: false) { reason in
+            completion(reason.map { .failure(V3Error($0)) } ?? .success(ByteBuffer()))
+        }
     }
 
     func hash(_ request: Etcdserverpb_HashRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {

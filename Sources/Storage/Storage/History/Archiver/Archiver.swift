@@ -125,16 +125,18 @@ package final class Archiver {
     }
 
     private func baseFits(_ progress: HistoryWriter.Progress) -> Bool {
-        settings.retention > 0 && HistoryBudget.bytesNeeded(forBase: progress.stateBytes) <= budget.allowedBytes
+        let bytes = baseMaker.expectedBytes(inUse: progress.stateBytes)
+        return settings.retention > 0 && HistoryBudget.bytesNeeded(forBase: bytes) <= budget.allowedBytes
     }
 
     private func startBaseIfDue(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
         let (contents, now) = (inventory.contents, time.monotonic)
         guard baseMaker.mayStart(at: now) else { return }
-        let needed = HistoryBudget.bytesNeeded(forBase: progress.stateBytes)
+        let bytes = baseMaker.expectedBytes(inUse: progress.stateBytes)
+        let needed = HistoryBudget.bytesNeeded(forBase: bytes)
         let fits = baseFits(progress)
         let isDue =
-            settings.retention > 0 && contents.needsBase(of: progress.stateBytes, budget, retention: settings.retention, now: now)
+            settings.retention > 0 && contents.needsBase(of: bytes, budget, retention: settings.retention, now: now)
         // A base that does not fit seems due early, but is missed only when the state cannot be rebuilt without it.
         let isMissing = isDue && !fits && contents.bases.last?.start ?? 0 < contents.window().start.index
         status.bytesNeededForBase = isMissing ? needed : 0
@@ -150,7 +152,7 @@ package final class Archiver {
             !$0.isFailing && $0.progress.needsBase(contents, staged: baseMaker.staged, wallTime: time.wall)
         }
         guard isDue && fits || isDueForArchive else { return }
-        baseMaker.start(for: fits ? .history : .archive, bytes: progress.stateBytes, at: now)
+        baseMaker.start(for: fits ? .history : .archive, bytes: bytes, at: now)
     }
 
     private func updateStatus(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {

@@ -5,14 +5,19 @@ package struct ArchiverHost {
     /// Runs `--archive-command` for the file at `path`, whose name in the archive is `name`. Blocks until the command ends.
     package typealias Command = @Sendable (_ path: String, _ name: String, CancellationToken) throws(StorageError) -> Void
 
+    /// Blocks until the flush thread has called `StateWriter.freeze`, and returns the result.
+    package typealias Freeze = @Sendable (CancellationToken) -> FrozenState?
+
     /// Runs the work on another thread, and then requests a step.
     package let start: (ArchiverWork) -> Void
     package let runCommand: Command
+    package let freeze: Freeze
     package let report: (ArchiverEvent) -> Void
 
     package init(
-        start: @escaping (ArchiverWork) -> Void, runCommand: @escaping Command, report: @escaping (ArchiverEvent) -> Void
-    ) { (self.start, self.runCommand, self.report) = (start, runCommand, report) }
+        start: @escaping (ArchiverWork) -> Void, runCommand: @escaping Command, freeze: @escaping Freeze = { _ in nil },
+        report: @escaping (ArchiverEvent) -> Void
+    ) { (self.start, self.runCommand, self.freeze, self.report) = (start, runCommand, freeze, report) }
 }
 
 /// The clocks at one step of the archiver, in nanoseconds.

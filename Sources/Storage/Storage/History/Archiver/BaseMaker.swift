@@ -23,6 +23,10 @@ struct BaseMaker {
         let startedAt: Int64
     }
 
+    /// A base snapshot up to this size is compacted and fully verified. That holds back checkpoints and reads the keys many times,
+    /// so a larger one is streamed, and its keys are verified when it is used.
+    private static let maxVerifiedBytes = Failpoint.limit("ETCLITE_VERIFIED_BASE_BYTES", otherwise: 128 << 20)
+
     private let stateDatabase: String
     private let history: String
     /// The paths at which the copies are made.
@@ -58,6 +62,11 @@ struct BaseMaker {
     /// The size that the running copy will add to the history.
     var reservedBytes: Int { running.map { $0.purpose == .history ? $0.bytes : 0 } ?? 0 }
 
+    /// The size of the next base snapshot. A streamed one includes the free pages.
+    func expectedBytes(inUse bytes: Int) -> Int {
+        bytes > Self.maxVerifiedBytes ? max(bytes, FileOperations.size(stateDatabase) ?? 0) : bytes
+    }
+
     func mayStart(at now: Int64) -> Bool { running == nil && staged == nil && now >= backoff.notBefore }
 
     /// Removes what a crash has left in the data directory.
@@ -65,19 +74,23 @@ struct BaseMaker {
 
     mutating func start(for purpose: Purpose, bytes: Int, at now: Int64) {
         if purpose == .archive {
-            // A copy holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings, snapshots and, in the end,
-            // writes. The factor leaves room for a snapshot.
+            // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings,
+            // snapshots and, in the end, writes. The factor leaves room for a snapshot.
             let free = FileOperations.freeBytes(stateDatabase) ?? 0
             archivePath = free >= 2 * StateCopy.freeBytesNeeded(toCopy: bytes) ? transferPath : remotePath ?? transferPath
         }
         let (path, stateDatabase, identity, lock) = (
             purpose == .history ? historyPath : archivePath, stateDatabase, identity, lock
         )
-        let job = ArchiverJob(.base, on: host) { (cancellation) throws(StorageError) in
+        let job = ArchiverJob(.base, on: host) { [freeze = host.freeze] (cancellation) throws(StorageError) in
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path))
             try FileOperations.remove(path)
-            _ = try BackupFile.make(
-                stateDatabase: stateDatabase, identity: identity, to: path, lock: lock, cancellation: cancellation)
+            if bytes > Self.maxVerifiedBytes, let frozen = freeze(cancellation) {
+                try BackupFile.write(frozen, identity: identity, to: path, cancellation)
+            } else {
+                _ = try BackupFile.make(
+                    stateDatabase: stateDatabase, identity: identity, to: path, lock: lock, cancellation: cancellation)
+            }
             let (_, state, timeline) = try BackupFile.readMetadata(path)
             return Copy(position: StateMark(state).position, timeline: timeline, bytes: FileOperations.size(path) ?? 0)
         }

@@ -27,10 +27,7 @@ extension BufferedMVCCTable {
             let isCrowded = active.changes.count / 8 > limit.keys || active.bytes / 8 > limit.bytes
             let allowed = isCrowded ? RangeLimit(keys: limit.keys / 64 + 1, bytes: limit.bytes / 64 + 1) : limit
             guard try exhausts(allowed, target, withValues: withValues) else { return nil }
-            let unflushed = try unflushedTombstones()
-            let count =
-                try storedCount(target.range, lease: target.lease, without: unflushed)
-                + bufferedDelta(target.range, lease: target.lease, without: unflushed)
+            let count = try countKeys(of: target)
             let buffered = try bufferedKeys(of: target)
             let deletion = LargeDeletion(range: try bounds(of: target, buffered), revision: revision, count: count)
             add(
@@ -39,6 +36,13 @@ extension BufferedMVCCTable {
                     time: time, client: client))
             return deletion
         }
+    }
+
+    private func countKeys(of target: LargeDeletion.Target) throws(StorageError) -> Int64 {
+        guard let lease = target.lease else { return try countLatest(target.range) }
+        let unflushed = try unflushedTombstones()
+        return try storedCount(target.range, lease: lease, without: unflushed)
+            + bufferedDelta(target.range, lease: lease, without: unflushed)
     }
 
     /// Whether there are keys to delete, and they reach the limit.

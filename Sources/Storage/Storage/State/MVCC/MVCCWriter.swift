@@ -246,9 +246,25 @@ final class MVCCWriter {
     /// Deletes rows that compaction at `compacted` has made invisible: states superseded at or before that revision, and earlier
     /// deletions. A deletion at that revision stays until the next compaction, for watches that start there.
     ///
-    /// - Parameter maxChanges: The number of changes to scan.
+    /// - Parameters:
+    ///   - maxChanges: The number of changes to scan.
+    ///   - shouldStop: Is asked after every few changes.
     /// - Returns: The progress to pass to `didSweep` after the commit.
-    func sweep(_ compacted: Int64, maxChanges: Int) throws(SQLiteError) -> SweepProgress {
+    func sweep(_ compacted: Int64, maxChanges: Int, shouldStop: () -> Bool) throws(SQLiteError) -> SweepProgress {
+        var (next, remaining) = (swept, maxChanges)
+        repeat {
+            next = try sweep(compacted, after: next, maxChanges: min(remaining, Self.changesPerSweepBatch))
+            remaining -= Self.changesPerSweepBatch
+        } while remaining > 0 && next.revision < compacted && !shouldStop()
+        try saveSwept.bind(1, next.revision)
+        try saveSwept.bind(2, next.change)
+        try saveSwept.run()
+        return next
+    }
+
+    private static let changesPerSweepBatch = 16
+
+    private func sweep(_ compacted: Int64, after swept: SweepProgress, maxChanges: Int) throws(SQLiteError) -> SweepProgress {
         var rows: [(change: Int64, revision: Int64, version: Int64, previous: Int64, key: [UInt8])] = []
         try selectChangesAfter.bind(
             1, swept.reached.compacted == compacted ? max(swept.reached.change, swept.change) : swept.change)
@@ -273,9 +289,6 @@ final class MVCCWriter {
             try deleteCompactedTombstone.run()
         }
         if rows.count < maxChanges || (rows.last?.revision ?? 0) > compacted { next.revision = compacted }
-        try saveSwept.bind(1, next.revision)
-        try saveSwept.bind(2, next.change)
-        try saveSwept.run()
         return next
     }
 

@@ -1,0 +1,67 @@
+import CVFS
+import Glibc
+
+/// The main file of a database as it was at some time, given as its differences from the present file.
+package protocol EarlierFile: AnyObject {
+    /// The size in bytes at that time.
+    var size: Int { get }
+
+    /// Replaces those parts of `bytes` that have changed since. They were read from the present file at `offset` just before.
+    ///
+    /// - Returns: False after a read error.
+    func restore(_ bytes: UnsafeMutableRawBufferPointer, at offset: Int) -> Bool
+}
+
+/// Bytes of a database's main file that are about to be overwritten or truncated. Valid only during the call that receives it.
+package struct PendingOverwrite {
+    package let range: Range<Int>
+    fileprivate let file: OpaquePointer?
+
+    /// Reads what the file still holds, without verifying checksums. Returns false after an error.
+    package func read(into bytes: inout [UInt8], at offset: Int) -> Bool {
+        etclite_vfs_read_stored(file, &bytes, Int32(bytes.count), Int64(offset)) == 0
+    }
+}
+
+/// The context of the VFS's callbacks. The connection retains it.
+final class MainFileHooks {
+    fileprivate var willOverwrite: (PendingOverwrite) -> Void = { _ in }
+    fileprivate var earlier: (any EarlierFile)?
+
+    fileprivate static func of(_ context: UnsafeMutableRawPointer?) -> MainFileHooks? {
+        context.map { Unmanaged<MainFileHooks>.fromOpaque($0).takeUnretainedValue() }
+    }
+}
+
+extension Connection {
+    /// Calls `body` before this connection changes its main file, which in WAL mode only a checkpoint does. `body` must not use
+    /// the connection.
+    ///
+    /// - Returns: False if the file is not open through our VFS.
+    package func observeOverwrites(_ body: @escaping (PendingOverwrite) -> Void) -> Bool {
+        hooks.willOverwrite = body
+        let observer: etclite_overwrite_observer = { context, file, start, end in
+            MainFileHooks.of(context)?.willOverwrite(PendingOverwrite(range: Int(start)..<Int(end), file: file))
+        }
+        return etclite_vfs_observe_overwrites(handle, observer, Unmanaged.passUnretained(hooks).toOpaque()) != 0
+    }
+
+    /// Completes the opening of a connection with the `overlay` profile.
+    func show(_ earlier: any EarlierFile) throws(SQLiteError) {
+        hooks.earlier = earlier
+        let restorer: etclite_overlay_restorer = { context, buffer, amount, offset in
+            let bytes = UnsafeMutableRawBufferPointer(start: buffer, count: Int(amount))
+            return MainFileHooks.of(context)?.earlier?.restore(bytes, at: Int(offset)) == true ? 1 : 0
+        }
+        let result = etclite_overlay_show(handle, Int64(earlier.size), restorer, Unmanaged.passUnretained(hooks).toOpaque())
+        guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read page 1", file: path) }
+    }
+
+    /// Reads the bytes of a database that was opened with the `overlay` profile. Checksums are not verified.
+    package func readOverlay(at offset: Int, count: Int) throws(SQLiteError) -> [UInt8] {
+        var bytes = [UInt8](repeating: 0, count: count)
+        let result = etclite_overlay_read(handle, &bytes, Int32(count), Int64(offset))
+        guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read", file: path, systemError: errno) }
+        return bytes
+    }
+}
