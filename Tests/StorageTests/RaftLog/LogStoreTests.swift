@@ -235,6 +235,19 @@ struct LogCompactionTests {
         #expect(throws: StorageError.self) { try store.entries(after: 10, limit: 1) }
     }
 
+    @Test(arguments: [0, 200_000])
+    func compactionStepEndsEarlyOnceItHasFreedEnough(minBytes: Int) throws {
+        let store = try LogStore(path)
+        let entries = (UInt64(1)...200).map { Logs.entry($0, value: Array(repeating: 7, count: 10_000)) }
+        try store.write(nil, entries)
+        #expect(try !store.compactStep(upTo: 190, minBytes: minBytes) { true })
+        let deleted = Int(store.compactionPoint.position.index.value)
+        #expect((minBytes / 10_000...minBytes / 5000 + 2).contains(deleted))
+        #expect(try Logs.contents(of: store) == Array(entries[deleted...]))
+        while try !store.compactStep(upTo: 190, shouldStop: { true }) {}
+        #expect(try Logs.contents(of: store) == Array(entries[190...]))
+    }
+
     @Test("A fully compacted log continues after its compaction point, also after a restart")
     func fullyCompactedLogContinuesAfterRestart() throws {
         var store = try LogStore(path)

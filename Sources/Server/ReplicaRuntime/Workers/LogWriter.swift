@@ -44,6 +44,10 @@ final class LogWriter: @unchecked Sendable {
     /// The last compaction step failed; the next attempt waits for an inspection.
     private var isCompactionBlocked = false
     private var isCompacting: Bool { !isCompactionBlocked && compactionTarget.load(ordering: .relaxed) > 0 }
+    /// The bytes of entries written since the last step of a running compaction. The next step frees at least as many, so that it
+    /// keeps up however slow the disk is.
+    private var compactionDebt = 0
+    private static let compactionStepNanoseconds: Int64 = 5_000_000
     /// The bytes of entries written since the free space was measured.
     private var bytesUnmeasured = 0
     /// The index of the last entry that is known to be committed.
@@ -239,6 +243,7 @@ final class LogWriter: @unchecked Sendable {
             else { return false }
             lastWrite = WallClock.monotonic
             bytesUnmeasured += entries.bytes
+            if isCompacting { compactionDebt += entries.bytes }
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
         }
         messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
@@ -301,7 +306,8 @@ final class LogWriter: @unchecked Sendable {
         // freed.
         try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
         if compactionTarget.load(ordering: .relaxed) > 0 {
-            while try compactStep() {}
+            // Each commit takes space in the WAL, so the steps are as long as possible.
+            repeat { compactionDebt = .max } while try compactStep()
             try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
         }
         readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
@@ -316,8 +322,11 @@ final class LogWriter: @unchecked Sendable {
         // A request from before a snapshot was installed deletes nothing, and must not report the snapshot's position.
         let before = store.compactionPoint
         defer { if store.compactionPoint != before { mailbox.post([.logCompacted(store.compactionPoint.position)]) } }
+        let (debt, deadline) = (compactionDebt, WallClock.monotonic + Self.compactionStepNanoseconds)
+        compactionDebt = 0
         do {
-            guard try store.compactStep(upTo: Index(target)) else { return true }
+            let isDone = try store.compactStep(upTo: Index(target), minBytes: debt) { WallClock.monotonic >= deadline }
+            guard isDone else { return true }
         } catch {
             guard error.writeStall != nil else { throw error }
             isCompactionBlocked = true

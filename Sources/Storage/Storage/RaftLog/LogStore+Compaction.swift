@@ -2,35 +2,60 @@ import Raft
 import SQLite
 
 extension LogStore {
-    /// The rows deleted per compaction step, which bounds how long a commit waits.
+    /// The most rows that one compaction step deletes.
     package static let compactionStepRows: UInt64 = 2000
+    private static let maxBatchRows: UInt64 = 32
 
     /// Runs one step of log compaction towards `target`, which must be durable in the state database. Returns true when done.
     ///
     /// Each step records the new start of the checksum chain in the same transaction, so a crash between steps leaves a shorter
     /// log and nothing to repair.
-    package func compactStep(upTo target: Index) throws(StorageError) -> Bool {
-        let last = min(target, tail.position.index)
-        guard last > compactionPoint.position.index else { return true }
-        let step = min(last, Index(compactionPoint.position.index.value + LogStore.compactionStepRows))
-        let link = try LogContents(connection).link(at: step)
+    ///
+    /// - Parameter shouldStop: Ends the step early, but only once it has freed `minBytes`. Deleting a row reads all of it, which
+    ///   takes milliseconds if it has left the kernel's cache.
+    package func compactStep(upTo target: Index, minBytes: Int = 0, shouldStop: () -> Bool = { false }) throws(StorageError)
+        -> Bool
+    {
+        let (start, last) = (compactionPoint.position.index.value, min(target, tail.position.index).value)
+        guard last > start else { return true }
+        let contents = try LogContents(connection)
         Failpoint.hit("log.cut.begin")
-        do {
-            try connection.transaction { () throws(SQLiteError) in
-                try LogStore.recordCompactionPoint(link, connection)
-                try deletePrefix.bind(1, Int64(bitPattern: step.value))
-                try deletePrefix.run()
-                try connection.execute(
-                    "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)"
-                )
-                Failpoint.hit("log.cut.before-commit")
-            }
-        } catch {
-            connection.rollBack()
-            throw StorageError(error)
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN IMMEDIATE") }
+        defer { connection.rollBack() }
+        let end = try mapErrors { () throws(SQLiteError) in
+            try deleteRows(after: start, before: min(last, start + Self.compactionStepRows), minBytes: minBytes, shouldStop)
+        }
+        let link = try contents.link(at: Index(end))
+        try mapErrors { () throws(SQLiteError) in
+            try LogStore.recordCompactionPoint(link, connection)
+            try deleteRows(upTo: end)
+            try connection.execute(
+                "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)")
+            Failpoint.hit("log.cut.before-commit")
+            try connection.execute("COMMIT")
         }
         compactionPoint = link
         Failpoint.hit("log.cut.after-commit")
-        return step == last
+        return end == last
+    }
+
+    /// Deletes in growing batches, because rows may be of any size. Returns the first row that is left.
+    private func deleteRows(after start: UInt64, before limit: UInt64, minBytes: Int, _ shouldStop: () -> Bool)
+        throws(SQLiteError) -> UInt64
+    {
+        func freePages() throws(SQLiteError) -> Int { Int(try connection.integer("PRAGMA freelist_count") ?? 0) }
+        let enoughPages = try freePages() + minBytes / connection.pageBytes()
+        var next = start + 1
+        while next < limit {
+            next = min(limit, next + min(next - start, Self.maxBatchRows))
+            try deleteRows(upTo: next - 1)
+            if shouldStop(), try freePages() >= enoughPages { break }
+        }
+        return next
+    }
+
+    private func deleteRows(upTo index: UInt64) throws(SQLiteError) {
+        try deletePrefix.bind(1, Int64(bitPattern: index))
+        try deletePrefix.run()
     }
 }

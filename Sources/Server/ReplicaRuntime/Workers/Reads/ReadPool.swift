@@ -1,8 +1,8 @@
 import DequeModule
 import Glibc
+import NIOConcurrencyHelpers
 import ReplicaCore
 import Storage
-import Synchronization
 
 /// A bounded queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
 ///
@@ -40,7 +40,8 @@ final class ReadPool: Sendable {
     private let maxThreads: Int
     private let maxQueued: Int
     private let environment: Environment
-    private let state: Mutex<State>
+    /// Not a `Mutex`, which spins: with more threads than cores, that took a sixth of the CPU time of a get.
+    private let state: NIOLockedValueBox<State>
     private let threadEnded = Condition()
     /// Receives the queued jobs when a thread cannot open a connection.
     let onUnavailable = Hook<[Job]>()
@@ -54,38 +55,38 @@ final class ReadPool: Sendable {
         (self.name, self.maxQueued, self.environment) = (name, maxQueued, environment)
         // A connection takes two file descriptors, which count against the few that are reserved for files.
         self.maxThreads = min(maxThreads, max(1, sysconf(Int32(_SC_OPEN_MAX)) / 64))
-        state = Mutex(State(files: FilePresence(database: environment.path)))
+        state = NIOLockedValueBox(State(files: FilePresence(database: environment.path)))
     }
 
     /// The number of jobs that may still be submitted. The caller decides what becomes of the others.
-    var capacity: Int { state.withLock { max(0, maxQueued - $0.jobs.count) } }
+    var capacity: Int { state.withLockedValue { max(0, maxQueued - $0.jobs.count) } }
 
     func submit(_ jobs: [Job]) {
         guard !jobs.isEmpty else { return }
-        state.withLock { $0.jobs += jobs }
+        state.withLockedValue { $0.jobs += jobs }
         wake(1 + jobs.count / Self.jobsPerThread)
     }
 
     /// Blocks until all connections are closed. Queued jobs wait for `resume`.
     func suspend() {
-        let idle = state.withLock { state in
+        let idle = state.withLockedValue { state in
             defer { (state.idle, state.files) = ([], nil) }
             return state.idle
         }
         for signal in idle { signal.wake() }
-        threadEnded.wait { state.withLock { $0.threads == 0 } }
+        threadEnded.wait { state.withLockedValue { $0.threads == 0 } }
     }
 
     /// Continues with the file that is now at the path.
     func resume() {
         let files = FilePresence(database: environment.path)
-        state.withLock { $0.files = files }
+        state.withLockedValue { $0.files = files }
         wake(1)
     }
 
     /// Wakes or starts up to `count` threads, but no more than there are jobs.
     private func wake(_ count: Int) {
-        let (signals, started, files) = state.withLock { state -> ([Inbox<Void>], Int, FilePresence?) in
+        let (signals, started, files) = state.withLockedValue { state -> ([Inbox<Void>], Int, FilePresence?) in
             let wanted = state.files == nil ? 0 : min(count, state.jobs.count)
             let signals = Array(state.idle.suffix(wanted))
             state.idle.removeLast(signals.count)
@@ -111,12 +112,12 @@ final class ReadPool: Sendable {
             file.close()
         } else {
             onUnavailable.call(
-                state.withLock { state in
+                state.withLockedValue { state in
                     defer { state.jobs = [] }
                     return Array(state.jobs)
                 })
         }
-        let isLast = state.withLock { state in
+        let isLast = state.withLockedValue { state in
             state.threads -= 1
             return state.threads == 0
         }
@@ -145,7 +146,7 @@ final class ReadPool: Sendable {
             }
             (messages, bytes) = ([], 0)
         }
-        while let job = state.withLock({ $0.files == nil ? nil : $0.jobs.popFirst() }) {
+        while let job = state.withLockedValue({ $0.files == nil ? nil : $0.jobs.popFirst() }) {
             let start = WallClock.monotonic
             if let message = try job.run(file) {
                 bytes += message.resultBytes
@@ -160,7 +161,7 @@ final class ReadPool: Sendable {
 
     /// Returns false if the thread must end.
     private func waitForJobs(_ signal: Inbox<Void>) -> Bool {
-        let answer = state.withLock { state -> Bool? in
+        let answer = state.withLockedValue { state -> Bool? in
             guard state.files != nil else { return false }
             guard state.jobs.isEmpty else { return true }
             state.idle.append(signal)
@@ -169,7 +170,7 @@ final class ReadPool: Sendable {
         if let answer { return answer }
         _ = signal.takeAll(timeoutMilliseconds: Self.idleMilliseconds)
         // A signal is removed from the list before it wakes its thread.
-        return state.withLock { state in
+        return state.withLockedValue { state in
             guard let position = state.idle.firstIndex(where: { $0 === signal }) else { return true }
             state.idle.remove(at: position)
             return false
