@@ -75,11 +75,13 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         v2Reads.append((request, handle))
         return handle
     }
-    func read(_ operation: Operation, number: UInt64) { v3Reads.append((operation, number)) }
-    func cancelV3Read(_ number: UInt64) {}
+    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
+        v3Reads.append((operation, number))
+        return nil
+    }
     func watch(_ lookup: V2WatchLookup) -> any Cancellable { Handle() }
     func unwatch(_ path: TreePath) {}
-    func readHistory(_ query: HistoryQuery) {}
+    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? { nil }
     func stopLoadingPrevious() {}
     func readKeys(ofLease lease: Int64) {}
     func findExpirySlice(upTo time: Int64) {}
@@ -94,7 +96,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var memberDirectory: String { "member" }
     var divergenceMarker: String { "diverged" }
     var stateBytes: Int { 0 }
-    var maxSnapshotBytes: UInt64? { nil }
+    var maxSnapshotBytes: UInt64?
     func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any RunningCopy
     { Handle() }

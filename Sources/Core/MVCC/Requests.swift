@@ -22,7 +22,8 @@ package struct RangeRequest: Equatable, Sendable {
     /// Whether the read started earlier, while its revision was readable. A later compaction is ignored as long as the table
     /// still has that revision.
     package var isInProgress = false
-    /// Whether this is a chunk after the first. The first chunk has already reported the key count.
+    /// Whether this is a chunk after the first. The first chunk has already reported the key count. Metrics leave it out, as
+    /// they do a count that the server makes for itself and marks this way.
     package var isContinuation = false
 
     package init(_ range: KeyRange) { self.range = range }

@@ -21,6 +21,16 @@ struct RevisionPinsTests {
         #expect(pins.claimRemovable(of: 8, at: 43 * second) == 8 && !pins.isAvailable(7))
     }
 
+    @Test func chunkInFlightCannotRenewAnExpiredPin() {
+        let (pins, second) = (RevisionPins(), Int64(1_000_000_000))
+        for now in 0...30 { pins.pin(5, isFirst: now == 0, at: Int64(now) * second) }
+        pins.hold(5)
+        #expect(pins.claimRemovable(of: 6, at: 30 * second) == 5 && pins.hasExpired(5))
+        pins.pin(5, isFirst: false, at: 30 * second)
+        pins.release(5)
+        #expect(pins.claimRemovable(of: 6, at: 30 * second) == 6 && !pins.hasExpired(5))
+    }
+
     @Test func heldRevisionIsKeptUntilItsLastRelease() {
         let pins = RevisionPins()
         for _ in 0..<2 { pins.hold(5) }

@@ -1,5 +1,6 @@
 import Codec
 import Foundation
+import MVCC
 import Raft
 import SQLite
 import Synchronization
@@ -187,6 +188,24 @@ final class StreamTests {
         #expect(try Files.read(fixture.path).firstRange(of: Array("SECRET".utf8)) != nil)
         #expect(try Files.read(file).firstRange(of: Array("SECRET".utf8)) == nil, "seed \(seed)")
         try SnapshotFile.verifyPages(file)
+    }
+
+    @Test(arguments: [nil, "UPDATE newest SET version = 9", "UPDATE newest SET sum = sum + 1", "UPDATE nodes SET modified = 1"])
+    func streamedFileIsWrittenOnlyIfItsKeysMatchTheStateHash(damage: String?) throws {
+        let store = try MVCCFixture(directory.file("v3.db"))
+        for bytes: UInt8 in [1, 200] {
+            try store.apply(.operation(.put(PutRequest(key: [bytes], value: Array(repeating: 7, count: Int(bytes))))))
+        }
+        try store.fixture.flush()
+        let writer = damage?.contains("nodes") == true ? fixture.store : store.fixture.store
+        if let damage { try writer.connection.execute(damage) }
+        let frozen = try #require(try writer.freeze(savingIn: directory.path))
+        do {
+            try BackupFile.write(frozen, identity: Logs.identity, to: file, CancellationToken())
+            #expect(try damage == nil && BackupFile.verify(file).keys == 2)
+        } catch let error as StorageError {
+            #expect(damage != nil && error.isCorruption && !FileOperations.exists(file), "\(error)")
+        }
     }
 
     @Test func corruptPageIsNeverSent() throws {

@@ -227,6 +227,18 @@ struct MVCCStorageTests {
         #expect(try store.stateMachine.read(.range(request)) == store.model.read(.range(request)))
     }
 
+    @Test func readThatComparesALargeValueManyTimesKeepsFewCopies() throws {
+        let store = try MVCCFixture(path)
+        try store.apply(.operation(.put(PutRequest(key: [1], value: Array(repeating: 7, count: 1 << 20)))))
+        try store.fixture.flush()
+        try store.fixture.restart()
+        let compare = Compare(KeyRange([1]), .notEqual, .value([]))
+        let file = try RevisionReader(StateReader(path: path, as: .pooledReader), now: { 0 }, isRetained: { _ in false })
+        defer { file.close() }
+        let (_, findings) = try store.stateMachine.detach(.txn(Txn(compares: Array(repeating: compare, count: 50)))).run(on: file)
+        #expect((1 << 20..<4 << 20).contains(findings.bytes))
+    }
+
     @Test func compactionStepEndsEarlyWhenAskedAndResumes() throws {
         let store = try MVCCFixture(path)
         for _ in 1...200 { try store.apply(.operation(.put(PutRequest(key: [1], value: [2])))) }

@@ -86,14 +86,14 @@ package protocol StateQueue: AnyObject {
     func apply(_ entries: [LogEntry])
     /// Result: `read`, even if it is cancelled.
     func read(_ request: V2Read) -> any Cancellable
-    /// Result: `v3Read`, unless it is cancelled.
-    func read(_ operation: Operation, number: UInt64)
-    func cancelV3Read(_ number: UInt64)
+    /// Result: `v3Read`, unless it is cancelled. Returns nil if it is too small to be worth cancelling.
+    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)?
     /// Result: `watch` or `watchRefused`. In both cases the path is watched until `unwatch`.
     func watch(_ lookup: V2WatchLookup) -> any Cancellable
     func unwatch(_ path: TreePath)
-    /// Result: `changes`. After a query that wants previous values, applied events carry them until `stopLoadingPrevious`.
-    func readHistory(_ query: HistoryQuery)
+    /// Result: `changes`, unless it is cancelled. After a query that wants previous values, applied events carry them until
+    /// `stopLoadingPrevious`.
+    func readHistory(_ query: HistoryQuery) -> (any Cancellable)?
     func stopLoadingPrevious()
     /// Result: `leaseKeys`.
     func readKeys(ofLease lease: Int64)

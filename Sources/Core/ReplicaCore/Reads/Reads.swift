@@ -39,6 +39,7 @@ package final class Reads: ReplicaComponent {
     private struct RunningV3Read {
         let completion: (MVCCResult<OperationResult>) -> Void
         let timing: RequestTiming
+        let operation: (any Cancellable)?
     }
 
     let context: ReplicaContext
@@ -170,8 +171,8 @@ package final class Reads: ReplicaComponent {
         _ operation: Operation, _ number: UInt64, _ completion: @escaping (MVCCResult<OperationResult>) -> Void,
         after waiter: Waiter? = nil
     ) {
-        runningV3[number] = RunningV3Read(completion: completion, timing: dispatchTiming(after: waiter))
-        stateQueue.read(operation, number: number)
+        runningV3[number] = RunningV3Read(
+            completion: completion, timing: dispatchTiming(after: waiter), operation: stateQueue.read(operation, number: number))
     }
 
     func complete(_ number: UInt64, _ result: MVCCResult<OperationResult>) {
@@ -284,8 +285,7 @@ package final class Reads: ReplicaComponent {
             runningV2[number]?.completion = nil
             read.operation.cancel()
         } else {
-            _ = runningV3.removeValue(forKey: number)
-            stateQueue.cancelV3Read(number)
+            runningV3.removeValue(forKey: number)?.operation?.cancel()
         }
     }
 

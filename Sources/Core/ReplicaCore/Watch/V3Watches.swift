@@ -5,6 +5,9 @@ import MVCC
 package final class V3Watches: ReplicaComponent {
     let context: ReplicaContext
     private var hub: V3WatchHub
+    /// The running history query of each stream. The pieces of a large revision are not among them, because the next stream's turn
+    /// comes with their result.
+    private var queries: [UInt64: any Cancellable] = [:]
 
     init(_ context: ReplicaContext, state: AppliedState) {
         self.context = context
@@ -44,7 +47,12 @@ package final class V3Watches: ReplicaComponent {
         work.performOrDefer { [self] in hub.rewind(watch, of: stream, to: revision, into: &work.callbacks) }
     }
 
-    package func close(_ stream: WatchStreamToken) { work.performOrDefer { [self] in withWatchRemoval { hub.close(stream) } } }
+    package func close(_ stream: WatchStreamToken) {
+        work.performOrDefer { [self] in
+            queries.removeValue(forKey: stream.number)?.cancel()
+            withWatchRemoval { hub.close(stream) }
+        }
+    }
 
     // MARK: Events
 
@@ -63,9 +71,10 @@ package final class V3Watches: ReplicaComponent {
 
     func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, rest: HistoryCursor?) {
         let now = timers.monotonic
+        queries[query.stream] = nil
         withWatchRemoval {
             let following = hub.handleHistory(query, events, next: next, rest: rest, at: now, into: &work.callbacks)
-            if let following { stateQueue.readHistory(following) }
+            if let following { _ = stateQueue.readHistory(following) }
         }
     }
 
@@ -92,7 +101,9 @@ package final class V3Watches: ReplicaComponent {
     private func requestHistory(_ stream: UInt64) {
         // Building the query cancels the watchers whose next revision has been compacted.
         withWatchRemoval {
-            if let query = hub.nextHistoryQuery(of: stream, into: &work.callbacks) { stateQueue.readHistory(query) }
+            if let query = hub.nextHistoryQuery(of: stream, into: &work.callbacks) {
+                queries[stream] = stateQueue.readHistory(query)
+            }
         }
     }
 

@@ -89,7 +89,7 @@ final class InspectEndpoint {
             cancel()
             Self.reject(exchange, .init(.unavailable, "the query took too long; ask for fewer keys or a shorter time"))
         }
-        handler.value = { [self] result in
+        let respond = { [self] (result: Result<ByteBuffer, Inspect.Failure>) in
             timer.cancel()
             caller.clearCancelHandlers()
             guard replica.authStore == query.access, !replica.isQuarantined else {
@@ -100,6 +100,8 @@ final class InspectEndpoint {
             case .failure(let failure): Self.reject(exchange, failure)
             }
         }
+        // The result does not come from the replica. A round trip to it gives a connection loop permissions that are as new.
+        handler.value = { [replica] result in replica.refreshStatistics { respond(result) } }
     }
 
     private func origin(for user: AuthName?, in space: KeySpace) -> Inspect.Origin {

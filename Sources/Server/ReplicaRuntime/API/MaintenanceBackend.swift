@@ -31,7 +31,8 @@ package protocol MaintenanceBackend: AnyObject {
     /// Removes compacted revisions from this member's file, and returns free space to the file system. If that takes more than two
     /// seconds, it completes early and the work goes on.
     ///
-    /// - Parameter awaitsCompaction: Completes no earlier than the revisions are removed, unless a reader or a full disk delays that.
+    /// - Parameter awaitsCompaction: Completes no earlier than the revisions are removed, unless a reader, a transfer or a full
+    ///   disk holds that up.
     func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void)
 
     /// Computes a checksum of the MVCC store at `revision` (0: the latest). It is equal on all members with the same compaction

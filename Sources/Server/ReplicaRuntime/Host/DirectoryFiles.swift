@@ -147,7 +147,7 @@ final class DirectoryFiles: ReplicaFiles {
         guard let manifest = verified.removeValue(forKey: path) else {
             fail(.failed("cannot install the snapshot \(path): it was not verified"))
         }
-        // The swap would wait for its lock.
+        // The swap would wait for its lock, or abort it.
         archiveWorker?.cancelBase()
         return IncomingSnapshot(path: path, manifest: manifest)
     }

@@ -21,8 +21,7 @@ struct StateFreezer: Sendable {
                 reply = replies.takeAll(timeoutMilliseconds: Self.pauseMilliseconds)
             }
             if let frozen = reply[0] { return frozen }
-            // A base snapshot that is not streamed is a long reader, and is made again later.
-            archiveWorker?.cancelBase()
+            archiveWorker?.cancelUnstreamedBase()
             _ = replies.takeAll(timeoutMilliseconds: Self.pauseMilliseconds)
         }
         return nil

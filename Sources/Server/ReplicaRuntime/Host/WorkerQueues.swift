@@ -85,13 +85,19 @@ final class WorkerQueues: LogQueue, StateQueue {
         return scan.cancellation
     }
 
-    func read(_ operation: Operation, number: UInt64) {
+    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
+        guard V3Reads.isPointRead(operation) else { return submit(CancellableRead(operation, number: number)) }
         submit(.readV3(.read(V3Reads.ClientRead(number: number, operation: operation))))
+        return nil
     }
 
-    func cancelV3Read(_ number: UInt64) { threads?.applyWorker.v3Reads.scanWorker.cancel(number) }
+    private func submit(_ read: CancellableRead) -> any Cancellable {
+        submit(.readV3(.cancellable(read)))
+        return read
+    }
+
     func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
-    func readHistory(_ query: HistoryQuery) { submit(.readV3(.history(query))) }
+    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? { submit(CancellableRead(query)) }
     func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
     func readKeys(ofLease lease: Int64) { submit(.leaseKeys(lease)) }
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }

@@ -20,10 +20,17 @@ final class ArchiveWorker: @unchecked Sendable {
         let inbox = Inbox<Item>()
         let throttle = Hook<Void>()
         let freezer = Mutex<StateFreezer?>(nil)
+        let isBaseStreamed = Atomic<Bool>(false)
         /// The base snapshot that was started last, and whether no further one may be.
         let base = Mutex<(cancellation: CancellationToken?, isForbidden: Bool)>((nil, false))
         let running = Atomic<Int>(0)
         let workEnded = Condition()
+
+        func freezeForBase(_ cancellation: CancellationToken) -> FrozenState? {
+            let frozen = freezer.withLock { $0 }?.freeze(cancellation)
+            isBaseStreamed.store(frozen != nil, ordering: .relaxed)
+            return frozen
+        }
     }
 
     let writer: HistoryWriter
@@ -48,7 +55,7 @@ final class ArchiveWorker: @unchecked Sendable {
             start: { [shared] in ArchiveWorker.start($0, shared) },
             runCommand: { (path, name, cancellation) throws(StorageError) in try command.run(path: path, name: name, cancellation)
             },
-            freeze: { [shared] cancellation in shared.freezer.withLock { $0 }?.freeze(cancellation) },
+            freeze: { [shared] in shared.freezeForBase($0) },
             report: { event in if let text = event.text { logEvent(.history(text, isWarning: event.isWarning)) } })
         archiver = Archiver(directory, settings, writer: writer, logEnd: logEnd, lock: fileLock, host: host)
     }
@@ -80,6 +87,7 @@ final class ArchiveWorker: @unchecked Sendable {
 
     private static func start(_ work: ArchiverWork, _ shared: Shared) {
         if work.kind == .base {
+            shared.isBaseStreamed.store(false, ordering: .relaxed)
             work.cancellation.throttle { shared.throttle.call(()) }
             shared.base.withLock { if $0.isForbidden { work.cancellation.cancel() } else { $0.cancellation = work.cancellation } }
         }
@@ -131,8 +139,11 @@ final class ArchiveWorker: @unchecked Sendable {
 
     var status: ArchiverStatus { published.withLock { $0 } }
 
-    /// Cancels the base snapshot that is being made, which would delay a snapshot. It is made again later.
+    /// Cancels the base snapshot that is being made, which is in the way of a snapshot. It is made again later.
     func cancelBase() { shared.base.withLock { $0.cancellation }?.cancel() }
+
+    /// Like `cancelBase`, but only if the base snapshot holds back checkpoints.
+    func cancelUnstreamedBase() { if !shared.isBaseStreamed.load(ordering: .relaxed) { cancelBase() } }
 
     /// Removes as much history as a copy of the state database needs to fit on the disk. Blocks, but only briefly.
     func makeRoomForCopy() {
@@ -146,7 +157,7 @@ final class ArchiveWorker: @unchecked Sendable {
         }
     }
 
-    /// Call before the state database is closed, whose last checkpoint a base snapshot would block.
+    /// Call before the state database is closed, whose last checkpoint a base snapshot may block.
     func beginShutdown() {
         shared.base.withLock { $0.isForbidden = true }
         cancelBase()

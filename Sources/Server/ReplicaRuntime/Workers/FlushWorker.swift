@@ -22,7 +22,7 @@ final class FlushWorker: @unchecked Sendable {
         /// Replaces the file with the staged snapshot, then calls the closure on this thread.
         case swap(@Sendable () -> Void)
         /// Reclaims free space step by step, then calls the closure. Under load it is called after a short time, with only part
-        /// of the space reclaimed. With `awaitsCompaction`, it is not called before the rows of the last MVCC compaction are gone.
+        /// of the space reclaimed. See `MaintenanceBackend.reclaimSpace` for `awaitsCompaction`.
         case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
         /// Calls the closure with the result of `StateWriter.freeze`.
         case freeze(@Sendable (FrozenState?) -> Void)
@@ -198,7 +198,7 @@ final class FlushWorker: @unchecked Sendable {
                     case .stop: isStopping = true
                     }
                 }
-                completeVacuumWaiters(isStopping: isStopping)
+                completeVacuumWaiters(isForced: isStopping)
                 if retriesCheckpoint, !isStopping { try checkpoint(force: true) }
             }
             try closeStore()
@@ -284,11 +284,11 @@ final class FlushWorker: @unchecked Sendable {
         }
     }
 
-    private func completeVacuumWaiters(isStopping: Bool) {
+    private func completeVacuumWaiters(isForced: Bool) {
         let (isVacuumed, now) = (!needsVacuum && !isCompacting && !isHistoryPinned, WallClock.monotonic)
-        // A compaction that a reader or a full disk holds up may take any time.
+        // A compaction that a reader, a transfer or a full disk holds up may take any time.
         func isDue(_ waiter: VacuumWaiter) -> Bool {
-            isVacuumed || isStopping || now >= waiter.deadline && (!isCompacting || store.isCompacted(upTo: waiter.compacted))
+            isVacuumed || isForced || now >= waiter.deadline && (!isCompacting || store.isCompacted(upTo: waiter.compacted))
         }
         let due = vacuumWaiters.filter(isDue)
         vacuumWaiters = vacuumWaiters.filter { !isDue($0) }
@@ -469,6 +469,7 @@ final class FlushWorker: @unchecked Sendable {
     private func markStalled() {
         full.withLock { $0 = true }
         flushEnded.notifyAll()
+        completeVacuumWaiters(isForced: true)
     }
 
     /// Truncates the WAL, which also allows the log to be compacted.

@@ -44,10 +44,7 @@ final class LogWriter: @unchecked Sendable {
     /// The last compaction step failed; the next attempt waits for an inspection.
     private var isCompactionBlocked = false
     private var isCompacting: Bool { !isCompactionBlocked && compactionTarget.load(ordering: .relaxed) > 0 }
-    /// The bytes of entries written since the last step of a running compaction. The next step frees at least as many, so that it
-    /// keeps up however slow the disk is.
-    private var compactionDebt = 0
-    private static let compactionStepNanoseconds: Int64 = 5_000_000
+    private var pace = LogCompactionPace()
     /// The bytes of entries written since the free space was measured.
     private var bytesUnmeasured = 0
     /// The index of the last entry that is known to be committed.
@@ -96,9 +93,8 @@ final class LogWriter: @unchecked Sendable {
         do {
             var shouldContinue = true
             while shouldContinue {
-                // During a compaction the thread hardly sleeps. It runs one step between commits, so that no commit is delayed
-                // for long.
-                let items = inbox.takeAll(timeoutMilliseconds: isCompacting ? 1 : WriteRetry.inspectionMilliseconds)
+                let untilStep = isCompacting ? 1 + Int(pace.delay(at: WallClock.monotonic) / 1_000_000) : .max
+                let items = inbox.takeAll(timeoutMilliseconds: min(untilStep, WriteRetry.inspectionMilliseconds))
                 shouldContinue = try process(items)
                 if shouldContinue { shouldContinue = try maintain() }
             }
@@ -138,11 +134,18 @@ final class LogWriter: @unchecked Sendable {
         let now = WallClock.monotonic
         let mustInspect = now >= nextInspection
         if mustInspect { isCompactionBlocked = false }
-        if mustInspect || isCompacting {
+        let isStepDue = isCompacting && pace.delay(at: now) == 0
+        if mustInspect || isStepDue {
             guard try retryingWhileStalled({ () throws(StorageError) in try lockFiles.require() }) else { return false }
         }
         if mustInspect || bytesUnmeasured >= LogWriter.bytesBetweenMeasurements { measureSpace() }
-        if isCompacting { try compactStep() }
+        if isStepDue {
+            let start = WallClock.monotonic
+            let hasMore = try compactStep(minBytes: pace.debt) {
+                WallClock.monotonic - start >= LogCompactionPace.stepNanoseconds
+            }
+            pace.recordStep(from: start, to: WallClock.monotonic, isLast: !hasMore)
+        }
         // On a full disk the WAL keeps everything, and a later commit brings the next attempt.
         do { try store.checkpointIfDue() } catch .diskFull {} catch { throw error }
         if mustInspect {
@@ -243,7 +246,7 @@ final class LogWriter: @unchecked Sendable {
             else { return false }
             lastWrite = WallClock.monotonic
             bytesUnmeasured += entries.bytes
-            if isCompacting { compactionDebt += entries.bytes }
+            if isCompacting { pace.recordAppend(bytes: entries.bytes, allowance: min(64 << 20, store.budget.walBytes)) }
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
         }
         messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
@@ -306,8 +309,7 @@ final class LogWriter: @unchecked Sendable {
         // freed.
         try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
         if compactionTarget.load(ordering: .relaxed) > 0 {
-            // Each commit takes space in the WAL, so the steps are as long as possible.
-            repeat { compactionDebt = .max } while try compactStep()
+            while try compactStep() {}
             try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
         }
         readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
@@ -315,18 +317,14 @@ final class LogWriter: @unchecked Sendable {
 
     /// Runs one step of the requested compaction. Returns true if more can be deleted now; on a full disk the request stays
     /// pending.
-    @discardableResult
-    private func compactStep() throws(StorageError) -> Bool {
+    private func compactStep(minBytes: Int = 0, shouldStop: () -> Bool = { false }) throws(StorageError) -> Bool {
         let target = compactionTarget.load(ordering: .relaxed)
         guard target > 0 else { return false }
         // A request from before a snapshot was installed deletes nothing, and must not report the snapshot's position.
         let before = store.compactionPoint
         defer { if store.compactionPoint != before { mailbox.post([.logCompacted(store.compactionPoint.position)]) } }
-        let (debt, deadline) = (compactionDebt, WallClock.monotonic + Self.compactionStepNanoseconds)
-        compactionDebt = 0
         do {
-            let isDone = try store.compactStep(upTo: Index(target), minBytes: debt) { WallClock.monotonic >= deadline }
-            guard isDone else { return true }
+            guard try store.compactStep(upTo: Index(target), minBytes: minBytes, shouldStop: shouldStop) else { return true }
         } catch {
             guard error.writeStall != nil else { throw error }
             isCompactionBlocked = true

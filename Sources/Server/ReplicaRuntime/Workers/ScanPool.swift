@@ -7,7 +7,6 @@ import Synchronization
 /// `V2ScanWorker` and `V3ScanWorker` have one pool each, so that a listing that waits for a download cannot delay v3 reads.
 final class ScanPool: Sendable {
     private struct Scan: Sendable {
-        let number: UInt64?
         let cancellation: CancellationToken
         let run: @Sendable () -> Void
     }
@@ -35,10 +34,8 @@ final class ScanPool: Sendable {
     }
 
     /// Returns false if the queue is full or the pool is stopped. Otherwise `run` is called once, even after a cancellation.
-    ///
-    /// - Parameter number: The number by which `cancel` finds the scan.
-    func submit(number: UInt64? = nil, cancellation: CancellationToken, _ run: @escaping @Sendable () -> Void) -> Bool {
-        let scan = Scan(number: number, cancellation: cancellation, run: run)
+    func submit(cancellation: CancellationToken, _ run: @escaping @Sendable () -> Void) -> Bool {
+        let scan = Scan(cancellation: cancellation, run: run)
         let (isAccepted, startsThread) = state.withLock { state -> (Bool, Bool) in
             guard !state.isStopped, state.waiting.count < Self.maxQueued else { return (false, false) }
             let startsThread = state.running.count < maxThreads
@@ -47,10 +44,6 @@ final class ScanPool: Sendable {
         }
         if startsThread { WorkerThread(name: threadName) { [self] in runScans(from: scan) }.detach() }
         return isAccepted
-    }
-
-    func cancel(_ number: UInt64) {
-        for scan in state.withLock({ $0.scans }) where scan.number == number { scan.cancellation.cancel() }
     }
 
     /// Cancels all scans and rejects further ones.

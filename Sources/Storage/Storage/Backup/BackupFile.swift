@@ -55,10 +55,18 @@ package enum BackupFile {
         }
     }
 
-    /// Writes a streamed backup to a new, durable file. Its pages are verified, but its keys are not read.
+    /// Writes a streamed backup to a new, durable file. Its pages and its state hash are verified, but for long v3 values the hash
+    /// takes the stored checksums, which `StateScrub` compares with the values.
     static func write(_ frozen: FrozenState, identity: Identity, to path: String, _ cancellation: CancellationToken)
         throws(StorageError)
     {
+        try frozen.reading { () throws(StorageError) in
+            let connection = try frozen.connect()
+            defer { connection.close() }
+            connection.interrupt { cancellation.isCancelledAfterPause() || (try? frozen.requireFrozen()) == nil }
+            let reader = try StateReader(connection)
+            try StateSummary(reader, readsLongValues: false).require(try reader.state(), file: frozen.path)
+        }
         let partial = path + ".partial"
         try FileOperations.remove(partial)
         let source = try stream(frozen, identity: identity, cancellation: cancellation).source
@@ -260,59 +268,5 @@ package enum BackupFile {
             applied: LogPosition(index: Index(UInt64(row.integer(2))), term: Term(UInt64(row.integer(3)))),
             keysIndex: UInt64(row.integer(4)), time: row.integer(5), schema: Int(clamping: row.integer(6)),
             nodes: Int(clamping: row.integer(7)), stateHash: row.text(8), created: row.text(9))
-    }
-}
-
-/// Counts and the state hash, recomputed from all v2 nodes and MVCC keys. Also finds v2 nodes without a valid parent.
-package struct StateSummary {
-    package private(set) var nodes = 0
-    package private(set) var directories = 0
-    package private(set) var expiring = 0
-    package private(set) var valueBytes = 0
-    /// The number of keys in the MVCC store.
-    package private(set) var keys = 0
-    package private(set) var hash = StateHash()
-    /// The first hundred nodes whose parent is missing or not a directory.
-    package private(set) var orphans: [TreePath] = []
-
-    /// `progress` is called periodically with the number of nodes and keys read so far.
-    package init(_ reader: StateReader, progress: ((Int) -> Void)? = nil) throws(StorageError) {
-        var summary = (nodes: 0, directories: 0, expiring: 0, bytes: 0, hash: StateHash(), orphans: [TreePath]())
-        var lastParent: TreePath?
-        try reader.visitAllNodes { (path: TreePath, node: TreeNode) throws(StorageError) in
-            summary.nodes += 1
-            summary.directories += node.isDirectory ? 1 : 0
-            summary.expiring += node.expiration == nil ? 0 : 1
-            summary.bytes += node.value.count
-            summary.hash.add(path, node)
-            if let parent = path.parent, parent != lastParent {
-                lastParent = parent
-                if !parent.isRoot, try reader.node(at: parent)?.isDirectory != true, summary.orphans.count < 100 {
-                    summary.orphans.append(path)
-                }
-            }
-            if summary.nodes % 50_000 == 0 { progress?(summary.nodes) }
-            return true
-        }
-        (nodes, directories, expiring, valueBytes, hash, orphans) = summary
-        try addKeys(reader, progress)
-    }
-    private mutating func addKeys(_ reader: StateReader, _ progress: ((Int) -> Void)?) throws(StorageError) {
-        guard let rows = reader.mvcc else { return }
-        var (count, sum) = (0, StateHash())
-        try mapErrors { () throws(SQLiteError) in
-            let cursor = try rows.makeCursor(KeyRange([], .open), withValues: true, withDeleted: false)
-            defer { cursor.stop() }
-            while let (_, cached) = try cursor.next() {
-                guard let state = cached.state else { continue }
-                count += 1
-                sum.add(
-                    key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
-                    valueSum: StateHash.sum(of: state.value))
-                if count % 50_000 == 0 { progress?(nodes + count) }
-            }
-        }
-        keys = count
-        hash.add(sum)
     }
 }

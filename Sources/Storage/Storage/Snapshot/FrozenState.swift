@@ -17,7 +17,7 @@ package final class FrozenState: Sendable {
     }
 
     /// Runs `body`, which reads the file, and throws unless the file was frozen until `body` ended. Whatever `body` has found in
-    /// a thawed file is discarded, corruption included. The writer therefore never waits for a transfer.
+    /// a thawed file is discarded, corruption included. The writer therefore never waits for a transfer to end.
     func reading<Value>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
         try requireFrozen()
         let result = Result<Value, StorageError>(catching: body)
@@ -85,6 +85,9 @@ final class FrozenStates {
     }
 
     private var entries: [Entry] = []
+    private var database = ""
+    /// The pages that were about to be overwritten since the space was measured.
+    private var overwrites = 0
 
     /// Longer than a transfer between members may stall or take to resume.
     private static let maxIdleSeconds: Int64 = 100
@@ -103,6 +106,7 @@ final class FrozenStates {
             return nil
         }
         let state = FrozenState(connection.path, FrozenFile(size: size, pageBytes: pageBytes, directory: directory))
+        database = connection.path
         entries.append(Entry(file: state.file, reader: state))
         return state
     }
@@ -115,16 +119,27 @@ final class FrozenStates {
             }
             return nil
         }
+        // One checkpoint may be larger than the free space.
+        overwrites += 1
+        if overwrites >= 256 { enforceSpaceLimit() }
     }
 
-    fileprivate func enforceLimits(at now: Int64, freeBytes: () -> Int?) {
+    fileprivate func enforceIdleLimit(at now: Int64) {
         thaw { entry in
             if entry.file.isUsed.exchange(false, ordering: .relaxed) { entry.lastUse = now }
-            if let lastUse = entry.lastUse, now - lastUse > Self.maxIdleSeconds * 1_000_000_000 {
-                return "it has made no progress for \(Self.maxIdleSeconds) s; check the receiver, and try again"
-            }
+            guard let lastUse = entry.lastUse, now - lastUse > Self.maxIdleSeconds * 1_000_000_000 else { return nil }
+            return "it has made no progress for \(Self.maxIdleSeconds) s; check the receiver, and try again"
+        }
+    }
+
+    /// The states share the limit equally.
+    fileprivate func enforceSpaceLimit() {
+        overwrites = 0
+        if entries.isEmpty { return }
+        let share = min((FileOperations.freeBytes(database) ?? .max) / 4, Self.maxSavedBytes) / entries.count
+        thaw { entry in
             let bytes = entry.file.saved.bytes
-            guard bytes > min((freeBytes() ?? .max) / 4, Self.maxSavedBytes) else { return nil }
+            guard bytes > share else { return nil }
             return "the writes since its start take \(bytes >> 20) MiB; "
                 + "try again with fewer writes, a faster link or more free space"
         }
@@ -162,6 +177,7 @@ extension StateWriter {
     ///
     /// - Parameter now: Monotonic nanoseconds.
     package func limitFreeze(at now: Int64) {
-        frozen.enforceLimits(at: now) { FileOperations.freeBytes(connection.path) }
+        frozen.enforceIdleLimit(at: now)
+        frozen.enforceSpaceLimit()
     }
 }

@@ -134,7 +134,10 @@ final class SimulatedApplyThread: StateQueue {
         return SimulatedLoop.Handle()
     }
 
-    func read(_ operation: Operation, number: UInt64) { read(operation, number: number, indexed: [], isLong: false) }
+    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
+        read(operation, number: number, indexed: [], isLong: false)
+        return nil
+    }
 
     /// - Parameter isLong: Whether the read has exceeded its limits, and now runs without any.
     private func read(_ operation: Operation, number: UInt64, indexed: [KeyRange], isLong: Bool) {
@@ -177,8 +180,6 @@ final class SimulatedApplyThread: StateQueue {
         return limits
     }
 
-    func cancelV3Read(_ number: UInt64) {}
-
     func readKeys(ofLease lease: Int64) {
         submitRead { (machine) throws(StorageError) in .leaseKeys(lease: lease, try machine.keys(ofLease: lease)) }
     }
@@ -203,7 +204,12 @@ final class SimulatedApplyThread: StateQueue {
 
     func unwatch(_ path: TreePath) { submit { $0.stateMachine.watched.remove(path) } }
 
-    func readHistory(_ query: HistoryQuery) {
+    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? {
+        submitHistory(query)
+        return nil
+    }
+
+    private func submitHistory(_ query: HistoryQuery) {
         let (maxChanges, maxBytes) = (1 + loop.random.below(50), 1 + loop.random.below(5000))
         let pieceLimit = RangeLimit(keys: 1 + maxChanges % 4)
         let bug = world.settings.plantedBug

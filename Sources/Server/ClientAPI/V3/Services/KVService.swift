@@ -43,6 +43,7 @@ final class KVService {
             countKeys(in: request.range, caller) { [self] in
                 do throws(V3Error) {
                     try context.authorizer.checkPermissions(of: caller, to: .delete(request))
+                    try context.checkAlarms(adds: nil)
                     change(.delete(request), caller, completion)
                 } catch { completion(.failure(error)) }
             }
@@ -57,8 +58,30 @@ final class KVService {
         var count = RangeRequest(range)
         // The metrics leave out a continuation.
         (count.isCountOnly, count.isContinuation) = (true, true)
-        context.withdraw(context.kv.read(.range(count), isSerializable: true) { _ in proceed() }, onCancelOf: caller)
+        var (token, isWaiting) = (RequestToken.completed, true)
+        func finish() {
+            guard isWaiting else { return }
+            isWaiting = false
+            proceed()
+        }
+        let timer = context.loop.assumeIsolated().scheduleTask(in: Self.maxCountTime) { [kv = context.kv] in
+            kv.withdraw(token)
+            finish()
+        }
+        token = context.kv.read(.range(count), isSerializable: true) { _ in
+            timer.cancel()
+            finish()
+        }
+        guard isWaiting else { return }
+        caller.onCancel { [kv = context.kv] in
+            isWaiting = false
+            timer.cancel()
+            kv.withdraw(token)
+        }
     }
+
+    /// A read has no timeout of its own once it runs.
+    private static let maxCountTime = TimeAmount.seconds(30)
 
     func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         do throws(V3Error) {

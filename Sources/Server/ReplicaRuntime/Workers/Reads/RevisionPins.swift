@@ -11,6 +11,8 @@ final class RevisionPins: Sendable {
     private struct State {
         /// By revision; times are monotonic nanoseconds.
         var pins: [Int64: Pin] = [:]
+        /// Compacted revisions whose pins have reached their lifetime, until their rows are removable. They get no new pin.
+        var expired: Set<Int64> = []
         /// The revisions of the ranges in the read pool.
         var held: [Int64] = []
         /// Rows that only revisions below this one need may have been deleted.
@@ -28,6 +30,7 @@ final class RevisionPins: Sendable {
     /// Pins `revision` after a chunk other than the last one has been read.
     func pin(_ revision: Int64, isFirst: Bool, at now: Int64) {
         state.withLock { state in
+            if state.expired.contains(revision) { return }
             if state.pins.count > state.purgeThreshold {
                 state.pins = state.pins.filter { Self.isActive($0.value, at: now) }
                 state.purgeThreshold = max(64, 2 * state.pins.count)
@@ -48,12 +51,19 @@ final class RevisionPins: Sendable {
     /// unavailable from then on.
     func claimRemovable(of revision: Int64, at now: Int64) -> Int64 {
         state.withLock { state in
+            for (pinned, pin) in state.pins where pinned < revision && now - pin.since >= Self.maxLifetimeNanoseconds {
+                state.expired.insert(pinned)
+            }
             state.pins = state.pins.filter { Self.isActive($0.value, at: now) }
             let removable = min(revision, state.pins.keys.min() ?? revision, state.held.min() ?? revision)
             state.removedBefore = max(state.removedBefore, removable)
+            state.expired = state.expired.filter { $0 >= removable }
             return removable
         }
     }
+
+    /// Whether the chunks of `revision` have had their time, and must no longer hold it.
+    func hasExpired(_ revision: Int64) -> Bool { state.withLock { $0.expired.contains(revision) } }
 
     /// Records the compaction revision of an installed snapshot.
     func recordRemoval(before revision: Int64) { state.withLock { $0.removedBefore = max($0.removedBefore, revision) } }

@@ -14,12 +14,16 @@ final class V3Reads: @unchecked Sendable {
     struct ClientRead: Sendable {
         let number: UInt64
         let operation: Operation
+        /// Nil for a read of one key.
+        var cancellation: CancellationToken?
         /// The ranges that were added to the count index for this read.
         var indexed: [KeyRange] = []
     }
 
     enum Request: Sendable {
         case read(ClientRead)
+        /// A `read` or a `history`.
+        case cancellable(CancellableRead)
         /// One chunk of a read that `V3ScanWorker` runs.
         case chunk(V3ScanWorker.ChunkQuery)
         /// Reads the history for the unsynced watchers of a stream.
@@ -46,10 +50,15 @@ final class V3Reads: @unchecked Sendable {
     private var newScans: [ReadPool.Job] = []
     private var pointCapacity = 0
 
+    /// Whether the pool for single keys takes the read. It cannot be cancelled there, so it must be small.
+    static func isPointRead(_ operation: Operation) -> Bool {
+        guard case .range(let request) = operation else { return false }
+        return request.range.end == .single && request.range.start.count <= 1024
+    }
+
     /// The event loop admits no more reads than this, but it forgets those that are cancelled.
     private static let maxQueued = 65_536
     private static let maxRunningScans = 16
-    private static let maxFindingsBytes = 2 << 20
     /// The limits for one history query, after which other work runs.
     private static let maxHistoryEvents = 4096
     private static let maxHistoryBytes = 1 << 20
@@ -92,7 +101,8 @@ final class V3Reads: @unchecked Sendable {
 
     /// Returns the result if there is one already.
     func handle(_ request: Request, _ machine: StateMachine, _ reader: StateReader) throws(StorageError) -> LoopMessage? {
-        switch request {
+        switch request.unwrapped {
+        case nil, .cancellable: return nil
         case .read(let read):
             if machine.isInMemory(read.operation) {
                 try reader.beginRead()
@@ -100,7 +110,7 @@ final class V3Reads: @unchecked Sendable {
                     return .v3Read(number: read.number, MVCCResult(result, revision: machine.revisions.current))
                 }
             }
-            guard case .range(let range) = read.operation, range.range.end == .single else {
+            guard Self.isPointRead(read.operation) else {
                 guard waitingScans.count < Self.maxQueued else { return .v3Read(number: read.number, .unavailable(.overloaded)) }
                 break
             }
@@ -151,7 +161,7 @@ final class V3Reads: @unchecked Sendable {
     // MARK: Scans
 
     private func start(_ request: Request, _ machine: StateMachine) -> LoopMessage? {
-        switch request {
+        switch request.unwrapped {
         case .read(let read):
             if let refusal = refusal(of: read, machine) { return refusal }
             let detached = machine.detach(read.operation, indexed: read.indexed)
@@ -160,7 +170,8 @@ final class V3Reads: @unchecked Sendable {
             }
         case .chunk(let query):
             let chunk: DetachedChunk<V3ScanWorker.Interruption> = machine.detach(query.kind, at: query.revision)
-            startScan(holding: query.revision) { [environment] (file) throws(StorageError) in
+            startScan(holding: query.revision) {
+                [environment] (file) throws(StorageError) in
                 let page = try chunk.run(on: file)
                 if page != nil { environment.pins.pin(query.revision, isFirst: false, at: WallClock.monotonic) }
                 query.reply.submit(page)
@@ -186,7 +197,7 @@ final class V3Reads: @unchecked Sendable {
                 submit(.index(read, rest: rest, loaded: bucket))
                 return nil
             }
-        case .run: break
+        case nil, .cancellable, .run: break
         }
         return nil
     }
@@ -196,6 +207,8 @@ final class V3Reads: @unchecked Sendable {
         holding revision: Int64?, _ body: @escaping @Sendable (RevisionReader) throws(StorageError) -> LoopMessage?
     ) {
         runningScans.add(1, ordering: .sequentiallyConsistent)
+        // Overlapping chunks would otherwise hold a revision for ever.
+        let revision = revision.flatMap { environment.pins.hasExpired($0) ? nil : $0 }
         if let revision { environment.pins.hold(revision) }
         let job = ReadPool.Job { [self] (file) throws(StorageError) in
             defer {
@@ -235,7 +248,7 @@ final class V3Reads: @unchecked Sendable {
         switch outcome {
         case .finished(let result):
             // Before the result is posted, so that the client's next page finds its count.
-            findings.withLock { if $0.bytes + found.bytes <= Self.maxFindingsBytes { $0.append(found) } }
+            findings.withLock { if $0.bytes + found.bytes <= ReadFindings.maxBytes { $0.append(found) } }
             if case .range(let request) = read.operation, request.maxChunkBytes < .max, case .success(.range(let page)) = result,
                 page.hasMore
             {
@@ -250,9 +263,20 @@ final class V3Reads: @unchecked Sendable {
         case .tooLarge:
             let long = V3ScanWorker.Read(
                 number: read.number, operation: read.operation, revisions: detached.revisions,
-                skippedRevisions: detached.skippedRevisions)
+                skippedRevisions: detached.skippedRevisions, cancellation: read.cancellation ?? CancellationToken())
             if !scanWorker.submit(long) { return .v3Read(number: read.number, .unavailable(.overloaded)) }
         }
         return nil
+    }
+}
+
+extension V3Reads.Request {
+    /// The request to run; nil if it is cancelled.
+    fileprivate var unwrapped: Self? {
+        switch self {
+        case .cancellable(let read): read.request
+        case .read(let read), .index(let read, _, _): read.cancellation?.isCancelled == true ? nil : self
+        case .chunk, .history, .run: self
+        }
     }
 }

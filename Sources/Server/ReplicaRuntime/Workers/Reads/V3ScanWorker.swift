@@ -14,6 +14,7 @@ final class V3ScanWorker: Sendable {
         /// The store's revisions when the apply thread handed the read over.
         let revisions: (current: Int64, compacted: Int64)
         let skippedRevisions: Range<Int64>
+        let cancellation: CancellationToken
     }
 
     /// A request for one chunk. The reply is nil if the revision has been compacted.
@@ -47,12 +48,8 @@ final class V3ScanWorker: Sendable {
 
     /// Returns false if the queue is full.
     func submit(_ read: Read) -> Bool {
-        let cancellation = CancellationToken()
-        return pool.submit(number: read.number, cancellation: cancellation) { [self] in serve(read, cancellation) }
+        pool.submit(cancellation: read.cancellation) { [self] in serve(read, read.cancellation) }
     }
-
-    /// Cancels a read whose client has disconnected.
-    func cancel(_ number: UInt64) { pool.cancel(number) }
 
     /// Must be called before the apply thread stops serving chunks.
     func stop() { pool.stop() }
@@ -65,7 +62,8 @@ final class V3ScanWorker: Sendable {
             mailbox.postWithBackpressure([message], bytes: message.resultBytes)
         case .failure(.cancelled): break
         // Restart the read at the current revision.
-        case .failure(.compacted): request(.read(V3Reads.ClientRead(number: read.number, operation: read.operation)))
+        case .failure(.compacted):
+            request(.read(V3Reads.ClientRead(number: read.number, operation: read.operation, cancellation: cancellation)))
         case .failure(.tooLarge): mailbox.post([.v3Read(number: read.number, .unavailable(.overloaded))])
         }
     }

@@ -23,8 +23,8 @@ struct BaseMaker {
         let startedAt: Int64
     }
 
-    /// A base snapshot up to this size is compacted and fully verified. That holds back checkpoints and reads the keys many times,
-    /// so a larger one is streamed, and its keys are verified when it is used.
+    /// A base snapshot up to this size is compacted and fully verified. That holds back checkpoints and reads the file many times,
+    /// so a larger one is streamed with fewer checks. It is fully verified when it is used.
     private static let maxVerifiedBytes = Failpoint.limit("ETCLITE_VERIFIED_BASE_BYTES", otherwise: 128 << 20)
 
     private let stateDatabase: String

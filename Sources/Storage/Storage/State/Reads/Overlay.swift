@@ -73,6 +73,9 @@ package struct ReadFindings: Sendable {
     /// The approximate size in memory.
     package private(set) var bytes = 0
 
+    /// A transaction may read one large value thousands of times.
+    package static let maxBytes = 2 << 20
+
     package init() {}
 
     package mutating func append(_ other: ReadFindings) {
@@ -82,11 +85,13 @@ package struct ReadFindings: Sendable {
     }
 
     mutating func add(_ key: KeyBytes, _ latest: CachedKey, storedRevision: Int64) {
+        guard bytes <= Self.maxBytes else { return }
         keys.append((key, latest, storedRevision))
         bytes += 200 + key.bytes.count + (latest.state?.value.count ?? 0)
     }
 
     mutating func add(count: Int64, of range: KeyRange, at revision: Int64) {
+        guard bytes <= Self.maxBytes else { return }
         counts.append((range, revision, count))
         bytes += 200 + range.start.count + range.rangeEnd.count
     }

@@ -1,0 +1,15 @@
+import Raft
+import Testing
+
+@testable import ReplicaCore
+
+@Suite("Admitting an incoming snapshot")
+struct SnapshotAdmissionTests {
+    @Test func snapshotThatDoesNotFitIsRefusedBeforeItsFirstByte() {
+        let host = FakeHost()
+        let (replica, position) = (host.makeReplica(voters: 3), LogPosition(index: 1000, term: 1))
+        host.maxSnapshotBytes = 5 << 20
+        #expect(replica.snapshots.admit(position, bytes: 6 << 20, from: MemberID(2)) == "no space left on the device for 6 MiB")
+        #expect(replica.snapshots.admit(position, bytes: 5 << 20, from: MemberID(2)) == nil)
+    }
+}
