@@ -28,6 +28,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     private(set) var commitIndex: Index = 0
     private(set) var heldRevisions: [Int64] = []
     private(set) var v3Reads: [(operation: Operation, number: UInt64)] = []
+    /// For the v3 reads and the history queries.
+    private(set) var v3Handles: [Handle] = []
     private(set) var v2Reads: [(request: V2Read, handle: Handle)] = []
 
     static func configuration() -> ReplicaConfiguration {
@@ -77,11 +79,15 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     }
     func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
         v3Reads.append((operation, number))
-        return nil
+        return makeV3Handle()
     }
     func watch(_ lookup: V2WatchLookup) -> any Cancellable { Handle() }
     func unwatch(_ path: TreePath) {}
-    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? { nil }
+    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? { makeV3Handle() }
+    private func makeV3Handle() -> Handle {
+        v3Handles.append(Handle())
+        return v3Handles[v3Handles.count - 1]
+    }
     func stopLoadingPrevious() {}
     func readKeys(ofLease lease: Int64) {}
     func findExpirySlice(upTo time: Int64) {}

@@ -126,9 +126,7 @@ def answers():
     seen = []
     while sum(count for _, count in seen) < 7:
         one = next(responses)
-        # The flushed and the buffered part of the history may arrive in separate responses.
-        earlier = seen.pop()[1] if seen and seen[-1][0] == one.header.revision else 0
-        seen.append((one.header.revision, earlier + len(one.events)))
+        seen.append((one.header.revision, len(one.events)))
     cancel()
     return seen
 say('in answers', answers)

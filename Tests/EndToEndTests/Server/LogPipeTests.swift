@@ -56,7 +56,7 @@ struct LogPipeTests {
         #expect(try rest[1].client().put("/a", "3").isSuccess)
 
         let index = try #require(cluster.members.firstIndex { $0 === rest[0] })
-        let text = pipes[index].drain(until: "elected leader")
+        let text = pipes[index].drain(until: "ready to serve client requests")
         let steps = ["name = \(rest[0].name)", "starting member", "ready to serve client requests"].map {
             text.range(of: $0)?.lowerBound
         }

@@ -39,31 +39,18 @@ struct V3ReadPoolTests {
         #expect(try get("/a", client) + get("/b", client) == ["new", "stored"])
     }
 
-    @Test("Reads and watches that wait for the pool take no memory once their clients have left", arguments: [true, false])
-    func abandonedScansAreFreed(isWatch: Bool) throws {
+    @Test func shortHistoryArrivesInOneResponseEvenIfPartOfItIsNotFlushed() throws {
         let testDir = try TestDirectory()
-        let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_FAILPOINT": Self.failpoints[0] + ":600000ms"])
+        let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
         defer { server.kill() }
-        let client = server.client()
-        let range = #""key":"\#(V3JSONClient.base64(String(repeating: "k", count: 1_000_000)))","range_end":"AA==""#
-        let (path, json) =
-            isWatch ? ("watch", #"{"create_request":{\#(range),"start_revision":"1"}}"#) : ("kv/range", "{\(range)}")
-        let counter = isWatch ? "etcd_debugging_mvcc_watcher_total" : "etcd_mvcc_range_total"
-        func abandon(_ count: Int) throws -> Double {
-            for _ in 0..<count {
-                let before = isWatch ? 0 : try #require(try client.metric(counter))
-                let socket = try Socket(connectingTo: server.port, timeoutSeconds: 60)
-                try socket.send(
-                    Array("POST /v3/\(path) HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)".utf8))
-                try #require(try eventually { try client.metric(counter) == before + 1 })
-                socket.close()
-                try #require(try !isWatch || eventually { try client.metric(counter) == 0 })
-            }
-            return try #require(try client.metric("process_resident_memory_bytes"))
-        }
-        // The first ones occupy the pool.
-        let before = try abandon(25)
-        #expect(try abandon(80) - before < 40_000_000)
+        _ = try #require(try V3JSONClient(port: server.port).put("/a", "buffered"))
+        let watcher = server.client()
+        let key = V3JSONClient.base64("/a")
+        try watcher.startStream("/v3/watch", json: #"{"create_request":{"key":"\#(key)","start_revision":"1"}}"#)
+        var text = ""
+        while !text.contains("events") || !text.hasSuffix("\n") { text += try #require(try watcher.nextChunk()) }
+        let first = try #require(text.split(separator: "\n").first { $0.contains("events") })
+        #expect(["stored", "buffered"].allSatisfy { first.contains(V3JSONClient.base64($0)) }, "\(text)")
     }
 
     @Test("A thread of the pool does not open another file that has taken the place of tree.db")

@@ -146,6 +146,14 @@ final class StreamTests {
         #expect(error.description.contains("a page could not be saved") && !error.isCorruption)
     }
 
+    @Test func growingTransactionsAreNotMistakenForALongReader() throws {
+        try fixture.store.setBudget(SpaceBudget(freeBytes: 0))
+        for round in 1...4 {
+            try write(round * 1000...round * 1000 + 300 + round * 30)
+            #expect(try fixture.store.checkpointIfDue() && fixture.store.blockedWALBytes == 0)
+        }
+    }
+
     @Test func fileIsNotFrozenWhileAnotherReaderBlocksTheCheckpoint() throws {
         let reader = try ReadTransaction(on: fixture.path)
         try write(1...1)

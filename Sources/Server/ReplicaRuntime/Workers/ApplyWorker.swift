@@ -166,7 +166,7 @@ final class ApplyWorker: @unchecked Sendable {
         flushIfDue(isUrgent: isFlushAwaited)
         try reportExpirySlice(&messages)
         try resumeFlushWaiters(&messages)
-        v3Reads.startScans(stateMachine, &messages)
+        try v3Reads.startScans(stateMachine, &messages)
         mailbox.post(messages)
         v3Reads.submitJobs()
         unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)

@@ -7,15 +7,18 @@ import SQLite
 struct CheckpointBacklog {
     private var nextAttemptFrames = 0
     private var lastFrames = 0
+    private var lastGeneration: UInt64?
     /// The attempts since the WAL restarted.
     private var attempts = 0
     /// The frame count at which the last attempt was complete. The next commit restarts the WAL, unless a reader is active.
     private var completeAt: Int?
 
-    mutating func isDue(_ frames: Int, every step: Int) -> Bool {
-        // The WAL has restarted.
-        if frames < lastFrames { (nextAttemptFrames, attempts) = (0, 0) }
-        lastFrames = frames
+    /// - Parameter wal: Its generation shows a restart after which one transaction is longer than the old WAL was.
+    mutating func isDue(_ frames: Int, wal: WALPosition?, every step: Int) -> Bool {
+        // After a truncation, `frames` is out of date until the next commit.
+        let generation = wal?.frames == 0 ? lastGeneration : wal?.generation
+        if frames < lastFrames || generation != lastGeneration { (nextAttemptFrames, attempts) = (0, 0) }
+        (lastFrames, lastGeneration) = (frames, generation)
         return frames >= max(nextAttemptFrames, step)
     }
 

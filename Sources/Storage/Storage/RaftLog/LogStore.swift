@@ -337,7 +337,7 @@ package final class LogStore {
     /// checkpoint, the WAL keeps growing, and the owner must bound that.
     package func checkpointIfDue() throws(StorageError) {
         try limitWALFile()
-        guard backlog.isDue(frames.frames, every: checkpointFrames) else { return }
+        guard backlog.isDue(frames.frames, wal: connection.walEnd?.position, every: checkpointFrames) else { return }
         Failpoint.hit("log.checkpoint.begin")
         try checkpoint(.passive)
         Failpoint.hit("log.checkpoint.end")

@@ -258,7 +258,9 @@ package final class StateWriter {
 
     /// Runs a checkpoint if one is due or `force` is set. Returns true if it was complete, which advances `durable`.
     package func checkpointIfDue(force: Bool = false) throws(StorageError) -> Bool {
-        guard backlog.isDue(frames.frames, every: checkpointFrames) || force else { return false }
+        guard backlog.isDue(frames.frames, wal: connection.walEnd?.position, every: checkpointFrames) || force else {
+            return false
+        }
         Failpoint.hit("tree.checkpoint.begin")
         // The server's own readers are brief, so wait for them, and the next commit restarts the WAL. A reader that also blocked
         // the previous checkpoint is not one of them.

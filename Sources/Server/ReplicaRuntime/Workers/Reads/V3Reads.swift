@@ -62,6 +62,7 @@ final class V3Reads: @unchecked Sendable {
     /// The limits for one history query, after which other work runs.
     private static let maxHistoryEvents = 4096
     private static let maxHistoryBytes = 1 << 20
+    private static let shortHistoryRevisions: Int64 = 64
     /// A larger revision is read in pieces.
     private static let historyPieceLimit = RangeLimit(keys: ApplyWorker.largeDeletionLimit.keys, bytes: 8 << 20)
 
@@ -144,9 +145,9 @@ final class V3Reads: @unchecked Sendable {
     }
 
     /// Detaches the scans for which there is room now.
-    func startScans(_ machine: StateMachine, _ messages: inout [LoopMessage]) {
+    func startScans(_ machine: StateMachine, _ messages: inout [LoopMessage]) throws(StorageError) {
         while runningScans.load(ordering: .sequentiallyConsistent) < Self.maxRunningScans, let request = waitingScans.popFirst() {
-            if let message = start(request, machine) { messages.append(message) }
+            if let message = try start(request, machine) { messages.append(message) }
         }
     }
 
@@ -160,7 +161,7 @@ final class V3Reads: @unchecked Sendable {
 
     // MARK: Scans
 
-    private func start(_ request: Request, _ machine: StateMachine) -> LoopMessage? {
+    private func start(_ request: Request, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
         switch request.unwrapped {
         case .read(let read):
             if let refusal = refusal(of: read, machine) { return refusal }
@@ -186,12 +187,16 @@ final class V3Reads: @unchecked Sendable {
                 from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
                 maxChanges: Self.maxHistoryEvents,
                 maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit)
+            let buffered = try bufferedRest(of: query, machine)
             startScan(holding: nil) { (file) throws(StorageError) in
                 let found = try history.run(on: file)
+                if let buffered, found.rest == nil, found.next == buffered.from {
+                    return .changes(query, found.events + buffered.events, next: buffered.next, rest: nil)
+                }
                 return .changes(query, found.events, next: found.next, rest: found.rest)
             }
         case .index(let read, let rest, _):
-            guard let bucket = machine.uncountedBucket(in: rest) else { return start(.read(read), machine) }
+            guard let bucket = machine.uncountedBucket(in: rest) else { return try start(.read(read), machine) }
             startScan(holding: nil) { [submit] (file) throws(StorageError) in
                 try file.prefetch(bucket: bucket)
                 submit(.index(read, rest: rest, loaded: bucket))
@@ -220,6 +225,18 @@ final class V3Reads: @unchecked Sendable {
             return try body(file)
         }
         newScans.append(job)
+    }
+
+    /// The unflushed end of a short history, which etcd would send in one response with its start.
+    private func bufferedRest(of query: HistoryQuery, _ machine: StateMachine) throws(StorageError) -> (
+        from: Int64, events: [MVCCEvent], next: Int64
+    )? {
+        let (stored, current) = (machine.storedRevision, machine.revisions.current)
+        guard query.cursor == nil, stored < current, current - query.from < Self.shortHistoryRevisions else { return nil }
+        var rest = query
+        rest.from = stored + 1
+        guard case .changes(_, let events, let next, nil) = try readHistory(rest, machine) else { return nil }
+        return (rest.from, events, next)
     }
 
     /// The rest of the history is in the write buffers, and its result is ordered with the applied entries.

@@ -38,6 +38,9 @@ extension BufferedMVCCTable {
         /// The first change of `revision`, and the progress before it.
         private var revisionStart: (change: Int64, scanned: Int, bytes: Int, events: Int) = (0, 0, 0, 0)
 
+        /// A short history arrives in one response, as in etcd, however slow the read is.
+        private static let minChanges = 64
+
         init(_ request: HistoryRequest) { self.request = request }
 
         /// Returns false if the change is left for the next call.
@@ -45,7 +48,9 @@ extension BufferedMVCCTable {
         /// - Parameter position: The position of the change within a tombstone, if `change` is its first.
         mutating func admits(_ revision: Int64, change: Int64, at position: (end: Int64, key: [UInt8])? = nil) -> Bool {
             if revision != self.revision {
-                let isFull = scannedChanges >= request.maxChanges || bytes >= request.maxBytes || isOverdue
+                let isFull =
+                    scannedChanges >= request.maxChanges || bytes >= request.maxBytes
+                    || isOverdue && scannedChanges >= Self.minChanges
                 if revision > request.last || isFull && scannedChanges > 0 {
                     next = min(revision, request.last + 1)
                     return false

@@ -58,6 +58,9 @@ extension StateMachine {
         return DetachedChunk(query: query, overlay: overlay, limits: limits)
     }
 
+    /// The last revision that is flushed.
+    package var storedRevision: Int64 { mvccTable.storedRevision }
+
     /// Whether a history query starts in the file.
     package func isHistoryStored(from revision: Int64, cursor: HistoryCursor?) -> Bool {
         let first = cursor?.revision ?? revision

@@ -1,0 +1,39 @@
+import MVCC
+import Testing
+
+@testable import ReplicaCore
+
+@Suite("v3 reads whose client has left")
+struct AbandonedReadTests {
+    private final class Sink: MVCCWatchSink {
+        var acceptsEvents: Bool { true }
+        func created(watch: Int64, revision: Int64) {}
+        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {}
+        func hold(_ events: [SharedMVCCEvent], watch: Int64) {}
+        func endHolding(watch: Int64, sendingAt revision: Int64?) {}
+        func progress(watch: Int64?, revision: Int64) {}
+        func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}
+        func flush() {}
+        func ended(_ reason: Unavailable) {}
+    }
+
+    private let host = FakeHost()
+    private let replica: Replica
+
+    init() { replica = host.makeReplica(voters: 3) }
+
+    @Test func withdrawnReadIsCancelledOnTheApplyThread() {
+        let tokens = (0..<2).map { _ in
+            replica.reads.read(.range(RangeRequest(KeyRange([1], .open))), isSerializable: true) { _ in }
+        }
+        replica.withdraw(tokens[1])
+        #expect(host.v3Handles.map(\.isCancelled) == [false, true])
+    }
+
+    @Test func closingAStreamCancelsItsHistoryQuery() {
+        let streams = (0..<2).map { _ in replica.v3Watches.open(Sink()) }
+        for stream in streams { replica.v3Watches.add(MVCCWatch(id: 1, range: KeyRange([1])), to: stream) }
+        replica.v3Watches.close(streams[1])
+        #expect(host.v3Handles.map(\.isCancelled) == [false, true])
+    }
+}
