@@ -2,8 +2,11 @@
 ///
 /// With a million leases a `Dictionary` takes twice the memory, is slow to fill, and stalls its thread whenever it grows. Here
 /// IDs in ascending order are appended, and a change moves at most one chunk. A copy shares the chunks that neither side changes.
+///
+/// Other modules specialise the inlinable members only if the type itself is usable from inline code.
+@usableFromInline
 package struct LeaseMap<Value: Sendable>: Sendable {
-    package typealias Element = (id: Int64, value: Value)
+    @usableFromInline package typealias Element = (id: Int64, value: Value)
 
     /// None is empty.
     @usableFromInline var chunks: [[Element]] = []
