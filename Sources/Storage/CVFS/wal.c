@@ -226,6 +226,24 @@ int etclite_wal_read_index(sqlite3 *db, struct etclite_wal_index *index) {
     return 1;
 }
 
+/* Each region begins with an array of page numbers, of which the index header displaces the first few
+ * (sqlite.org/walformat.html#wal_index_hash_tables). */
+unsigned int etclite_wal_read_page_numbers(sqlite3 *db, unsigned int first, unsigned int count, uint32_t *pages) {
+    enum { SLOTS_PER_REGION = 4096, HEADER_SLOTS = 34 };
+    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    if (database == NULL || open_wal(db) == NULL) return 0;
+    void volatile *region = NULL;
+    for (unsigned int done = 0; done < count; done++) {
+        uint64_t slot = (uint64_t)HEADER_SLOTS + first + done;
+        if (done == 0 || slot % SLOTS_PER_REGION == 0) {
+            int result = database->real->pMethods->xShmMap(database->real, (int)(slot / SLOTS_PER_REGION), INDEX_REGION_BYTES, 0, &region);
+            if (result != SQLITE_OK || region == NULL) return done;
+        }
+        pages[done] = ((const volatile uint32_t *)region)[slot % SLOTS_PER_REGION];
+    }
+    return count;
+}
+
 int etclite_wal_sync(sqlite3 *db) {
     sqlite3_file *wal = (sqlite3_file *)open_wal(db);
     return wal == NULL ? SQLITE_OK : wal->pMethods->xSync(wal, SQLITE_SYNC_NORMAL);

@@ -17,6 +17,13 @@ extension Connection {
         return (WALPosition(generation: index.salts, frames: Int(index.frames)), index.copied >= index.frames)
     }
 
+    /// The numbers of the pages in committed frames, which count from 0; fewer without a WAL index. For the only writer.
+    package func pages(ofFrames frames: Range<Int>) -> [UInt32] {
+        var pages = [UInt32](repeating: 0, count: frames.count)
+        let count = etclite_wal_read_page_numbers(handle, UInt32(frames.lowerBound), UInt32(frames.count), &pages)
+        return Array(pages.prefix(Int(count)))
+    }
+
     /// Makes all commits durable, as the first step of a checkpoint does.
     package func syncWAL() throws(SQLiteError) {
         let result = etclite_wal_sync(handle)

@@ -291,7 +291,9 @@ final class ApplyWorker: @unchecked Sendable {
         for (index, waiter) in flushWaiters {
             switch waiter {
             case .flush where index <= stateMachine.flushed.index: messages.append(.flushed)
-            case .vacuum(let awaitsCompaction, let done) where index <= stateMachine.flushed.index || flushWorker.isDiskFull:
+            // A stalled flush thread takes no requests.
+            case .vacuum(_, let done) where flushWorker.isDiskFull: done()
+            case .vacuum(let awaitsCompaction, let done) where index <= stateMachine.flushed.index:
                 flushWorker.submit(.vacuum(awaitsCompaction: awaitsCompaction, done))
             case .listing(let listing) where index <= stateMachine.flushed.index:
                 if !v2ScanWorker.submit(listing) { reject(listing, .overloaded, &messages) }

@@ -90,6 +90,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// The thread's body; returns after `stop`.
     func run() {
+        store.startPrefetching()
         do {
             var shouldContinue = true
             while shouldContinue {

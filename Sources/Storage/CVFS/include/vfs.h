@@ -105,6 +105,9 @@ struct etclite_wal_index {
 /* Returns 0 if the database has no open WAL or no valid index. */
 int etclite_wal_read_index(struct sqlite3 *db, struct etclite_wal_index *index);
 
+/* Copies the page numbers of `count` committed frames from the WAL index; `first` counts from 0. Returns how many it copied. */
+unsigned int etclite_wal_read_page_numbers(struct sqlite3 *db, unsigned int first, unsigned int count, uint32_t *pages);
+
 /* Syncs the WAL, if it is open. Returns a SQLite result code. */
 int etclite_wal_sync(struct sqlite3 *db);
 

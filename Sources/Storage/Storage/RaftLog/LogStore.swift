@@ -50,6 +50,7 @@ package final class LogStore {
     private var walSizeLimit: Int?
     /// Nil until `startMarkingEnd`: only a running member keeps a marker.
     private var endMarker: LogEndMarker.Writer?
+    private var prefetcher: CheckpointPrefetcher?
     /// Set by the owner as the free space changes.
     package var budget = SpaceBudget.unlimited
     /// Free space that new entries must leave, because the state database needs it before the log can be compacted. Set by the
@@ -225,6 +226,11 @@ package final class LogStore {
         try advanceEndMarker()
     }
 
+    /// Makes `checkpointIfDue` prefetch for the next checkpoint. The owner must then close the log before it opens it again.
+    package func startPrefetching() {
+        if prefetcher == nil { prefetcher = CheckpointPrefetcher(connection.path, pageBytes: frameBytes - 24) }
+    }
+
     /// Must follow each commit that changes the tail, the term or the vote.
     func advanceEndMarker() throws(StorageError) {
         try endMarker?.advance(to: LogEndMarker(term: hardState.term, vote: hardState.vote, last: tail.position.index))
@@ -243,11 +249,14 @@ package final class LogStore {
                 try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
             }
         } catch .diskFull {} catch { throw error }
-        connection.close()
+        closeWithoutWriting()
     }
 
     /// Closes the log without writing to it, because its files were removed or replaced.
-    package func closeWithoutWriting() { connection.close() }
+    package func closeWithoutWriting() {
+        connection.close()
+        prefetcher = nil
+    }
 
     /// Saves the hard state, truncates the log and appends `entries`, in one transaction. The entries must directly follow the
     /// remaining log.
@@ -337,7 +346,9 @@ package final class LogStore {
     /// checkpoint, the WAL keeps growing, and the owner must bound that.
     package func checkpointIfDue() throws(StorageError) {
         try limitWALFile()
-        guard backlog.isDue(frames.frames, wal: connection.walEnd?.position, every: checkpointFrames) else { return }
+        let walEnd = connection.walEnd?.position
+        if let walEnd { prefetcher?.advance(to: walEnd, of: connection) }
+        guard backlog.isDue(frames.frames, wal: walEnd, every: checkpointFrames) else { return }
         Failpoint.hit("log.checkpoint.begin")
         try checkpoint(.passive)
         Failpoint.hit("log.checkpoint.end")

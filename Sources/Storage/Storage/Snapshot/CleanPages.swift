@@ -64,7 +64,11 @@ final class CleanPages {
         if kind == .free, !freelistTrunks.contains(number) { return [0..<usableBytes] }
         try verify(page, number)
         switch kind {
-        case .free: return [8 + 4 * page.number(at: 4, bytes: 4)..<usableBytes]
+        case .free:
+            // Checked before, but the page may have been reused since if the file was thawed.
+            let end = 8 + 4 * page.number(at: 4, bytes: 4)
+            guard end <= usableBytes else { throw damage(number, "the freelist is invalid") }
+            return [end..<usableBytes]
         case .root, .child: return try unusedRanges(ofBTree: page, number)
         case .firstOverflow, .laterOverflow:
             return page.number(at: 0, bytes: 4) != 0 ? [] : [4 + (try payloadBytes(onLastOverflow: number))..<usableBytes]
