@@ -17,6 +17,16 @@ struct DocumentationTests {
         }
     }
 
+    @Test("Every link to a section of a Markdown file finds its heading")
+    func sectionLinksResolve() throws {
+        for file in try Self.documents.map(SearchableFile.init) {
+            for (path, section) in file.sectionLinks {
+                let target = try SearchableFile(path.isEmpty ? file.path : file.directory + path)
+                #expect(target.anchors.contains(section), "\(file.path) links to \(path)#\(section)")
+            }
+        }
+    }
+
     @Test("Every Markdown file that a source, test or script cites exists")
     func citedDocumentsExist() throws {
         let paths = ["Package.swift", "Containerfile"] + code(in: ["Sources", "Tests", "tools", "migrations", ".ci", ".github"])
@@ -55,6 +65,7 @@ struct DocumentationTests {
         let text = "[a](README.md#top) [b](https://example.com/docs/testing.md) [c](#top) [d](tools) hash.md5 *.md"
         let file = SearchableFile(path: "sample", bytes: Array(text.utf8))
         #expect(file.relativeLinks == ["README.md", "tools"])
+        #expect(file.sectionLinks.map { $0.path + " " + $0.section } == ["README.md top", " top"])
         #expect(file.citedDocuments == ["README.md"])
     }
 
@@ -89,6 +100,24 @@ private struct SearchableFile {
         offsets(of: "](").map { offset in
             String(decoding: bytes[(offset + 2)...].prefix { $0 != 0 && !")# \n".utf8.contains($0) }, as: UTF8.self)
         }.filter { !$0.isEmpty && !$0.contains(":") }
+    }
+
+    /// The relative links that have a fragment. The path is empty for a section of this file.
+    var sectionLinks: [(path: String, section: String)] {
+        offsets(of: "](").compactMap { offset in
+            let link = String(decoding: bytes[(offset + 2)...].prefix { $0 != 0 && !") \n".utf8.contains($0) }, as: UTF8.self)
+            let parts = link.split(separator: "#", omittingEmptySubsequences: false)
+            return parts.count == 2 && !link.contains(":") ? (String(parts[0]), String(parts[1])) : nil
+        }
+    }
+
+    /// The fragments that GitHub derives from the headings below the title.
+    var anchors: [String] {
+        offsets(of: "\n#").map { offset in
+            let line = String(decoding: bytes[(offset + 1)...].prefix { $0 != 0 && $0 != UInt8(ascii: "\n") }, as: UTF8.self)
+            let kept = line.drop { "# ".contains($0) }.lowercased().filter { $0.isLetter || $0.isNumber || " -_".contains($0) }
+            return kept.replacing(" ", with: "-")
+        }
     }
 
     /// The paths with the Markdown extension, except in URLs.

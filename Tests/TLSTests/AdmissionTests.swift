@@ -49,6 +49,10 @@ struct AdmissionTests {
         }
     }
 
+    @Test func bareWildcardMatchesNoHost() throws {
+        #expect(try !CertificateInfo(certificate(authority.issue("x", hosts: ["*"])), in: nil).matchesHost("localhost"))
+    }
+
     @Test func allowedCommonNamesAreComparedAsBytes() throws {
         var settings = directory.settings
         settings.allowedCommonNames = ["Kube"]

@@ -64,9 +64,10 @@ package final class TestAuthority: Sendable {
     ///   - hosts: DNS names and IPv4 addresses.
     ///   - days: The validity period, in days relative to now.
     ///   - printableName: A second common name in the same set, as a PrintableString.
+    ///   - encodedNames: The value of the extension with the subject alternative names, in place of `hosts`.
     package func issue(
         _ commonName: String, hosts: [String] = [], isForServers: Bool = true, isForClients: Bool = true,
-        days: ClosedRange<Double> = -1...10, printableName: String? = nil
+        days: ClosedRange<Double> = -1...10, printableName: String? = nil, encodedNames: [UInt8]? = nil
     ) throws -> Pair {
         var attributes = [RelativeDistinguishedName.Attribute(type: .RDNAttributeType.commonName, utf8String: commonName)]
         if let printableName { attributes.append(try .init(type: .RDNAttributeType.commonName, printableString: printableName)) }
@@ -88,6 +89,9 @@ package final class TestAuthority: Sendable {
                 Critical(KeyUsage(digitalSignature: true))
                 try ExtendedKeyUsage(usages)
                 if !names.isEmpty { SubjectAlternativeNames(names) }
+                if let encodedNames {
+                    Certificate.Extension(oid: .X509ExtensionID.subjectAlternativeName, critical: false, value: encodedNames[...])
+                }
             }, issuerPrivateKey: .init(self.key))
         return Pair(
             certificate: try certificate.serializeAsPEM().pemString + "\n", key: key.pemRepresentation + "\n",

@@ -32,7 +32,7 @@ package struct CertificateInfo: Sendable, Equatable {
 
     init(
         subject: DistinguishedName, issuer: [UInt8], serial: ArraySlice<UInt8>, notBefore: Int, notAfter: Int,
-        names: SubjectAlternativeNames
+        names: [GeneralName]
     ) {
         (self.issuer, self.serial, self.notBefore, self.notAfter) = (issuer, Self.normalizedSerial(serial), notBefore, notAfter)
         self.subject = subject.isEmpty ? "(no subject)" : subject.description
@@ -68,6 +68,6 @@ package struct CertificateInfo: Sendable, Equatable {
 
     static func matches(_ pattern: [Substring], _ host: [Substring]) -> Bool {
         guard pattern.count == host.count, let first = pattern.first else { return false }
-        return (first == "*" || first == host.first) && pattern.dropFirst().elementsEqual(host.dropFirst())
+        return (first == "*" && pattern.count > 1 || first == host.first) && pattern.dropFirst().elementsEqual(host.dropFirst())
     }
 }

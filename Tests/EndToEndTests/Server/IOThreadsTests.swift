@@ -40,6 +40,19 @@ struct IOThreadsTests {
         }
     }
 
+    @Test func requestsThatWaitForTheStartSeeThePublishedMember() throws {
+        let members = try ["a", "b"].map { try ManualMember($0, in: testDir) }
+        // The election timeout lengthens the time for which requests wait.
+        try members[0].spawn(members, flags: ["--io-threads", "4", "--election-timeout", "10000", "--heartbeat-interval", "100"])
+        try #require(eventually { (try? HTTPClient(port: members[0].port).request("GET", "/version")) != nil })
+        let waiting = ConcurrentRequests()
+        for number in 0..<4 { waiting.start("\(number)", members[0].port) { try $0.request("GET", "/v2/members") } }
+        try members[1].spawn(members)
+        for (_, response) in try waiting.awaitResponses(within: 60) {
+            #expect(response.text.contains(members[0].clientURL), "\(response.text)")
+        }
+    }
+
     @Test func enablingAuthenticationClosesEveryLoopAndEndsItsWatches() throws {
         let server = try start()
         let (clients, watchers) = (try connectToEachLoop(of: server), try connectToEachLoop(of: server))

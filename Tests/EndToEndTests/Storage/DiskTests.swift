@@ -80,6 +80,39 @@ struct DiskTests {
         #expect(check.succeeded, "\(check.text)")
     }
 
+    @Test("A full disk aborts a backup in progress and frees its saved pages, and does not make a defragmentation hang")
+    func fullDiskEndsBackupAndDefragmentation() throws {
+        let testDir = try TestDirectory()
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 400) else {
+            return print("not tested: a backup on a full disk (mounting a small file system is not allowed here)")
+        }
+        let server = try Server(disk.path + "/data", flags: ["--history-events", "1", "--history-retention", "0"])
+        let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
+        let savedPages = { Files.names(server.directory + "/member/transfer") }
+        for number in 0..<20 { try #require(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }
+        let backup = try Socket(connectingTo: server.port, timeoutSeconds: 60)
+        try backup.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
+        var received = try backup.receive().count
+        try #require(
+            try eventually(within: 60) { try client.putWithoutEcho("/large/0", value).isSuccess && !savedPages().isEmpty })
+        var acknowledged = 0
+        try disk.whileFull("filler") {
+            let isStalled = try eventually(within: 60) {
+                if try client.putWithoutEcho("/new/\(acknowledged)", value).isSuccess { acknowledged += 1 }
+                return server.log.contains("writes are refused") && savedPages().isEmpty
+            }
+            #expect(isStalled, "\(server.log.suffix(1000))")
+            _ = try client.request("POST", "/v3/maintenance/defragment", json: "{}")
+            while let bytes = try? backup.receive(), !bytes.isEmpty { received += bytes.count }
+        }
+        #expect(received < 20 * value.count)
+        Files.remove(disk.path + "/filler")
+        #expect(try eventually { try client.put("/last", "1").isSuccess })
+        for number in 0..<acknowledged { #expect(try client.get("/new/\(number)").isSuccess) }
+        let run = try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("backup"))
+        #expect(run.succeeded, "\(run.text)")
+    }
+
     @Test("A large listing is served although the flush that it waits for fails on a full disk")
     func listingIsServedWhenItsFlushFails() throws {
         let testDir = try TestDirectory()

@@ -146,6 +146,23 @@ final class StreamTests {
         #expect(error.description.contains("a page could not be saved") && !error.isCorruption)
     }
 
+    /// A thaw in the middle of a read exposes pages that contradict the freelist and the pointer map that were read before.
+    @Test func pagesOfAThawedFileNeverTrap() throws {
+        for number in 20...60 { try apply(Command(.delete, TreePath("/key/\(number)"))) }
+        try fixture.flush()
+        let frozen = try freeze()
+        let pages = try CleanPages(try frozen.connect())
+        _ = try pages.read(1..<pages.pageCount + 1)
+        try write(101...300)
+        #expect(try fixture.store.checkpointIfDue(force: true))
+        fixture.store.thaw(because: "of a test")
+        let failures = (1...pages.pageCount).compactMap { number -> String? in
+            guard case .failure(let error) = Result(catching: { try pages.read(number..<number + 1) }) else { return nil }
+            return "\(error)"
+        }
+        #expect(failures.contains { $0.contains("the freelist is invalid") }, "\(failures)")
+    }
+
     @Test func growingTransactionsAreNotMistakenForALongReader() throws {
         try fixture.store.setBudget(SpaceBudget(freeBytes: 0))
         for round in 1...4 {

@@ -17,8 +17,9 @@ package final class MemberChanges: ReplicaComponent {
         self.accounts = accounts
     }
 
-    package func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
-        let version = accounts.version
+    /// - Parameter authVersion: The `Accounts.version` that authorised the request; nil for the current one.
+    package func change(_ change: MemberChange, authVersion: UInt64? = nil, completion: @escaping (MemberChangeResult) -> Void) {
+        let version = authVersion ?? accounts.version
         let proceed = { [self] in confirmAuthorization(version: version, completion) { [self] in propose(change, completion) } }
         work.perform {
             if context.configuration.isStrict {
@@ -29,9 +30,10 @@ package final class MemberChanges: ReplicaComponent {
         }
     }
 
-    package func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
+    /// - Parameter authVersion: As in `change`.
+    package func addLearner(peerURLs: [String], authVersion: UInt64? = nil, completion: @escaping (MemberChangeResult) -> Void) {
         work.perform {
-            confirmAuthorization(version: accounts.version, completion) { [self] in
+            confirmAuthorization(version: authVersion ?? accounts.version, completion) { [self] in
                 propose(adding: peerURLs, isLearner: true, completion)
             }
         }

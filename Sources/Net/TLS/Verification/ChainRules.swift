@@ -11,6 +11,8 @@ struct ChainRules {
 
     /// Go's limit for one CA.
     private static let maxNameComparisons = 250_000
+    /// A comparison reads both names, which may be very long.
+    private static let maxComparedBytes = maxNameComparisons * 64
     private static let policyConstraints: ASN1ObjectIdentifier = [2, 5, 29, 36]
     /// The extensions that may be critical. The numbered ones are CRL distribution points, and certificate policies with their
     /// mappings and inhibition, which restrict nothing without `policyConstraints`.
@@ -67,11 +69,14 @@ struct ChainRules {
 
     private func checkNames(of issued: ArraySlice<ParsedCertificate>, below issuer: ParsedCertificate) throws {
         guard let constraints = try NameRules(of: issuer) else { return }
-        var comparisons = 0
+        let constraintBytes = issuer.extensions[oid: .X509ExtensionID.nameConstraints]?.value.count ?? 0
+        var (comparisons, bytes) = (0, 0)
         for certificate in issued {
-            let names = try certificate.extensions.subjectAlternativeNames ?? SubjectAlternativeNames()
+            let names = certificate.alternativeNames
+            let nameBytes = certificate.extensions[oid: .X509ExtensionID.subjectAlternativeName]?.value.count ?? 0
             comparisons += names.count * constraints.count
-            guard comparisons <= Self.maxNameComparisons else {
+            bytes += nameBytes * constraints.count + names.count * constraintBytes
+            guard comparisons <= Self.maxNameComparisons, bytes <= Self.maxComparedBytes else {
                 throw TLSError("x509: too many names to compare with the name constraints of \(issuer.info.subject)")
             }
             for name in names where !constraints.allows(name) {

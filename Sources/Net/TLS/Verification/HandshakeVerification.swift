@@ -45,7 +45,8 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
             // NIOSSL resumes the handshake in a task that it has just scheduled, and this one runs after it.
             loop.assumeIsolated().execute { inputCloseDelay.finish() }
         }
-        queue.submit(from: context.remoteAddress?.ipAddress ?? "") { [verifier, purpose] in
+        let bytes = presented.reduce(0) { $0 + ((try? $1.toDERBytes().count) ?? 0) }
+        queue.submit(from: context.remoteAddress?.ipAddress ?? "", bytes: bytes) { [verifier, purpose] in
             do {
                 verified.succeed(try verifier.verify(presented, for: purpose))
             } catch {

@@ -16,6 +16,8 @@ struct ParsedCertificate: Sendable {
     let subject: [UInt8]
     let publicKey: Certificate.PublicKey
     let extensions: Certificate.Extensions
+    /// The host names, IP addresses, mailboxes and URIs among the subject alternative names.
+    let alternativeNames: [GeneralName]
     let info: CertificateInfo
 
     /// - Parameter file: The file that holds the certificate; nil if the other side presented it.
@@ -27,7 +29,7 @@ struct ParsedCertificate: Sendable {
         }
     }
 
-    private init(der: [UInt8]) throws {
+    init(der: [UInt8]) throws {
         self.der = der
         document = try SignedDocument(der)
         var fields = DERReader(document.contents.content)
@@ -46,10 +48,10 @@ struct ParsedCertificate: Sendable {
         for uniqueID: UInt8 in [0x81, 0x82] where version > 0 { _ = try fields.nextIfPresent(.init(byte: uniqueID)) }
         extensions = try version == 2 && fields.nextTag != nil ? Self.extensions(fields.enter(.explicit(3))) : .init()
         guard fields.nextTag == nil else { throw TLSError("unexpected field") }
+        alternativeNames = try extensions[oid: .X509ExtensionID.subjectAlternativeName].map { try Self.names($0.value) } ?? []
         info = try CertificateInfo(
             subject: DistinguishedName(decoding: subject), issuer: issuer, serial: serial,
-            notBefore: Self.nextTime(in: &validity), notAfter: Self.nextTime(in: &validity),
-            names: extensions.subjectAlternativeNames ?? SubjectAlternativeNames())
+            notBefore: Self.nextTime(in: &validity), notAfter: Self.nextTime(in: &validity), names: alternativeNames)
     }
 
     /// Whether the key usage, if there is any, includes signing certificates. Trailing zero bits are allowed, although DER has none.
@@ -88,13 +90,31 @@ struct ParsedCertificate: Sendable {
         var field = field
         var list = try field.enter(.sequence)
         var extensions: [Certificate.Extension] = []
+        var seen = Set<ASN1ObjectIdentifier>()
         while list.nextTag != nil {
             var parts = try list.enter(.sequence)
             let name = try parts.nextObjectIdentifier()
+            // The library's own error would decode both extensions, and with them any directory name.
+            guard seen.insert(name).inserted else { throw TLSError("an extension occurs twice") }
             let isCritical = try parts.nextIfPresent(.boolean).map { try Bool(derEncoded: $0.encoded) } ?? false
             extensions.append(.init(oid: name, critical: isCritical, value: try parts.next(.octetString).content))
         }
         return try Certificate.Extensions(extensions)
+    }
+
+    /// As in Go, other kinds of names are skipped. swift-certificates takes quadratic time to decode a directory name.
+    private static func names(_ value: ArraySlice<UInt8>) throws -> [GeneralName] {
+        var outer = DERReader(value)
+        var list = try outer.enter(.sequence)
+        guard outer.nextTag == nil else { throw TLSError("data follows the subject alternative names") }
+        // rfc822Name, dNSName, uniformResourceIdentifier and iPAddress (RFC 5280 §4.2.1.6).
+        let usedTags: [UInt8] = [0x81, 0x82, 0x86, 0x87]
+        var names: [GeneralName] = []
+        while let tag = list.nextTag {
+            let name = try list.next(tag)
+            if usedTags.contains(tag.byte) { names.append(try GeneralName(derEncoded: name.encoded)) }
+        }
+        return names
     }
 
     /// Unix time in seconds.

@@ -59,7 +59,7 @@ final class ReplicaLinks {
         scheduleFlush()
     }
 
-    private func publish() {
+    func publish() {
         let new = ReplicaView(of: service, number: view.number + 1)
         if new.authVersion != view.authVersion || new.status.leader != view.status.leader { mustWakeAll = true }
         view = new

@@ -182,12 +182,15 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         ask(completion) { $0.service.changeV3Auth(command, client: client, completion: $1) }
     }
 
+    /// The replica may have changed its users by the time the command arrives, so it gets the version that authorised it.
     package func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
-        ask(completion) { $0.service.change(change, completion: $1) }
+        let version = view.authVersion
+        ask(completion) { $0.service.onLoop.memberChanges.change(change, authVersion: version, completion: $1) }
     }
 
     package func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
-        ask(completion) { $0.service.addLearner(peerURLs: peerURLs, completion: $1) }
+        let version = view.authVersion
+        ask(completion) { $0.service.onLoop.memberChanges.addLearner(peerURLs: peerURLs, authVersion: version, completion: $1) }
     }
 
     package func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void) {

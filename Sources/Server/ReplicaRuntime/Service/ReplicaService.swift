@@ -97,6 +97,12 @@ package final class ReplicaService: @unchecked Sendable {
         return try link(to: connectionLoop)
     }
 
+    /// Shows the present state to the connection loops, without waiting for the end of the tick.
+    package func publishView() {
+        loop.preconditionInEventLoop()
+        links?.publish()
+    }
+
     /// The replica, after a check in debug builds that the caller is on the event loop.
     var onLoop: Replica {
         loop.assertInEventLoop()

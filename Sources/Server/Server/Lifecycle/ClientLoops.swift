@@ -90,8 +90,11 @@ struct ClientLoops: Sendable {
     /// Called on the replica's loop.
     func startServing(_ service: ReplicaService) throws(StorageError) -> EventLoopFuture<Void> {
         try attach(service)
+        // The requests that have waited must see the members and users with which the replica has caught up.
+        service.publishView()
         return onEach { [first = parts[0].eventLoop] part in
-            part.router.startServing(part.proxy ?? service as any V2Backend, compacts: part.loop === first)
+            guard let proxy = part.proxy else { return part.router.startServing(service, compacts: true) }
+            proxy.withLatestView { part.router.startServing(proxy, compacts: part.loop === first) }
         }
     }
 

@@ -191,7 +191,7 @@ final class JSONGateway {
         }
         let decoder = JSONRequestDecoder(context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
         // The large messages of an anonymous client would not be parsed, so they are not buffered either.
-        let isAnonymous = decoder.authenticate() != nil && !context.authorizer.needsCatchUp(for: caller)
+        let isAnonymous = !context.authorizer.needsCatchUp(for: caller) && decoder.authenticate() != nil
         let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : context.limits.maxJSONBytes
         let session = WebSocketSession(exchange, maxMessageBytes: maxBytes)
         let stream = JSONStream(exchange, caller, method.json, socket: session)

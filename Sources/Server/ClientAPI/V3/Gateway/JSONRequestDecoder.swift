@@ -33,8 +33,10 @@ struct JSONRequestDecoder {
                 if let error { then(.failure(error)) } else { decode(text, then: then) }
             }
         }
+        // Asked first, because the replica's loop may add the token at any moment.
+        let needsCatchUp = context.authorizer.needsCatchUp(for: caller)
         guard let error = authenticate() else { return parseOffLoop(text, then: then) }
-        guard context.authorizer.needsCatchUp(for: caller) || error.mayBeStale && context.mayRejectOnStaleState else {
+        guard needsCatchUp || error.mayBeStale && context.mayRejectOnStaleState else {
             return then(.failure(error))
         }
         // Another member may have issued the token, or turned authentication off, a moment ago.
