@@ -21,6 +21,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
 
     var monotonic: Int64 = 1_000_000_000
     var isBacklogged = false
+    private(set) var logEvents: [ReplicaLogEvent] = []
     var endOfTick: [() -> Void] = []
     var persisted: [PersistRequest] = []
     private(set) var logReads: [ClosedRange<UInt64>] = []
@@ -53,7 +54,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         let stored = StoredReplica(
             member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
         let host = ReplicaHost(
-            timers: self, log: self, state: self, files: self, network: self, logEvent: { _ in }, fail: { fatalError($0) },
+            timers: self, log: self, state: self, files: self, network: self, logEvent: { [weak self] in self?.logEvents.append($0) }, fail: { fatalError($0) },
             onRemoved: {})
         return Replica(configuration, stored, host: host)
     }

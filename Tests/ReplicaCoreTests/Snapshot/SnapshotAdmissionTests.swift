@@ -10,6 +10,7 @@ struct SnapshotAdmissionTests {
         let (replica, position) = (host.makeReplica(voters: 3), LogPosition(index: 1000, term: 1))
         host.maxSnapshotBytes = 5 << 20
         #expect(replica.snapshots.admit(position, bytes: 6 << 20, from: MemberID(2)) == "no space left on the device for 6 MiB")
+        #expect("\(host.logEvents)".contains("it needs 6 MiB"))
         #expect(replica.snapshots.admit(position, bytes: 5 << 20, from: MemberID(2)) == nil)
     }
 }

@@ -66,7 +66,13 @@ package final class Snapshots: ReplicaComponent {
         if disk.isStopping { return "stopped" }
         if disk.isFull { return "no space left on the device, or its files cannot be written" }
         if position.index <= raft.committed { return "entry \(position.index) is already committed on the receiver" }
-        if let limit = files.maxSnapshotBytes, bytes > limit { return "no space left on the device for \(bytes >> 20) MiB" }
+        if let limit = files.maxSnapshotBytes, bytes > limit {
+            logEvent(
+                .snapshotFailed(
+                    "from \(member): it needs \(bytes >> 20) MiB, but the data directory's disk has \(limit >> 20) MiB available; "
+                        + "free some space, and the leader will send it again within a minute"))
+            return "no space left on the device for \(bytes >> 20) MiB"
+        }
         metrics.recordSnapshotReceiveStart(from: member, at: timers.monotonic)
         return nil
     }

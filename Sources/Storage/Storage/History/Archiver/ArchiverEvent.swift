@@ -28,6 +28,10 @@ package enum ArchiverEvent: Sendable {
     package var text: String? {
         switch self {
         case .segmentClosed: nil
+        // The history's own limit counts as a full disk too, so the message does not blame the device.
+        case .interrupted(let index, .diskFull(let reason)):
+            "the history has a gap from index \(index) on: \(reason); writes are not affected. "
+                + "Raise --history-max-bytes, or free some disk space"
         case .interrupted(let index, let error):
             "the history has a gap from index \(index) on: \(error); writes are not affected. "
                 + "Check the free disk space and --history-max-bytes"
@@ -40,7 +44,8 @@ package enum ArchiverEvent: Sendable {
         case .baseDoesNotFit(let needed, let allowed, let isLimitedByDisk):
             "no base snapshot fits in the \(allowed) bytes that the history may use, so tree.db cannot be rebuilt from the data "
                 + "directory; \(isLimitedByDisk ? "provide \(4 * needed) bytes of free disk space and " : "")"
-                + "set --history-max-bytes to at least \(needed), or use --archive-dir"
+                + "set --history-max-bytes to at least \(needed) (etclite_history_base_needed_bytes, which grows with tree.db), "
+                + "or use --archive-dir"
         case .shippingFailed(let destination, let file, let error, let seconds):
             "\(destination) failed for \(file.name): \(error); trying again in \(seconds) s"
         case .shippingRecovered(let destination): "\(destination) works again"
