@@ -10,7 +10,7 @@ extension TreePath: ExpressibleByStringLiteral {
     public init(stringLiteral text: String) { self.init(text) }
 }
 
-/// A host that records the replica's requests. The test supplies their results, and no timer ever fires.
+/// A host that records the replica's requests. The test supplies their results, and no timer fires by itself.
 final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNetwork {
     final class Handle: RunningCopy {
         private(set) var isCancelled = false
@@ -23,6 +23,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var isBacklogged = false
     private(set) var logEvents: [ReplicaLogEvent] = []
     var endOfTick: [() -> Void] = []
+    var timers: [() -> Void] = []
+    private(set) var historyQueries: [HistoryQuery] = []
     var persisted: [PersistRequest] = []
     private(set) var logReads: [ClosedRange<UInt64>] = []
     private(set) var applied: [LogEntry] = []
@@ -54,7 +56,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         let stored = StoredReplica(
             member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
         let host = ReplicaHost(
-            timers: self, log: self, state: self, files: self, network: self, logEvent: { [weak self] in self?.logEvents.append($0) }, fail: { fatalError($0) },
+            timers: self, log: self, state: self, files: self, network: self,
+            logEvent: { [weak self] in self?.logEvents.append($0) }, fail: { fatalError($0) },
             onRemoved: {})
         return Replica(configuration, stored, host: host)
     }
@@ -62,7 +65,10 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var bootTime: Int64 { monotonic }
     var systemTime: Int64 { 1_700_000_000_000_000_000 + monotonic }
     func execute(_ body: @escaping () -> Void) { endOfTick.append(body) }
-    func schedule(after nanoseconds: Int64, _ body: @escaping () -> Void) -> any Cancellable { Handle() }
+    func schedule(after nanoseconds: Int64, _ body: @escaping () -> Void) -> any Cancellable {
+        timers.append(body)
+        return Handle()
+    }
 
     func persist(_ request: PersistRequest) { persisted.append(request) }
     func read(after: Index, upTo: Index) { logReads.append(after.next.value...upTo.value) }
@@ -84,7 +90,10 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     }
     func watch(_ lookup: V2WatchLookup) -> any Cancellable { Handle() }
     func unwatch(_ path: TreePath) {}
-    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? { makeV3Handle() }
+    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? {
+        historyQueries.append(query)
+        return makeV3Handle()
+    }
     private func makeV3Handle() -> Handle {
         v3Handles.append(Handle())
         return v3Handles[v3Handles.count - 1]
@@ -148,4 +157,17 @@ final class Sink: WatchSink {
     func flushEvents() { calls.append("flush") }
     func ended() { calls.append("ended") }
     func unavailable(_ reason: Unavailable) { calls.append("unavailable") }
+}
+
+/// A v3 watch sink that accepts everything.
+final class DiscardingSink: MVCCWatchSink {
+    var acceptsEvents: Bool { true }
+    func created(watch: Int64, revision: Int64) {}
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {}
+    func hold(_ events: [SharedMVCCEvent], watch: Int64) {}
+    func endHolding(watch: Int64, sendingAt revision: Int64?) {}
+    func progress(watch: Int64?, revision: Int64) {}
+    func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}
+    func flush() {}
+    func ended(_ reason: Unavailable) {}
 }

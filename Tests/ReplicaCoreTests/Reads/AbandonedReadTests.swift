@@ -5,18 +5,6 @@ import Testing
 
 @Suite("v3 reads whose client has left")
 struct AbandonedReadTests {
-    private final class Sink: MVCCWatchSink {
-        var acceptsEvents: Bool { true }
-        func created(watch: Int64, revision: Int64) {}
-        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {}
-        func hold(_ events: [SharedMVCCEvent], watch: Int64) {}
-        func endHolding(watch: Int64, sendingAt revision: Int64?) {}
-        func progress(watch: Int64?, revision: Int64) {}
-        func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}
-        func flush() {}
-        func ended(_ reason: Unavailable) {}
-    }
-
     private let host = FakeHost()
     private let replica: Replica
 
@@ -31,7 +19,7 @@ struct AbandonedReadTests {
     }
 
     @Test func closingAStreamCancelsItsHistoryQuery() {
-        let streams = (0..<2).map { _ in replica.v3Watches.open(Sink()) }
+        let streams = (0..<2).map { _ in replica.v3Watches.open(DiscardingSink()) }
         for stream in streams { replica.v3Watches.add(MVCCWatch(id: 1, range: KeyRange([1])), to: stream) }
         replica.v3Watches.close(streams[1])
         #expect(host.v3Handles.map(\.isCancelled) == [false, true])

@@ -8,6 +8,10 @@ package final class V3Watches: ReplicaComponent {
     /// The running history query of each stream. The pieces of a large revision are not among them, because the next stream's turn
     /// comes with their result.
     private var queries: [UInt64: any Cancellable] = [:]
+    /// Whether the responses that clients have not read yet fill their share of the memory.
+    package var isClientMemoryExhausted: () -> Bool = { false }
+
+    private static let memoryPollNanoseconds: Int64 = 50_000_000
 
     init(_ context: ReplicaContext, state: AppliedState) {
         self.context = context
@@ -74,7 +78,18 @@ package final class V3Watches: ReplicaComponent {
         queries[query.stream] = nil
         withWatchRemoval {
             let following = hub.handleHistory(query, events, next: next, rest: rest, at: now, into: &work.callbacks)
-            if let following { _ = stateQueue.readHistory(following) }
+            if let following { readPiece(following) }
+        }
+    }
+
+    /// A sink never refuses a large revision, and each stream gets its own copy. Only this pause limits the copies that wait for
+    /// slow clients.
+    private func readPiece(_ query: HistoryQuery) {
+        if disk.isStopping { return }
+        if isClientMemoryExhausted() {
+            timers.schedule(after: Self.memoryPollNanoseconds) { [self] in readPiece(query) }
+        } else {
+            _ = stateQueue.readHistory(query)
         }
     }
 

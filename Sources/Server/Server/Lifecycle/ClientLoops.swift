@@ -75,6 +75,7 @@ struct ClientLoops: Sendable {
     func attach(_ service: ReplicaService) throws(StorageError) {
         if isAttached.value { return }
         isAttached.value = true
+        service.observeClientMemory { [budget = replicaLoopBudget.value] in budget.isExhausted }
         guard group != nil else { return parts[0].value.router.attach(service) }
         for part in parts {
             let link = try service.link(to: part.eventLoop)
