@@ -58,6 +58,30 @@ struct V3LargeDeletionTests {
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 
+    @Test("Once stalled watchers have filled the memory budget, the next one is served only after some of them are closed")
+    func stalledWatchersDoNotExceedTheBudget() throws {
+        let testDir = try TestDirectory()
+        let environment = Self.environment.merging(["ETCLITE_CLIENT_MEMORY_BYTES": "\(12 << 20)"]) { one, _ in one }
+        let server = try Server(testDir("data"), flags: ["--io-threads", "0"], environment: environment)
+        let client = V3JSONClient(port: server.port)
+        for key in keys.prefix(200) { _ = try #require(try client.put(key, String(repeating: "v", count: 50_000))) }
+        func watch(_ options: [String: Any]) throws -> HTTPClient {
+            let json = try JSONSerialization.data(withJSONObject: ["create_request": options.merging(range) { one, _ in one }])
+            let watcher = server.client(timeoutSeconds: 120)
+            try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
+            _ = try nextResponse(of: watcher)
+            return watcher
+        }
+        func metric(_ name: String) throws -> Double { try MetricsPage(port: server.port).values[name] ?? 0 }
+        // Each is charged half of the budget.
+        let stalled = try (0..<2).map { _ in try watch(["prev_kv": true]) }
+        let revision = try #require(try client.call("kv/deleterange", range).flatMap(V3JSONClient.revision))
+        try #require(try eventually(within: 120) { try metric("etcd_debugging_mvcc_events_total") == 400 })
+        let events = try nextResponse(of: watch(["start_revision": "\(revision)"]))["events"] as? [Any]
+        #expect(try events?.count == 200 && metric("etclite_client_connections_evicted_total") > 0)
+        withExtendedLifetime(stalled) {}
+    }
+
     @Test("Writes proceed while the keys of a deletion are counted, and the count includes them")
     func keysAreCountedBesideOtherWrites() throws {
         let testDir = try TestDirectory()
