@@ -15,13 +15,17 @@ struct LargeRevisionMemoryTests {
         let isExhausted = Shared(true)
         watches.isClientMemoryExhausted = { isExhausted.value }
         host.timers = []
+        func fireTimer() throws {
+            try #require(!host.timers.isEmpty)
+            host.timers.removeLast()()
+        }
 
         watches.handleHistory(query, [], next: 2, rest: cursor)
-        try #require(host.timers.popLast())()
+        try fireTimer()
         #expect(host.historyQueries.count == 1)
 
         isExhausted.change { $0 = false }
-        try #require(host.timers.popLast())()
+        try fireTimer()
         #expect(host.historyQueries.map(\.cursor?.change) == [nil, 1] && host.timers.isEmpty)
     }
 }
