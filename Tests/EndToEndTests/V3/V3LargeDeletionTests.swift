@@ -58,6 +58,26 @@ struct V3LargeDeletionTests {
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 
+    @Test("A JSON watcher is not disconnected by fragments that add up to 80 MB")
+    func manyLargeFragmentsArrive() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
+        let (client, watcher) = (V3JSONClient(port: server.port), server.client(timeoutSeconds: 300))
+        for key in keys.prefix(60) { _ = try #require(try client.put(key, String(repeating: "v", count: 1_000_000))) }
+        let request: [String: Any] = ["prev_kv": true, "fragment": true].merging(range) { one, _ in one }
+        let json = try JSONSerialization.data(withJSONObject: ["create_request": request])
+        try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
+        _ = try nextResponse(of: watcher)
+
+        _ = try #require(try client.call("kv/deleterange", range))
+        // All fragments are queued before the client reads the first.
+        let eventsSent = { try MetricsPage(port: server.port).values["etcd_debugging_mvcc_events_total"] }
+        try #require(eventually(within: 300) { (try? eventsSent()) == 60 })
+        var events = 0
+        while events < 60 { events += try #require(try nextResponse(of: watcher)["events"] as? [Any]).count }
+        #expect(events == 60)
+    }
+
     @Test("Once stalled watchers have filled the memory budget, the next one is served only after some of them are closed")
     func stalledWatchersDoNotExceedTheBudget() throws {
         let testDir = try TestDirectory()

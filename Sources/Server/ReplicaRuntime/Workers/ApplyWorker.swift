@@ -73,7 +73,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     private enum FlushWaiter {
         case flush
-        case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
+        case vacuum(compacted: Int64, @Sendable () -> Void)
         case listing(V2ScanWorker.Listing)
         case query(HistoryPosition, CancellationToken, @Sendable (HistoryPosition?) -> Void)
     }
@@ -210,7 +210,8 @@ final class ApplyWorker: @unchecked Sendable {
         case .expiry(let time): requestedExpiry = time
         case .flush: flushWaiters.append((stateMachine.applied.index, .flush))
         case .vacuum(let awaitsCompaction, let done):
-            flushWaiters.append((stateMachine.applied.index, .vacuum(awaitsCompaction: awaitsCompaction, done)))
+            let compacted = awaitsCompaction ? stateMachine.revisions.compacted : 0
+            flushWaiters.append((stateMachine.applied.index, .vacuum(compacted: compacted, done)))
         case .awaitFlush(let cancellation, let done):
             flushWaiters.append((stateMachine.applied.index, .query(StateMark(stateMachine.state).position, cancellation, done)))
         case .install(let manifest, let done): try install(manifest, &messages, done)
@@ -291,10 +292,9 @@ final class ApplyWorker: @unchecked Sendable {
         for (index, waiter) in flushWaiters {
             switch waiter {
             case .flush where index <= stateMachine.flushed.index: messages.append(.flushed)
-            // A stalled flush thread takes no requests.
             case .vacuum(_, let done) where flushWorker.isDiskFull: done()
-            case .vacuum(let awaitsCompaction, let done) where index <= stateMachine.flushed.index:
-                flushWorker.submit(.vacuum(awaitsCompaction: awaitsCompaction, done))
+            case .vacuum(let compacted, let done) where index <= stateMachine.flushed.index:
+                flushWorker.vacuum(after: compacted, done: done)
             case .listing(let listing) where index <= stateMachine.flushed.index:
                 if !v2ScanWorker.submit(listing) { reject(listing, .overloaded, &messages) }
             case .listing(let listing) where flushWorker.isDiskFull:

@@ -9,8 +9,7 @@ import V2Store
 /// compacts and vacuums the file.
 ///
 /// `@unchecked Sendable`: `store`, `files`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
-/// `isCompacting`, `isHistoryPinned`, `compactionDebt`, `vacuumPages` and `vacuumWaiters` are confined to its thread; the rest is
-/// Sendable itself.
+/// `isCompacting`, `isHistoryPinned`, `compactionDebt` and `vacuumPages` are confined to its thread; the rest is Sendable itself.
 final class FlushWorker: @unchecked Sendable {
     enum Item: Sendable {
         case write(WriteBuffer)
@@ -21,9 +20,8 @@ final class FlushWorker: @unchecked Sendable {
         case makeDurable(upTo: Index)
         /// Replaces the file with the staged snapshot, then calls the closure on this thread.
         case swap(@Sendable () -> Void)
-        /// Reclaims free space step by step, then calls the closure. Under load it is called after a short time, with only part
-        /// of the space reclaimed. See `MaintenanceBackend.reclaimSpace` for `awaitsCompaction`.
-        case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
+        /// Starts a vacuum, even if nothing was written since the last one.
+        case vacuum
         /// Calls the closure with the result of `StateWriter.freeze`.
         case freeze(@Sendable (FrozenState?) -> Void)
         case stop
@@ -76,16 +74,7 @@ final class FlushWorker: @unchecked Sendable {
     private var compactionDebt: Int64 = 0
     private static let maxCompactionDebt: Int64 = 1_000_000_000
     private var vacuumPages = StepSize(1...256)
-
-    private struct VacuumWaiter {
-        /// In monotonic nanoseconds. It applies once the compaction at `compacted` is complete.
-        let deadline: Int64
-        let compacted: Int64
-        let done: @Sendable () -> Void
-    }
-
-    private var vacuumWaiters: [VacuumWaiter] = []
-    private static let vacuumWaitNanoseconds: Int64 = 2_000_000_000
+    private let vacuumWaiters = VacuumWaiters()
 
     /// Whether the page cache may hold pages that were useful only while writes were arriving.
     private var hasCachedPages = true
@@ -117,6 +106,16 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     func submit(_ item: Item) { inbox.submit(item) }
+
+    /// Reclaims free space step by step, then calls `done` on any thread. Under load it is called after a short time, with only part
+    /// of the space reclaimed, and at once if flushing is stalled.
+    ///
+    /// - Parameter compacted: A flushed compaction revision whose rows must be deleted first; 0 for none.
+    func vacuum(after compacted: Int64, done: @escaping @Sendable () -> Void) {
+        vacuumWaiters.add(compacted: compacted, done: done)
+        // Checked after adding, so that either this or `markStalled` completes the waiter.
+        if isDiskFull { vacuumWaiters.completeAll() } else { inbox.submit(.vacuum) }
+    }
 
     /// Frees `value` on this thread unless it has a backlog. A thread that waits for disk space would otherwise accumulate
     /// values.
@@ -181,24 +180,20 @@ final class FlushWorker: @unchecked Sendable {
                         try compact(afterFlushOf: WallClock.monotonic - start)
                         try vacuumStep(isIdle: false)
                         try checkpoint(force: durabilityTarget != nil)
-                    case .free: break
+                    case .free, .vacuum: break
                     case .makeDurable(let index):
                         durabilityTarget = max(durabilityTarget ?? index, index)
                         try checkpoint(force: true)
                     case .swap(let swapped):
                         try swap()
                         swapped()
-                    case .vacuum(let awaitsCompaction, let done):
-                        let deadline = WallClock.monotonic + Self.vacuumWaitNanoseconds
-                        let compacted = awaitsCompaction ? store.state.revisions.compacted : 0
-                        vacuumWaiters.append(VacuumWaiter(deadline: deadline, compacted: compacted, done: done))
                     case .freeze(let done):
                         done(try store.freeze(savingIn: DataDirectory(path: directory).transfer))
                         mailbox.post([.stateDurable(store.durable.index)])
                     case .stop: isStopping = true
                     }
                 }
-                completeVacuumWaiters(isForced: isStopping)
+                if isStopping { vacuumWaiters.completeAll() } else { completeDueVacuumWaiters() }
                 if retriesCheckpoint, !isStopping { try checkpoint(force: true) }
             }
             try closeStore()
@@ -251,7 +246,7 @@ final class FlushWorker: @unchecked Sendable {
             case .swap(let swapped):
                 try swap()
                 swapped()
-            case .vacuum(_, let done): done()
+            case .vacuum: vacuumWaiters.completeAll()
             case .freeze(let done): done(nil)
             case .stop: isStopping = true
             case .write, .free, .makeDurable: break
@@ -284,15 +279,10 @@ final class FlushWorker: @unchecked Sendable {
         }
     }
 
-    private func completeVacuumWaiters(isForced: Bool) {
+    private func completeDueVacuumWaiters() {
         let (isVacuumed, now) = (!needsVacuum && !isCompacting && !isHistoryPinned, WallClock.monotonic)
         // A compaction that a reader, a transfer or a full disk holds up may take any time.
-        func isDue(_ waiter: VacuumWaiter) -> Bool {
-            isVacuumed || isForced || now >= waiter.deadline && (!isCompacting || store.isCompacted(upTo: waiter.compacted))
-        }
-        let due = vacuumWaiters.filter(isDue)
-        vacuumWaiters = vacuumWaiters.filter { !isDue($0) }
-        for waiter in due { waiter.done() }
+        vacuumWaiters.complete { isVacuumed || now >= $0.deadline && (!isCompacting || store.isCompacted(upTo: $0.compacted)) }
     }
 
     private var waitMilliseconds: Int? {
@@ -469,7 +459,7 @@ final class FlushWorker: @unchecked Sendable {
     private func markStalled() {
         full.withLock { $0 = true }
         flushEnded.notifyAll()
-        completeVacuumWaiters(isForced: true)
+        vacuumWaiters.completeAll()
     }
 
     /// Truncates the WAL, which also allows the log to be compacted.

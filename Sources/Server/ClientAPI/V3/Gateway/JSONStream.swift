@@ -23,10 +23,8 @@ final class JSONStream: ResponseStream {
     /// The calls of `pauseRequests` without a `resumeRequests`.
     private var pauses = 0
 
-    /// Above the first limit, backpressure stops the replica from producing more. Above the second, the client is disconnected,
-    /// because it keeps sending requests without reading.
+    /// Above this, the replica produces no more events and the client's requests wait. The memory budget closes a stalled client.
     private static let highWatermark = 256 << 10
-    private static let maxUnsentBytes = 64 << 20
     /// The memory budget sees responses only once they are flushed, so no more than this is batched.
     private static let maxUnflushedBytes = 16 << 10
 
@@ -122,7 +120,6 @@ final class JSONStream: ResponseStream {
         pending = ByteBuffer()
         let count = chunk.readableBytes
         unsentBytes += count
-        if unsentBytes > Self.maxUnsentBytes, unsentBytes > count { return exchange.abort() }
         let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
         if let socket {
             socket.send(text: chunk) { stream.value.didSend(count) }
