@@ -127,6 +127,40 @@ struct V3LargeDeletionTests {
         #expect(remaining < 20 && response.contains("\"deleted\":\"\(3020 - remaining)\""), "\(response)")
     }
 
+    @Test("During a long flush, writes are buffered and then rejected, and reads go on", arguments: [false, true])
+    func longFlushDoesNotBlockReads(isKilled: Bool) throws {
+        let testDir = try TestDirectory()
+        let environment = [
+            "ETCLITE_LARGE_DELETION_KEYS": "50", "ETCLITE_WRITE_BUFFER_BYTES": "\(128 << 10)",
+            "ETCLITE_FAILPOINT": Self.failpoints[0] + ":30000ms",
+        ]
+        let server = try Server(testDir("data"), environment: environment)
+        var client = V3JSONClient(port: server.port)
+        let filled = try fill(client)
+        _ = try #require(try client.call("kv/deleterange", range))
+        try #require(eventually { server.log.contains("writing the deletion of 500 keys") })
+
+        var written = 0
+        while written < 100, try client.put("/new/\(written)", String(repeating: "v", count: 16 << 10)) != nil { written += 1 }
+        // Eight values fill an ordinary buffer.
+        #expect((56..<72).contains(written))
+        let rejected = try server.client().request("POST", "/v3/kv/put", json: #"{"key":"YQ=="}"#)
+        #expect(String(decoding: rejected.body, as: UTF8.self).contains("too many requests"))
+        #expect(try !server.client().put("/v2", "1").isSuccess)
+        #expect(try client.range("/k/").states.isEmpty && client.range("/new/0").states.count == 1)
+        #expect(!server.log.contains("wrote the deletion"))
+
+        if isKilled {
+            server.kill()
+            try server.restart(environment: Self.environment)
+            client = V3JSONClient(port: server.port)
+        }
+        #expect(try eventually(within: 120) { try client.put("/last", "1") != nil })
+        let now = try client.range("/new/")
+        #expect(now.states.count == written && now.revision == filled + Int64(written) + 2)
+        #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
+    }
+
     @Test("After a crash in the middle of its flush, the deletion is applied again as a whole")
     func crashDuringFlushLosesNothing() throws {
         let testDir = try TestDirectory()

@@ -51,6 +51,23 @@ struct FlushPolicyTests {
         #expect(FlushPolicy(changes: changes, bytes: 0, overheadPerChange: 77).measuredOverhead(writtenBytes: 1 << 20) == 77)
     }
 
+    @Test("The headroom grows with the deleted keys, and halves with each later flush")
+    func headroomFollowsLargeDeletions() {
+        #expect([0, 10_000, 30_000, 50_000_000].map { FlushPolicy.headroom(after: 1, deletedKeys: $0) } == [1, 2, 4, 8])
+        #expect([8, 4, 2, 1].map { FlushPolicy.headroom(after: $0, deletedKeys: 0) } == [4, 2, 1, 1])
+    }
+
+    @Test("Only behind a very large deletion are writes rejected, and before applying has to wait")
+    func writesAreRejectedBeforeApplyWaits() {
+        let policies = [127, 128, 144].map { FlushPolicy(changes: 60_000, bytes: $0 << 20, headroom: 8) }
+        #expect(policies.map(\.rejectsWrites) == [false, true, true] && policies.map(\.blocksApply) == [false, false, true])
+        #expect(!FlushPolicy(changes: 60_000, bytes: 144 << 20, headroom: 4).rejectsWrites)
+    }
+
+    @Test func headroomDoesNotExceedTheFreeSpace() {
+        #expect(FlushPolicy(changes: 20, bytes: 3 << 20, bytesAllowed: 2 << 20, headroom: 8).blocksApply)
+    }
+
     @Test("On a small disk, the dirty pages of a buffer are limited too")
     func dirtyPagesAreLimitedByFreeSpace() {
         #expect(FlushPolicy(changes: 600, bytes: 1 << 17, bytesAllowed: 2 << 20, overheadPerChange: 4096).isFull)

@@ -14,7 +14,8 @@ struct FlushWorkerTests {
         _ = try data.openForServing()
         let worker = FlushWorker(
             store: try StateWriter(data.stateDatabase, historyEvents: 10), directory: data.path, historyEvents: 10,
-            fileLock: StateFileLock(), mailbox: LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
+            fileLock: StateFileLock(),
+            mailbox: LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
             logEvent: { _ in }, fail: { fatalError("\($0)") })
         let completed = Shared(0)
         worker.vacuum(after: 0) { completed.change { $0 += 1 } }

@@ -77,12 +77,18 @@ private final class Twins {
     func compareFiles(withPointers: Bool) throws {
         try both { try $0.close() }
         let files = try [large, ordinary].map { fixture in
-            let pointers = withPointers ? ["previous", "depth", "jump"] : []
+            let pointers = withPointers ? ["previous"] : []
             let columns = ["change", "revision", "key", "created", "version", "lease", "time", "client", "value"] + pointers
             var lines = try dump(fixture.path) + dump(fixture.path, tables: ["newest", "deleted", "leases"])
             let rows = try Connection(fixture.path, as: .reader)
             let row = columns.map { "quote(\($0))" }.joined(separator: " || ',' || ")
             lines.append(try rows.text("SELECT group_concat(\(row), ';') FROM revisions") ?? "")
+            // A large deletion restarts the jump pointers of its keys, so they are checked instead of compared.
+            let wrongJumps = """
+                SELECT count(*) FROM revisions AS one LEFT JOIN revisions AS target ON target.change = one.jump
+                WHERE one.jump <> 0 AND (target.key IS NOT one.key OR one.jump > one.previous OR target.depth >= one.depth)
+                """
+            if withPointers { #expect(try rows.integer(wrongJumps) == 0) }
             let history = fixture.path + ".history"
             let segments = FileOperations.names(in: history).filter { !$0.hasSuffix("-journal") }.sorted()
             #expect(!segments.isEmpty && fixture.store.history?.progress.interruptions == 0)

@@ -46,6 +46,9 @@ package enum ReplicaLogEvent: Sendable {
     /// A line from the archiver.
     case history(String, isWarning: Bool)
     case backupFailed(String)
+    /// The start and the end of a flush that deletes so many keys that writes may be rejected meanwhile.
+    case largeDeletionStarted(keys: Int)
+    case largeDeletionFinished(keys: Int, nanoseconds: Int64)
     /// A large directory listing or a history scan failed.
     case scanFailed(String)
     case snapshotFailed(String)

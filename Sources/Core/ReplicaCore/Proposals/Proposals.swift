@@ -37,6 +37,7 @@ package final class Proposals: ReplicaComponent {
     /// Whether a write can be admitted. Withdrawn and timed-out proposals count too, until the log thread has written them.
     func hasCapacity(for size: Int) -> Bool {
         tracker.hasCapacity(for: size) && pipeline.bytesUnwritten <= context.configuration.maxPendingProposalBytes
+            && !stateQueue.rejectsWrites
     }
 
     /// The reason to reject a change of the membership, of users or of roles, if any.

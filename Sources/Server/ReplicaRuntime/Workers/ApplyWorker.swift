@@ -52,6 +52,11 @@ final class ApplyWorker: @unchecked Sendable {
     var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
     /// Whether there has been significant write traffic recently. Callable from any thread.
     var isUnderLoad: Bool { bytesUnwritten > 256 << 10 }
+    private let isRejecting = Atomic<Bool>(false)
+    /// `FlushPolicy.rejectsWrites`. Callable from any thread.
+    var rejectsWrites: Bool { isRejecting.load(ordering: .relaxed) }
+    /// `FlushPolicy.headroom` for the last flush that was started.
+    private var headroom = 1
     private var stateMachine: StateMachine
     private var reader: StateReader
     private let statePath: String
@@ -97,7 +102,9 @@ final class ApplyWorker: @unchecked Sendable {
     private static let expirySlice = 500
 
     private var flushPolicy: FlushPolicy {
-        flushWorker.policy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes)
+        var policy = flushWorker.policy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes)
+        policy.headroom = headroom
+        return policy
     }
 
     init(
@@ -414,10 +421,13 @@ final class ApplyWorker: @unchecked Sendable {
         let (age, idle) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
         guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
         (bufferingSince, lastFlushAt) = (nil, now)
+        headroom = FlushPolicy.headroom(after: headroom, deletedKeys: buffer.largeDeletionKeys)
         flushWorker.submit(.write(buffer))
     }
 
     private func waitForFlush() {
+        // Each commit wakes this thread, so the flag does not outlast its flush.
+        isRejecting.store(stateMachine.isFlushing && flushPolicy.rejectsWrites, ordering: .relaxed)
         // On a full disk the loop rejects new writes, so the buffer hardly grows, and reads must continue.
         while stateMachine.isFlushing, !flushWorker.isDiskFull, flushPolicy.blocksApply {
             if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) } else { flushWorker.waitForCommit() }

@@ -1,3 +1,5 @@
+import Storage
+
 /// Decides when the write buffer is flushed to the state database, and which work waits for a flush. A pure function of the
 /// buffer's size, its age and the pages that it is expected to dirty.
 ///
@@ -12,6 +14,8 @@ struct FlushPolicy {
     /// The bytes of pages that a change dirties beyond its own size, from `measuredOverhead` of an earlier flush: about nothing if
     /// keys are adjacent, and a page if they are scattered over a large store.
     var overheadPerChange = 0
+    /// The multiple of its limits to which the buffer may grow during the flush in progress; see `headroom(after:deletedKeys:)`.
+    var headroom = 1
 
     /// A small buffer is flushed at this age, and any buffer after this much idle time. Under load a buffer grows up to the
     /// larger limits.
@@ -19,10 +23,11 @@ struct FlushPolicy {
     static let maxAgeMilliseconds = 1500
     private static let smallBufferChanges = 1024
     private static let maxChanges = 49152
-    private var maxBytes: Int { min(16 << 20, bytesAllowed) }
+    private static let maxBytes = Failpoint.limit("ETCLITE_WRITE_BUFFER_BYTES", otherwise: 16 << 20)
     /// Bounds the duration of a flush, its page cache and its part of the WAL. A lower limit shortens the wait for a flush, but fewer
     /// changes share a page.
-    private var maxDirtyBytes: Int { min(32 << 20, bytesAllowed) }
+    private static let maxDirtyBytes = 32 << 20
+    static let maxHeadroom = 8
 
     /// In a smaller flush, the pages that every transaction writes would distort the measurement.
     private static let minMeasuredChanges = 128
@@ -47,14 +52,31 @@ struct FlushPolicy {
             || age >= (changes < Self.smallBufferChanges ? Self.ageMilliseconds : Self.maxAgeMilliseconds)
     }
 
-    var isFull: Bool { bytes >= maxBytes || dirtyBytes >= maxDirtyBytes }
+    var isFull: Bool { bytes >= allowed(Self.maxBytes) || dirtyBytes >= allowed(Self.maxDirtyBytes) }
+
+    private func allowed(_ limit: Int) -> Int { min(limit, bytesAllowed) }
 
     /// While a flush is in progress: whether expiry, which is not urgent, should wait and leave the buffer to client writes.
     /// While 500,000 keys expired, this lowered the p99 of PUTs from 1.9 s to 34 ms.
-    var delaysExpiry: Bool { changes >= Self.maxChanges / 12 || dirtyBytes >= maxDirtyBytes / 2 }
+    var delaysExpiry: Bool { changes >= Self.maxChanges / 12 || dirtyBytes >= allowed(Self.maxDirtyBytes) / 2 }
 
     /// While a flush is in progress: whether applying must wait for it.
     var blocksApply: Bool {
-        changes >= Self.maxChanges / 8 * 9 || bytes >= maxBytes / 8 * 9 || dirtyBytes >= maxDirtyBytes / 8 * 9
+        changes >= Self.maxChanges * headroom / 8 * 9 || bytes >= allowed(Self.maxBytes * headroom) / 8 * 9
+            || dirtyBytes >= allowed(Self.maxDirtyBytes * headroom) / 8 * 9
+    }
+
+    /// While a flush is in progress: whether clients' writes are rejected, shortly before `blocksApply`. The flush of a very large
+    /// deletion may take minutes, and reads would wait with the apply thread.
+    var rejectsWrites: Bool {
+        headroom == Self.maxHeadroom && (changes >= Self.maxChanges * headroom || bytes >= Self.maxBytes * headroom)
+    }
+
+    /// The `headroom` for a flush that starts now. No limit can shorten the flush of a large deletion, so more writes are buffered
+    /// meanwhile. Their own flush is longer too, which is why the headroom shrinks gradually.
+    ///
+    /// - Parameter previous: The headroom during the previous flush.
+    static func headroom(after previous: Int, deletedKeys: Int) -> Int {
+        max(previous / 2, min(1 + deletedKeys / ApplyWorker.largeDeletionLimit.keys, maxHeadroom))
     }
 }

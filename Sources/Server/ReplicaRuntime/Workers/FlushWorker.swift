@@ -42,6 +42,7 @@ final class FlushWorker: @unchecked Sendable {
     private let needed = Atomic<Int>(0)
     private let fileLock: StateFileLock
     private let mailbox: LoopMailbox
+    private let logEvent: @Sendable (ReplicaLogEvent) -> Void
     private let fail: @Sendable (StorageError) -> Never
     /// The result of `StateWriter.write` for each committed buffer that the apply thread has not collected yet.
     private let committed = Mutex<Deque<StateHash>>([])
@@ -102,6 +103,7 @@ final class FlushWorker: @unchecked Sendable {
         compactionReport = CompactionReport(compacted: store.state.revisions.compacted, logEvent: logEvent)
         self.fileLock = fileLock
         self.mailbox = mailbox
+        self.logEvent = logEvent
         self.fail = fail
     }
 
@@ -403,6 +405,9 @@ final class FlushWorker: @unchecked Sendable {
         let policy = policy(changes: buffer.totalChanges, bytes: buffer.totalBytes)
         // No limit can shorten the flush of a large deletion, so the next buffer may use all of its memory meanwhile.
         if buffer.hasLargeDeletion { overhead.store(0, ordering: .relaxed) }
+        let (deletedKeys, begin) = (buffer.largeDeletionKeys, WallClock.monotonic)
+        let isLong = FlushPolicy.headroom(after: 1, deletedKeys: deletedKeys) == FlushPolicy.maxHeadroom
+        if isLong { logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         var removedHash = StateHash()
         let isWritten = try retrying { () throws(StorageError) in
             let start = WallClock.monotonic
@@ -413,6 +418,7 @@ final class FlushWorker: @unchecked Sendable {
         }
         // If the write was abandoned, the log still has the entries and the next start applies them again.
         guard isWritten else { return }
+        if isLong { logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: WallClock.monotonic - begin)) }
         committed.withLock { [removedHash] in $0.append(removedHash) }
         flushEnded.notifyAll()
         commitHook.call(())

@@ -117,7 +117,8 @@ package final class HistoryWriter: @unchecked Sendable {
     {
         let limits = limits.withLock { $0 }
         guard limits.flushBytes > 0 else { throw .diskFull("the history has no space left") }
-        if let segment = segment?.writer, segment.end == start, segment.bytes < limits.segmentBytes, !segment.hasOversizedPages,
+        if let segment = segment?.writer, segment.end == start, segment.bytes < limits.segmentBytes,
+            segment.hasSuitablePages(for: buffer),
             segment.timeline == Timeline.unassigned || segment.timeline == buffer.timeline
         {
             // If another program holds a lock on the file, or has damaged it, a new segment still works.
@@ -134,7 +135,7 @@ package final class HistoryWriter: @unchecked Sendable {
             // An archive command such as `cp` gives its copy the same mode.
             try FileOperations.createPrivateFile(path)
             let new = try SegmentWriter(
-                path, identity: identity, start: start, hasLargePages: buffer.totalBytes >= SegmentWriter.largeFlushBytes)
+                path, identity: identity, start: start, hasLargePages: SegmentWriter.needsLargePages(buffer))
             segment = (new, file, start)
             try new.append(buffer, end: end, stored: stored, maxBytes: limits.flushBytes)
         } catch {

@@ -26,11 +26,22 @@ final class SegmentWriter {
     /// A segment that starts with a flush of this size gets large pages. A value of 2 KB fills a default page alone. Updates of
     /// that size ran at 74 % of the rate without history, and run at 93 % with large pages.
     static let largeFlushBytes = 1 << 20
+    private static let largeFlushDeletions = 10_000
+    /// Syncing a larger flush at once would delay the Raft log. Only the writes that follow a large deletion reach this size.
+    private static let maxUnsyncedBytes = 24 << 20
     private static let largePageBytes = 32 << 10
     private static let maxSmallFlushes = 100
 
-    /// Whether the load has fallen so that a new segment is cheaper: each commit writes several whole pages twice.
-    var hasOversizedPages: Bool { hasLargePages && smallFlushes >= Self.maxSmallFlushes }
+    /// Whether a segment that starts with `buffer` gets large pages.
+    static func needsLargePages(_ buffer: WriteBuffer) -> Bool {
+        buffer.totalBytes >= largeFlushBytes || buffer.largeDeletionKeys >= largeFlushDeletions
+    }
+
+    /// False if a new segment is cheaper: for a large deletion, or because the load has fallen and each commit writes several
+    /// large pages twice.
+    func hasSuitablePages(for buffer: WriteBuffer) -> Bool {
+        hasLargePages ? smallFlushes < Self.maxSmallFlushes : buffer.largeDeletionKeys < Self.largeFlushDeletions
+    }
 
     /// Creates the file. It counts as empty until the first `append` has committed.
     init(_ path: String, identity: Identity, start: StateMark, hasLargePages: Bool = false) throws(StorageError) {
@@ -75,6 +86,7 @@ final class SegmentWriter {
         connection.releaseCacheMemory()
         allowance = maxBytes
         if buffer.totalBytes < Self.largeFlushBytes { smallFlushes += 1 }
+        if buffer.totalBytes > Self.maxUnsyncedBytes { connection.syncWhileWriting() }
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
         defer { connection.rollBack() }

@@ -39,6 +39,8 @@ package struct WriteBuffer: Sendable {
     package var totalChanges: Int { count + (revisions?.changes.count ?? 0) }
     /// Whether the flush deletes keys that `totalChanges` does not count.
     package var hasLargeDeletion: Bool { !deferredRemovals.isEmpty || revisions?.tombstones.isEmpty == false }
+    /// The number of v3 keys among those.
+    package var largeDeletionKeys: Int { revisions?.tombstones.reduce(0) { $0 + Int($1.deletion.count) } ?? 0 }
     private var changeBytes = 0
     private var eventBytes = 0
     /// The expirations set in this buffer; some may have been changed or removed since.

@@ -26,7 +26,10 @@ extension BufferedMVCCTable {
             // Many smaller deletions add up before the buffer can be frozen, in one entry or in one batch of entries.
             let isCrowded = active.changes.count / 8 > limit.keys || active.bytes / 8 > limit.bytes
             let allowed = isCrowded ? RangeLimit(keys: limit.keys / 64 + 1, bytes: limit.bytes / 64 + 1) : limit
-            guard try exhausts(allowed, target, withValues: withValues) else { return nil }
+            // The keys come first, because each value may have to be read from the disk.
+            var isLarge = try exhausts(allowed, target, withValues: false)
+            if withValues, !isLarge { isLarge = try exhausts(allowed, target, withValues: true) }
+            guard isLarge else { return nil }
             let count = try countKeys(of: target)
             let buffered = try bufferedKeys(of: target)
             let deletion = LargeDeletion(range: try bounds(of: target, buffered), revision: revision, count: count)

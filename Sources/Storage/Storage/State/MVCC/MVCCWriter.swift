@@ -84,6 +84,9 @@ final class MVCCWriter {
 
     /// Writes a tombstone as ordinary deletions, a bounded number at a time. All earlier changes are written, so its keys are exactly
     /// the rows of `newest` that it covers.
+    ///
+    /// Continuing a key's jump pointers would read its last change, a random page for each key. They start again instead, so a search
+    /// passes such a deletion by its `previous` pointer.
     private func write(_ tombstone: RangeTombstone) throws(SQLiteError) {
         var (rest, number) = (tombstone.target.range, tombstone.first)
         while true {
@@ -95,20 +98,20 @@ final class MVCCWriter {
             }
             rows.stop()
             guard let last = changes.last else { return try tombstone.require(count: number - tombstone.first, in: connection) }
-            try write(changes, from: number)
+            try write(changes, from: number, restartsJumps: true)
             Failpoint.hit("tree.write.large-deletion")
             (rest.start, number) = (last.key.bytes + [0], number + Int64(changes.count))
         }
     }
 
     /// Writes consecutive changes, and leaves no row bound but not inserted.
-    private func write(_ changes: [MVCCChange], from first: Int64) throws(SQLiteError) {
+    private func write(_ changes: [MVCCChange], from first: Int64, restartsJumps: Bool = false) throws(SQLiteError) {
         hasDeleted = try selectAnyDeleted.step()
         selectAnyDeleted.reset()
         bufferPointers = []
         bufferStart = first
         // All lookups come first. The history has just read the same pages, and new rows would evict them from the cache.
-        let previous = try changes.map { change throws(SQLiteError) in try link(change) }
+        let previous = try changes.map { change throws(SQLiteError) in try link(change, restartsJumps: restartsJumps) }
         insert.expect(changes.count)
         for index in changes.indices {
             try write(changes[index], first + Int64(index), previous: previous[index], bufferPointers[index])
@@ -130,7 +133,7 @@ final class MVCCWriter {
     }
 
     /// Continues the chain of the change's key in `bufferPointers`. Returns the number of the key's previous change.
-    private func link(_ change: MVCCChange) throws(SQLiteError) -> Int64 {
+    private func link(_ change: MVCCChange, restartsJumps: Bool) throws(SQLiteError) -> Int64 {
         var previous = change.previous
         // The key is created; if it existed earlier, its chain continues from its deletion. An imported key (`StateImport`) may
         // start at any version.
@@ -141,7 +144,7 @@ final class MVCCWriter {
                 try deleteTombstone.run()
             }
         }
-        bufferPointers.append(try pointers(after: previous))
+        bufferPointers.append(try pointers(after: restartsJumps ? 0 : previous))
         return previous
     }
 
