@@ -47,7 +47,8 @@ extension MVCCCommand {
         return addsData
     }
 
-    fileprivate var addsData: Bool {
+    /// Whether the command may put a key or grants a lease.
+    package var addsData: Bool {
         if case .grant = self { return true }
         if case .operation(let operation) = self { return operation.containsPut }
         return false

@@ -127,7 +127,7 @@ struct V3LargeDeletionTests {
         #expect(remaining < 20 && response.contains("\"deleted\":\"\(3020 - remaining)\""), "\(response)")
     }
 
-    @Test("During a long flush, writes are buffered and then rejected, and reads go on", arguments: [false, true])
+    @Test("During a long flush, puts are buffered and then rejected, and reads and deletions go on", arguments: [false, true])
     func longFlushDoesNotBlockReads(isKilled: Bool) throws {
         let testDir = try TestDirectory()
         let environment = [
@@ -148,6 +148,7 @@ struct V3LargeDeletionTests {
         #expect(String(decoding: rejected.body, as: UTF8.self).contains("too many requests"))
         #expect(try !server.client().put("/v2", "1").isSuccess)
         #expect(try client.range("/k/").states.isEmpty && client.range("/new/0").states.count == 1)
+        #expect(try client.call("kv/deleterange", ["key": V3JSONClient.base64("/new/0")]) != nil)
         #expect(!server.log.contains("wrote the deletion"))
 
         if isKilled {
@@ -157,7 +158,7 @@ struct V3LargeDeletionTests {
         }
         #expect(try eventually(within: 120) { try client.put("/last", "1") != nil })
         let now = try client.range("/new/")
-        #expect(now.states.count == written && now.revision == filled + Int64(written) + 2)
+        #expect(now.states.count == written - 1 && now.revision == filled + Int64(written) + 3)
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 

@@ -27,4 +27,22 @@ struct SegmentPageSizeTests {
         #expect(headers.map { Int($0[16]) << 8 } == [32768, 4096] && headers.map { $0[20] } == [8, 8])
         for segment in segments { try segment.open().verify() }
     }
+
+    @Test func largeDeletionStartsASegmentWithLargePages() throws {
+        let temporary = try TemporaryDirectory()
+        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        (fixture.stateMachine.isRecording, fixture.stateMachine.largeDeletionLimit) = (true, RangeLimit(keys: 100))
+        fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
+        for index in 1...11 as ClosedRange<UInt64> {
+            let puts = Txn(success: (0..<1000).map { .put(PutRequest(key: Array("\(index)/\($0)".utf8), value: [])) })
+            let command = MVCCCommand.operation(index < 11 ? .txn(puts) : .delete(DeleteRequest(KeyRange([1], .open))))
+            let payload = MVCCCodec.encode(command, time: 1, client: [], request: index)
+            _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+            try fixture.flush()
+        }
+        let segments = SegmentCatalog(directory: directory).list().segments
+        #expect(segments.map(\.header.end.index) == [10, 11])
+        #expect(try segments.map { Int(try Data(contentsOf: URL(fileURLWithPath: $0.path))[16]) << 8 } == [4096, 32768])
+        for segment in segments { try segment.open().verify() }
+    }
 }

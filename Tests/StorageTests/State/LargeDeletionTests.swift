@@ -168,6 +168,15 @@ struct LargeDeletionTests {
         try twins.compareFiles(withPointers: !sweeps)
     }
 
+    @Test("A small deletion counts as large only if its own batch has crowded the buffer", arguments: [false, true])
+    func crowdingIsMeasuredWithinABatch(isNewBatch: Bool) throws {
+        let twins = try Twins()
+        try twins.apply(.operation(.txn(Txn(success: (0..<100).map { put([$0]) }))))
+        if isNewBatch { twins.large.stateMachine.beginBatch() }
+        try twins.apply(.operation(.delete(DeleteRequest(KeyRange([1], .before([4]))))), largeFrom: 10)
+        #expect(twins.largeDeletions == (isNewBatch ? 0 : 1))
+    }
+
     @Test("Thousands of deleted keys take no room in the write buffer, and counts stay exact until they are flushed")
     func manyKeysAreNotBufferedAndCountsStayExact() throws {
         let twins = try Twins()

@@ -80,7 +80,7 @@ package protocol LogQueue: AnyObject {
 package protocol StateQueue: AnyObject {
     /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a backlog.
     var isBacklogged: Bool { get }
-    /// Whether clients' writes must be rejected, because applying them would soon wait for a long flush, and reads with it.
+    /// Whether writes that add data must be rejected, because applying them would soon wait for a long flush, and reads with it.
     var rejectsWrites: Bool { get }
     /// The size of the state database, and the part of it that is in use. Changes that are not yet flushed count too.
     var storeBytes: (total: UInt64, inUse: UInt64) { get }

@@ -35,9 +35,11 @@ package final class Proposals: ReplicaComponent {
     // MARK: Admission
 
     /// Whether a write can be admitted. Withdrawn and timed-out proposals count too, until the log thread has written them.
-    func hasCapacity(for size: Int) -> Bool {
+    ///
+    /// - Parameter addsData: Only such writes are rejected behind a long flush. Clients release a lock only once.
+    func hasCapacity(for size: Int, addsData: Bool) -> Bool {
         tracker.hasCapacity(for: size) && pipeline.bytesUnwritten <= context.configuration.maxPendingProposalBytes
-            && !stateQueue.rejectsWrites
+            && !(addsData && stateQueue.rejectsWrites)
     }
 
     /// The reason to reject a change of the membership, of users or of roles, if any.

@@ -22,7 +22,7 @@ package final class Writes: ReplicaComponent {
     package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
         let size = command.value.count + command.path.bytes.count
         if let reason = disk.writeRejection(isServedByOthers: isServedByOthers)
-            ?? (proposals.hasCapacity(for: size) ? nil : .overloaded)
+            ?? (proposals.hasCapacity(for: size, addsData: command.addsData) ? nil : .overloaded)
         {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
@@ -43,7 +43,7 @@ package final class Writes: ReplicaComponent {
         let request = proposals.newRequest()
         let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
         if let reason = (isStalledFollower ? .servedByOthers : disk.writeRejection())
-            ?? (proposals.hasCapacity(for: payload.size) ? nil : .overloaded) ?? oldMemberRejection
+            ?? (proposals.hasCapacity(for: payload.size, addsData: command.addsData) ? nil : .overloaded) ?? oldMemberRejection
         {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))

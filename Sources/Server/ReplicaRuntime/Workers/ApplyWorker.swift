@@ -55,8 +55,8 @@ final class ApplyWorker: @unchecked Sendable {
     private let isRejecting = Atomic<Bool>(false)
     /// `FlushPolicy.rejectsWrites`. Callable from any thread.
     var rejectsWrites: Bool { isRejecting.load(ordering: .relaxed) }
-    /// `FlushPolicy.headroom` for the last flush that was started.
-    private var headroom = 1
+    /// The last flush that was started.
+    private var lastFlush = RunningFlush()
     private var stateMachine: StateMachine
     private var reader: StateReader
     private let statePath: String
@@ -103,7 +103,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     private var flushPolicy: FlushPolicy {
         var policy = flushWorker.policy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes)
-        policy.headroom = headroom
+        policy.running = lastFlush
         return policy
     }
 
@@ -384,6 +384,7 @@ final class ApplyWorker: @unchecked Sendable {
     private func apply(_ entries: ArraySlice<LogEntry>, _ messages: inout [LoopMessage]) throws(StorageError) {
         guard !entries.isEmpty else { return }
         try reader.beginRead()
+        if !flushPolicy.blocksApply { stateMachine.beginBatch() }
         var batch = AppliedBatchBuilder(capacity: min(entries.count, ApplyWorker.maxBatchResults))
         var responseBytes = 0
         var start = WallClock.monotonic
@@ -421,7 +422,7 @@ final class ApplyWorker: @unchecked Sendable {
         let (age, idle) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
         guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
         (bufferingSince, lastFlushAt) = (nil, now)
-        headroom = FlushPolicy.headroom(after: headroom, deletedKeys: buffer.largeDeletionKeys)
+        lastFlush = RunningFlush(deletedKeys: buffer.largeDeletionKeys, after: lastFlush)
         flushWorker.submit(.write(buffer))
     }
 

@@ -14,8 +14,9 @@ struct FlushPolicy {
     /// The bytes of pages that a change dirties beyond its own size, from `measuredOverhead` of an earlier flush: about nothing if
     /// keys are adjacent, and a page if they are scattered over a large store.
     var overheadPerChange = 0
-    /// The multiple of its limits to which the buffer may grow during the flush in progress; see `headroom(after:deletedKeys:)`.
-    var headroom = 1
+    /// The size of the largest flush that the history records.
+    var historyBytesAllowed = Int.max
+    var running = RunningFlush()
 
     /// A small buffer is flushed at this age, and any buffer after this much idle time. Under load a buffer grows up to the
     /// larger limits.
@@ -27,7 +28,6 @@ struct FlushPolicy {
     /// Bounds the duration of a flush, its page cache and its part of the WAL. A lower limit shortens the wait for a flush, but fewer
     /// changes share a page.
     private static let maxDirtyBytes = 32 << 20
-    static let maxHeadroom = 8
 
     /// In a smaller flush, the pages that every transaction writes would distort the measurement.
     private static let minMeasuredChanges = 128
@@ -61,22 +61,36 @@ struct FlushPolicy {
     var delaysExpiry: Bool { changes >= Self.maxChanges / 12 || dirtyBytes >= allowed(Self.maxDirtyBytes) / 2 }
 
     /// While a flush is in progress: whether applying must wait for it.
-    var blocksApply: Bool {
-        changes >= Self.maxChanges * headroom / 8 * 9 || bytes >= allowed(Self.maxBytes * headroom) / 8 * 9
-            || dirtyBytes >= allowed(Self.maxDirtyBytes * headroom) / 8 * 9
+    var blocksApply: Bool { reaches(eighths: 9) }
+
+    /// While a flush is in progress: whether writes are rejected, shortly before `blocksApply`. Reads would otherwise wait with the
+    /// apply thread.
+    var rejectsWrites: Bool { running.isLong && reaches(eighths: 8) }
+
+    private func reaches(eighths: Int) -> Bool {
+        // A full buffer can dirty far more pages than are expected, and the history also records the previous values.
+        let headroom = max(1, min(running.headroom, bytesAllowed / Self.maxBytes / 2, historyBytesAllowed / Self.maxBytes / 3))
+        func reaches(_ size: Int, _ limit: Int) -> Bool { size >= limit * headroom / 8 * eighths }
+        return reaches(changes, Self.maxChanges) || reaches(bytes, allowed(Self.maxBytes))
+            || reaches(dirtyBytes, allowed(Self.maxDirtyBytes))
+    }
+}
+
+/// The effect of the flush in progress on the active write buffer.
+///
+/// No limit can shorten the flush of a large deletion, so more writes are buffered meanwhile. Their own flush is longer too, which
+/// is why the headroom shrinks gradually.
+struct RunningFlush {
+    /// The multiple of its limits to which the buffer may grow, if the disk and the history have space for that.
+    let headroom: Int
+
+    private static let maxHeadroom = 8
+
+    init(deletedKeys: Int = 0, after previous: RunningFlush? = nil) {
+        headroom = max(
+            (previous?.headroom ?? 1) / 2, min(1 + deletedKeys / ApplyWorker.largeDeletionLimit.keys, Self.maxHeadroom))
     }
 
-    /// While a flush is in progress: whether clients' writes are rejected, shortly before `blocksApply`. The flush of a very large
-    /// deletion may take minutes, and reads would wait with the apply thread.
-    var rejectsWrites: Bool {
-        headroom == Self.maxHeadroom && (changes >= Self.maxChanges * headroom || bytes >= Self.maxBytes * headroom)
-    }
-
-    /// The `headroom` for a flush that starts now. No limit can shorten the flush of a large deletion, so more writes are buffered
-    /// meanwhile. Their own flush is longer too, which is why the headroom shrinks gradually.
-    ///
-    /// - Parameter previous: The headroom during the previous flush.
-    static func headroom(after previous: Int, deletedKeys: Int) -> Int {
-        max(previous / 2, min(1 + deletedKeys / ApplyWorker.largeDeletionLimit.keys, maxHeadroom))
-    }
+    /// Whether the flush may take longer than requests can wait.
+    var isLong: Bool { headroom == Self.maxHeadroom }
 }

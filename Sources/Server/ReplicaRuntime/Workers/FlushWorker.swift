@@ -38,6 +38,7 @@ final class FlushWorker: @unchecked Sendable {
     private var files: FilePresence
     let compactionReport: CompactionReport
     private let maxBufferBytes = Atomic<Int>(.max)
+    private let maxRecordedBytes = Atomic<Int>(.max)
     private let overhead = Atomic<Int>(0)
     private let needed = Atomic<Int>(0)
     private let fileLock: StateFileLock
@@ -138,7 +139,7 @@ final class FlushWorker: @unchecked Sendable {
     func policy(changes: Int, bytes: Int) -> FlushPolicy {
         FlushPolicy(
             changes: changes, bytes: bytes, bytesAllowed: maxBufferBytes.load(ordering: .relaxed),
-            overheadPerChange: overhead.load(ordering: .relaxed))
+            overheadPerChange: overhead.load(ordering: .relaxed), historyBytesAllowed: maxRecordedBytes.load(ordering: .relaxed))
     }
 
     /// The disk space needed by a checkpoint that a reader or a full disk is delaying; otherwise 0. Callable from any thread.
@@ -234,6 +235,7 @@ final class FlushWorker: @unchecked Sendable {
     private func measureSpace(isBlocked: Bool) throws(StorageError) {
         try store.setBudget(SpaceBudget(diskOf: directory))
         maxBufferBytes.store(store.budget.walBytes, ordering: .relaxed)
+        maxRecordedBytes.store(store.history?.maxFlushBytes ?? .max, ordering: .relaxed)
         let bytes = try isBlocked || store.blockedWALBytes > 0 ? store.checkpointGrowthBytes() + SpaceBudget.headroomBytes : 0
         needed.store(bytes, ordering: .relaxed)
         readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
@@ -406,7 +408,7 @@ final class FlushWorker: @unchecked Sendable {
         // No limit can shorten the flush of a large deletion, so the next buffer may use all of its memory meanwhile.
         if buffer.hasLargeDeletion { overhead.store(0, ordering: .relaxed) }
         let (deletedKeys, begin) = (buffer.largeDeletionKeys, WallClock.monotonic)
-        let isLong = FlushPolicy.headroom(after: 1, deletedKeys: deletedKeys) == FlushPolicy.maxHeadroom
+        let isLong = RunningFlush(deletedKeys: deletedKeys).isLong
         if isLong { logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         var removedHash = StateHash()
         let isWritten = try retrying { () throws(StorageError) in

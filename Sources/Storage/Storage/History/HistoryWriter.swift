@@ -59,6 +59,9 @@ package final class HistoryWriter: @unchecked Sendable {
 
     package func setLimits(_ new: Limits) { limits.withLock { $0 = new } }
 
+    /// `Limits.flushBytes`.
+    package var maxFlushBytes: Int { limits.withLock(\.flushBytes) }
+
     package var progress: Progress { shared.withLock { $0 } }
 
     func takeProgress() -> Progress {

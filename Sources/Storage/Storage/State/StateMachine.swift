@@ -277,6 +277,10 @@ package final class StateMachine {
     package var unflushedBytes: Int { bufferedBytes + (tree.table.frozen?.bytes ?? 0) + (mvccStore.table.frozen?.bytes ?? 0) }
     package var bufferedBytes: Int { tree.table.active.bytes + mvccStore.table.active.bytes }
 
+    /// Marks a point at which the caller has checked the size of the write buffer. If it grows much before the next one, smaller
+    /// deletions count as large too.
+    package func beginBatch() { mvccStore.table.beginBatch() }
+
     /// Freezes the active write buffer and returns it for flushing; nil if it is empty or the previous flush is still running.
     package func freeze() -> WriteBuffer? {
         guard hasChanges, var buffer = tree.table.freeze(state) else { return nil }

@@ -65,8 +65,6 @@ final class V3Reads: @unchecked Sendable {
     private static let shortHistoryRevisions: Int64 = 64
     /// A larger revision is read in pieces.
     private static let historyPieceLimit = RangeLimit(keys: ApplyWorker.largeDeletionLimit.keys, bytes: 8 << 20)
-    /// For a large deletion that is not flushed: writes wait while the apply thread reads its previous values from the disk.
-    private static let deletionPieceLimit = RangeLimit(keys: historyPieceLimit.keys, bytes: 128 << 10)
 
     init(_ environment: ReadPool.Environment, submit: @escaping @Sendable (Request?) -> Void) {
         (self.environment, self.submit) = (environment, submit)
@@ -246,8 +244,7 @@ final class V3Reads: @unchecked Sendable {
         let found = try machine.catchUp(
             from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
             maxChanges: Self.maxHistoryEvents,
-            maxBytes: Self.maxHistoryBytes,
-            pieceLimit: machine.hasBufferedLargeDeletion ? Self.deletionPieceLimit : Self.historyPieceLimit)
+            maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit)
         return .changes(query, found.events, next: found.next, rest: found.rest)
     }
 

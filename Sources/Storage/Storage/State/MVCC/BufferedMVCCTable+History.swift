@@ -47,6 +47,8 @@ extension BufferedMVCCTable {
         ///
         /// - Parameter position: The position of the change within a tombstone, if `change` is its first.
         mutating func admits(_ revision: Int64, change: Int64, at position: (end: Int64, key: [UInt8])? = nil) -> Bool {
+            // A tombstone is read on the apply thread, so writes wait while its previous values come from the disk.
+            let maxPieceBytes = request.pieceLimit.bytes / (position == nil ? 1 : 64)
             if revision != self.revision {
                 let isFull =
                     scannedChanges >= request.maxChanges || bytes >= request.maxBytes
@@ -57,7 +59,7 @@ extension BufferedMVCCTable {
                 }
                 (self.revision, revisionStart) = (revision, (change, scannedChanges, bytes, events.count))
             } else if scannedChanges - revisionStart.scanned >= request.pieceLimit.keys
-                || bytes - revisionStart.bytes >= request.pieceLimit.bytes || isOverdue && request.cursor != nil
+                || bytes - revisionStart.bytes >= maxPieceBytes || isOverdue && request.cursor != nil
             {
                 next = revision
                 if let cursor = request.cursor {

@@ -24,7 +24,8 @@ extension BufferedMVCCTable {
         guard let limit = largeDeletionLimit, target.range.end != .single else { return nil }
         return try reader.withSnapshot { () throws(StorageError) -> LargeDeletion? in
             // Many smaller deletions add up before the buffer can be frozen, in one entry or in one batch of entries.
-            let isCrowded = active.changes.count / 8 > limit.keys || active.bytes / 8 > limit.bytes
+            let (changes, bytes) = (active.changes.count - active.batchStart.changes, active.bytes - active.batchStart.bytes)
+            let isCrowded = changes / 8 > limit.keys || bytes / 8 > limit.bytes
             let allowed = isCrowded ? RangeLimit(keys: limit.keys / 64 + 1, bytes: limit.bytes / 64 + 1) : limit
             // The keys come first, because each value may have to be read from the disk.
             var isLarge = try exhausts(allowed, target, withValues: false)

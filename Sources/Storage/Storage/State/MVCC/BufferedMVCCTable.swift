@@ -213,6 +213,8 @@ package final class BufferedMVCCTable: MVCCTable {
 
     // MARK: Write buffers
 
+    func beginBatch() { active.batchStart = (active.changes.count, active.bytes) }
+
     /// Freezes the active buffer and returns it for flushing. The previous flush must be complete.
     func freeze() -> MVCCWriteBuffer {
         active.leasesChecksum = leases.checksum

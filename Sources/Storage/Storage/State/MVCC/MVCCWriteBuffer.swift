@@ -73,6 +73,8 @@ struct MVCCWriteBuffer: Sendable {
     private(set) var leased: [Int64: [KeyBytes]] = [:]
     /// The approximate size in memory.
     private(set) var bytes = 0
+    /// The size at the start of the current batch of entries.
+    var batchStart = (changes: 0, bytes: 0)
     /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply thread.
     var retiredCache = KeyCache()
 

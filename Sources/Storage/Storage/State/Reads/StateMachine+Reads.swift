@@ -61,9 +61,6 @@ extension StateMachine {
     /// The last revision that is flushed.
     package var storedRevision: Int64 { mvccTable.storedRevision }
 
-    /// Whether a write buffer holds a large deletion.
-    package var hasBufferedLargeDeletion: Bool { mvccTable.hasTombstones }
-
     /// Whether a history query starts in the file.
     package func isHistoryStored(from revision: Int64, cursor: HistoryCursor?) -> Bool {
         let first = cursor?.revision ?? revision
