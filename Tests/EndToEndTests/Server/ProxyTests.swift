@@ -129,10 +129,13 @@ struct ProxyTests {
         let proxy = try proxy(cluster, in: testDir, flags: ["--proxy-failure-wait", "1000", "--proxy-refresh-interval", "500"])
         let client = proxy.client()
         #expect(try client.put("/a", "1").isSuccess)
+        // A plain read may be served by a member that has not applied the write yet.
+        for member in cluster.members { #expect(try eventually { try member.client().get("/a").isSuccess }) }
         for member in cluster.members.dropFirst() {
             member.kill()
             // The request succeeds through one of the remaining members.
-            #expect(try client.get("/a").isSuccess)
+            let response = try client.get("/a")
+            #expect(response.isSuccess, "\(response.text)")
             try member.start()
         }
         for member in cluster.members { member.kill() }

@@ -48,6 +48,8 @@ struct CommitPipelineTests {
             replica.start {}
             replica.leases.keepAlive(lease: 1) { _ in }
             #expect(replica.stop())
+            // A pending timer may hold the replica, but must not start another.
+            for _ in host.timers.indices { host.timers.removeFirst()() }
         }
         #expect(context == nil)
     }
