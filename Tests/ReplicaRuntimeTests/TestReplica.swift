@@ -187,6 +187,7 @@ func eventually(
         if try await condition() { return }
         try await Task.sleep(for: .milliseconds(5))
     }
+    if try await condition() { return }
     Issue.record(comment ?? "the condition did not hold within \(seconds) s", sourceLocation: location)
 }
 

@@ -162,6 +162,44 @@ struct V3LargeDeletionTests {
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 
+    @Test("A follower whose buffer overflows behind a long flush catches up, by log or snapshot", arguments: [false, true])
+    func slowFollowerCatchesUp(needsSnapshot: Bool) throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: needsSnapshot ? ["--snapshot-count", "20"] : [], usesFaultNetwork: true)
+        for member in cluster.members { member.environment = ["ETCLITE_RETAINED_ENTRIES": "10"] }
+        try cluster.start()
+        let leader = try cluster.leader()
+        let (slow, client) = (cluster.followers(of: leader)[0], V3JSONClient(port: leader.port))
+        let filled = try fill(client)
+        try slow.stop()
+        slow.environment = [
+            "ETCLITE_LARGE_DELETION_KEYS": "50", "ETCLITE_WRITE_BUFFER_BYTES": "\(32 << 10)",
+            "ETCLITE_FAILPOINT": Self.failpoints[0] + ":20000ms",
+        ]
+        try slow.start()
+        _ = try #require(try client.call("kv/deleterange", range))
+        try slow.awaitLog("writing the deletion of 500 keys", within: 60)
+
+        let value = String(repeating: "v", count: 16 << 10)
+        for key in keys.prefix(30) { _ = try #require(try client.put(key, value)) }
+        _ = try #require(try client.call("kv/compaction", ["revision": "\(filled + 10)"]))
+        if needsSnapshot {
+            cluster.network?.partition([slow.name], from: cluster.followers(of: slow).map(\.name))
+            defer { cluster.network?.heal() }
+            try #require(try eventually(within: 120) { try client.put("/other", "v") != nil && leader.compactedIndex > 100 })
+        }
+        let last = try #require(try client.put("/last", "1"))
+
+        let reader = V3JSONClient(port: slow.port)
+        try #require(eventually(within: 120) { (try? reader.range("/last").revision) == last }, "\(slow.log)")
+        #expect(slow.log.contains("applied incoming snapshot") == needsSnapshot, "\(slow.log)")
+        #expect(try reader.range("/k/").states.map(\.key) == Array(keys.prefix(30)))
+        #expect(try reader.range("/k/", at: filled + 10).states.map(\.key) == Array(keys.prefix(9)))
+        #expect(try eventually(within: 60) { try reader.put("/last", "2") != nil })
+        #expect(try cluster.stopAndFindViolations() == [])
+    }
+
     @Test("After a crash in the middle of its flush, the deletion is applied again as a whole")
     func crashDuringFlushLosesNothing() throws {
         let testDir = try TestDirectory()

@@ -11,10 +11,15 @@ final class WorkerQueues: LogQueue, StateQueue {
     /// Nil until the replica starts.
     var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.v3Reads.prefetches) } } }
     private var prefetcher: Prefetcher?
+    /// The v3 reads of this tick, which share one wake-up of the apply thread.
+    private var batchedReads: [V3Reads.Request] = []
     private let loop: any EventLoop
     private let files: DirectoryFiles
     /// Nanoseconds.
     private let requestTimeout: Int64
+
+    /// Lets the apply thread start during a long tick.
+    private static let maxBatchedReads = 64
 
     init(loop: any EventLoop, files: DirectoryFiles, requestTimeout: Int64) {
         self.loop = loop
@@ -88,12 +93,12 @@ final class WorkerQueues: LogQueue, StateQueue {
 
     func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
         guard V3Reads.isPointRead(operation) else { return submit(CancellableRead(operation, number: number)) }
-        submit(.readV3(.read(V3Reads.ClientRead(number: number, operation: operation))))
+        addToBatch(.read(V3Reads.ClientRead(number: number, operation: operation)))
         return nil
     }
 
     private func submit(_ read: CancellableRead) -> any Cancellable {
-        submit(.readV3(.cancellable(read)))
+        addToBatch(.cancellable(read))
         return read
     }
 
@@ -114,7 +119,22 @@ final class WorkerQueues: LogQueue, StateQueue {
         submit(.vacuum(awaitsCompaction: awaitsCompaction) { loop.execute { bound.value() } })
     }
 
-    private func submit(_ item: ApplyWorker.Item) { threads?.applyWorker.submit(item) }
+    private func submit(_ item: ApplyWorker.Item) {
+        // Earlier reads must not wait behind these entries, nor undo `stopLoadingPrevious`.
+        submitBatchedReads()
+        threads?.applyWorker.submit(item)
+    }
+
+    private func addToBatch(_ read: V3Reads.Request) {
+        if batchedReads.isEmpty { loop.assumeIsolated().execute(submitBatchedReads) }
+        batchedReads.append(read)
+        if batchedReads.count == Self.maxBatchedReads { submitBatchedReads() }
+    }
+
+    private func submitBatchedReads() {
+        guard !batchedReads.isEmpty else { return }
+        threads?.applyWorker.submit(.readV3(exchange(&batchedReads, with: [])))
+    }
 }
 
 extension CancellationToken: RunningCopy {

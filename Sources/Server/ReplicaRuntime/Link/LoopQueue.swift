@@ -1,8 +1,8 @@
 import Glibc
+import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 import Storage
-import Synchronization
 
 /// Carries batches to an event loop, in order and with one wake-up per burst.
 ///
@@ -14,7 +14,7 @@ final class LoopQueue<Batch: Sendable>: Sendable {
         var weight = 0
     }
 
-    private let state = Mutex(State())
+    private let state = NIOLockedValueBox(State())
     /// Notified when the weight falls below the limit.
     private let drained = Condition()
     private let maxWeight: Int
@@ -47,14 +47,14 @@ final class LoopQueue<Batch: Sendable>: Sendable {
 
     func post(_ batch: Batch, weight: Int = 0) {
         while true {
-            let wasEmpty = state.withLock { state -> Bool? in
+            let wasEmpty = state.withLockedValue { state -> Bool? in
                 guard state.weight < maxWeight else { return nil }
                 state.batches.append(batch)
                 state.weight += weight
                 return state.batches.count == 1
             }
             guard let wasEmpty else {
-                drained.wait { state.withLock { $0.weight < maxWeight } }
+                drained.wait { state.withLockedValue { $0.weight < maxWeight } }
                 continue
             }
             var byte: UInt8 = 0
@@ -64,7 +64,7 @@ final class LoopQueue<Batch: Sendable>: Sendable {
     }
 
     func takeAll() -> [Batch] {
-        let taken = state.withLock { state in
+        let taken = state.withLockedValue { state in
             defer { state = State() }
             return state
         }

@@ -3,6 +3,8 @@ import History
 import ReplicaCore
 import Synchronization
 
+import struct NIOConcurrencyHelpers.NIOLockedValueBox
+
 /// An immutable copy of the replica's state that requests read without waiting.
 final class ReplicaView: Sendable {
     /// Increases with each view.
@@ -38,19 +40,19 @@ final class ReplicaView: Sendable {
 
 /// The latest view. Only the replica's loop publishes.
 final class PublishedView: Sendable {
-    private let view: Mutex<ReplicaView>
+    private let view: NIOLockedValueBox<ReplicaView>
     /// Spares the readers the lock while nothing has changed.
     private let number: Atomic<UInt64>
 
     init(_ first: ReplicaView) {
-        view = Mutex(first)
+        view = NIOLockedValueBox(first)
         number = Atomic(first.number)
     }
 
-    var latest: ReplicaView { view.withLock { $0 } }
+    var latest: ReplicaView { view.withLockedValue { $0 } }
 
     func publish(_ new: ReplicaView) {
-        view.withLock { $0 = new }
+        view.withLockedValue { $0 = new }
         number.store(new.number, ordering: .sequentiallyConsistent)
     }
 
@@ -71,9 +73,9 @@ struct ReplicaStatistics: Sendable {
 
 /// The simple tokens under a lock: each use, on any loop, resets a token's idle timeout.
 final class LockedTokens: SimpleTokenHolder, Sendable {
-    private let tokens: Mutex<SimpleTokenStore>
+    private let tokens: NIOLockedValueBox<SimpleTokenStore>
 
-    init(_ tokens: SimpleTokenStore) { self.tokens = Mutex(tokens) }
+    init(_ tokens: SimpleTokenStore) { self.tokens = NIOLockedValueBox(tokens) }
 
-    func withTokens<Value: Sendable>(_ body: (inout SimpleTokenStore) -> Value) -> Value { tokens.withLock { body(&$0) } }
+    func withTokens<Value: Sendable>(_ body: (inout SimpleTokenStore) -> Value) -> Value { tokens.withLockedValue { body(&$0) } }
 }

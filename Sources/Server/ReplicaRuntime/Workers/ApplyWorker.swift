@@ -27,7 +27,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// Computes the end of the next slice of keys that have expired by this time.
         case expiry(Int64)
         case unwatch(TreePath)
-        case readV3(V3Reads.Request)
+        case readV3([V3Reads.Request])
         /// No watcher needs previous values any more.
         case stopLoadingPrevious
         case leaseKeys(Int64)
@@ -120,7 +120,8 @@ final class ApplyWorker: @unchecked Sendable {
         self.mailbox = mailbox
         self.fail = fail
         let environment = ReadPool.Environment(path: statePath, pins: flushWorker.revisionPins, mailbox: mailbox, fail: fail)
-        v3Reads = V3Reads(environment) { [inbox] in if let request = $0 { inbox.submit(.readV3(request)) } else { inbox.wake() } }
+        v3Reads = V3Reads(environment) { [inbox] in if let request = $0 { inbox.submit(.readV3([request])) } else { inbox.wake() }
+        }
         flushWorker.onCommit { [inbox] in inbox.wake() }
     }
 
@@ -204,11 +205,13 @@ final class ApplyWorker: @unchecked Sendable {
             try lookUpHistory(scan, &messages)
         case .resumeWatch(let scan): try lookUpHistory(scan, &messages)
         case .unwatch(let path): stateMachine.watched.remove(path)
-        case .readV3(let request):
-            guard let message = try v3Reads.handle(request, stateMachine, reader) else { return }
-            messages.append(message)
-            let bytes = message.resultBytes
-            if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
+        case .readV3(let requests):
+            for request in requests {
+                guard let message = try v3Reads.handle(request, stateMachine, reader) else { continue }
+                messages.append(message)
+                let bytes = message.resultBytes
+                if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
+            }
         case .stopLoadingPrevious: stateMachine.wantsPrevious = false
         case .leaseKeys(let lease):
             try reader.beginRead()

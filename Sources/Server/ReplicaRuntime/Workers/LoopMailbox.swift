@@ -1,7 +1,7 @@
 import Codec
+import NIOConcurrencyHelpers
 import NIOCore
 import ReplicaCore
-import Synchronization
 
 extension LoopMessage {
     /// The approximate cost of handling the message, in key changes.
@@ -31,7 +31,7 @@ final class LoopMailbox: Sendable {
         }
 
         deinit {
-            mailbox.state.withLock { [bytes] in $0.forwardedBytes -= bytes }
+            mailbox.state.withLockedValue { [bytes] in $0.forwardedBytes -= bytes }
             mailbox.drained.notifyAll()
         }
     }
@@ -63,7 +63,7 @@ final class LoopMailbox: Sendable {
         }
     }
 
-    private let state = Mutex(State())
+    private let state = NIOLockedValueBox(State())
     /// Notified when `queuedBytes` falls.
     private let drained = Condition()
     private let loop: any EventLoop
@@ -80,7 +80,7 @@ final class LoopMailbox: Sendable {
         self.deliver = deliver
     }
 
-    var queuedBytes: Int { state.withLock { $0.bytes + $0.forwardedBytes } }
+    var queuedBytes: Int { state.withLockedValue { $0.bytes + $0.forwardedBytes } }
 
     /// Posts large results, blocking while too many bytes of them are queued.
     func postWithBackpressure(_ messages: [LoopMessage], bytes: Int) {
@@ -92,7 +92,7 @@ final class LoopMailbox: Sendable {
 
     func post(_ messages: [LoopMessage], bytes: Int = 0) {
         guard !messages.isEmpty else { return }
-        let isAsleep = state.withLock { state in
+        let isAsleep = state.withLockedValue { state in
             state.messages.append(contentsOf: messages)
             state.bytes += bytes
             defer { state.isLoopAwake = true }
@@ -102,8 +102,8 @@ final class LoopMailbox: Sendable {
     }
 
     private func deliverBatch() {
-        deliver(state.withLock { $0.takeBatch() })
-        let (hasMore, releasedBytes) = state.withLock { state -> (Bool, Int) in
+        deliver(state.withLockedValue { $0.takeBatch() })
+        let (hasMore, releasedBytes) = state.withLockedValue { state -> (Bool, Int) in
             state.isLoopAwake = !state.messages.isEmpty
             if state.isLoopAwake { return (true, 0) }
             state.forwardedBytes += state.bytes

@@ -6,9 +6,9 @@ import Storage
 
 /// A bounded queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
 ///
-/// While pages are in the kernel's cache, one thread runs a whole batch and posts its results together. A read that turns out
-/// slow wakes a thread for each read that is waiting, so that the disk has many requests in flight. Threads start on demand, and
-/// end with their connections when idle.
+/// While pages are in the kernel's cache, one thread runs a whole batch and posts its results together. After a slow read, each
+/// read gets a thread of its own, so that the disk has many requests in flight. Threads start on demand, and end with their
+/// connections when idle.
 final class ReadPool: Sendable {
     /// A read, and its result for the event loop.
     struct Job: Sendable {
@@ -32,6 +32,10 @@ final class ReadPool: Sendable {
         /// The wake-up signals of the idle threads. The last one has the warmest cache, and is woken first.
         var idle: [Inbox<Void>] = []
         var threads = 0
+        /// The threads that were woken or started, and are not running yet.
+        var waking = 0
+        /// How many more jobs must be fast before the pool stops waking a thread for each.
+        var fastJobsNeeded = ReadPool.fastJobsAfterSlow
         /// The files that the member has open; nil while the pool is suspended.
         var files: FilePresence?
     }
@@ -39,8 +43,9 @@ final class ReadPool: Sendable {
     private let name: String
     private let maxThreads: Int
     private let maxQueued: Int
+    private let hasLongJobs: Bool
     private let environment: Environment
-    /// Not a `Mutex`, which spins: with more threads than cores, that took a sixth of the CPU time of a get.
+    /// Not a `Mutex`; see docs/architecture/threads.md.
     private let state: NIOLockedValueBox<State>
     private let threadEnded = Condition()
     /// Receives the queued jobs when a thread cannot open a connection.
@@ -48,11 +53,13 @@ final class ReadPool: Sendable {
 
     /// Longer than a read from the kernel's cache, and shorter than one from a disk.
     private static let slowNanoseconds: Int64 = 80_000
+    private static let fastJobsAfterSlow = 4
     private static let jobsPerThread = 64
     private static let idleMilliseconds = 5000
 
-    init(name: String, maxThreads: Int, maxQueued: Int, _ environment: Environment) {
-        (self.name, self.maxQueued, self.environment) = (name, maxQueued, environment)
+    /// - Parameter hasLongJobs: Whether a job can be slow without waiting for anything.
+    init(name: String, maxThreads: Int, maxQueued: Int, hasLongJobs: Bool = false, _ environment: Environment) {
+        (self.name, self.maxQueued, self.hasLongJobs, self.environment) = (name, maxQueued, hasLongJobs, environment)
         // A connection takes two file descriptors, which count against the few that are reserved for files.
         self.maxThreads = min(maxThreads, max(1, sysconf(Int32(_SC_OPEN_MAX)) / 64))
         state = NIOLockedValueBox(State(files: FilePresence(database: environment.path)))
@@ -64,13 +71,14 @@ final class ReadPool: Sendable {
     func submit(_ jobs: [Job]) {
         guard !jobs.isEmpty else { return }
         state.withLockedValue { $0.jobs += jobs }
-        wake(1 + jobs.count / Self.jobsPerThread)
+        wakeThreads()
     }
 
     /// Blocks until all connections are closed. Queued jobs wait for `resume`.
     func suspend() {
         let idle = state.withLockedValue { state in
             defer { (state.idle, state.files) = ([], nil) }
+            state.waking += state.idle.count
             return state.idle
         }
         for signal in idle { signal.wake() }
@@ -81,17 +89,19 @@ final class ReadPool: Sendable {
     func resume() {
         let files = FilePresence(database: environment.path)
         state.withLockedValue { $0.files = files }
-        wake(1)
+        wakeThreads()
     }
 
-    /// Wakes or starts up to `count` threads, but no more than there are jobs.
-    private func wake(_ count: Int) {
+    /// Wakes or starts the threads that the queued jobs need. Running threads do not count, because they may be waiting for the disk.
+    private func wakeThreads() {
         let (signals, started, files) = state.withLockedValue { state -> ([Inbox<Void>], Int, FilePresence?) in
-            let wanted = state.files == nil ? 0 : min(count, state.jobs.count)
+            let share = state.fastJobsNeeded > 0 ? 1 : Self.jobsPerThread
+            let wanted = state.files == nil ? 0 : max(0, (state.jobs.count + share - 1) / share - state.waking)
             let signals = Array(state.idle.suffix(wanted))
             state.idle.removeLast(signals.count)
             let started = min(wanted - signals.count, maxThreads - state.threads)
             state.threads += started
+            state.waking += signals.count + started
             return (signals, started, state.files)
         }
         for signal in signals { signal.wake() }
@@ -102,6 +112,7 @@ final class ReadPool: Sendable {
     // MARK: One thread
 
     private func run(_ files: FilePresence) {
+        state.withLockedValue { $0.waking -= 1 }
         if let file = open(files) {
             let signal = Inbox<Void>()
             do {
@@ -123,7 +134,7 @@ final class ReadPool: Sendable {
         }
         threadEnded.notifyAll()
         // A job that arrived while this thread was ending may have found no other.
-        wake(1)
+        wakeThreads()
         if isLast { Allocator.returnFreePages() }
     }
 
@@ -146,6 +157,7 @@ final class ReadPool: Sendable {
             }
             (messages, bytes) = ([], 0)
         }
+        var switches = ContextSwitches.ofCurrentThread
         while let job = state.withLockedValue({ $0.files == nil ? nil : $0.jobs.popFirst() }) {
             let start = WallClock.monotonic
             if let message = try job.run(file) {
@@ -153,10 +165,20 @@ final class ReadPool: Sendable {
                 messages.append(message)
             }
             let isSlow = WallClock.monotonic - start > Self.slowNanoseconds
-            if isSlow { wake(maxThreads) }
+            if isSlow { recordSlowJob(since: &switches) } else { recordFastJob() }
             if isSlow || bytes > ApplyWorker.largeResultBytes || messages.count == Self.jobsPerThread { try post() }
         }
         try post()
+    }
+
+    private func recordFastJob() { state.withLockedValue { $0.fastJobsNeeded = max(0, $0.fastJobsNeeded - 1) } }
+
+    private func recordSlowJob(since switches: inout ContextSwitches) {
+        let earlier = exchange(&switches, with: .ofCurrentThread)
+        // More threads are of no use while the cores are busy.
+        if !hasLongJobs, switches.wasOnlyPreempted(since: earlier) { return }
+        state.withLockedValue { $0.fastJobsNeeded = Self.fastJobsAfterSlow }
+        wakeThreads()
     }
 
     /// Returns false if the thread must end.
@@ -171,7 +193,10 @@ final class ReadPool: Sendable {
         _ = signal.takeAll(timeoutMilliseconds: Self.idleMilliseconds)
         // A signal is removed from the list before it wakes its thread.
         return state.withLockedValue { state in
-            guard let position = state.idle.firstIndex(where: { $0 === signal }) else { return true }
+            guard let position = state.idle.firstIndex(where: { $0 === signal }) else {
+                state.waking -= 1
+                return true
+            }
             state.idle.remove(at: position)
             return false
         }

@@ -1,4 +1,4 @@
-import Synchronization
+import NIOConcurrencyHelpers
 
 /// Pins the revisions that are being read in chunks. Compacted rows stay in the file until the reads that started earlier have
 /// finished or timed out.
@@ -21,7 +21,7 @@ final class RevisionPins: Sendable {
         var purgeThreshold = 64
     }
 
-    private let state = Mutex(State())
+    private let state = NIOLockedValueBox(State())
 
     /// The time that a client may take between two chunks.
     private static let idleTimeoutNanoseconds: Int64 = 3_000_000_000
@@ -29,7 +29,7 @@ final class RevisionPins: Sendable {
 
     /// Pins `revision` after a chunk other than the last one has been read.
     func pin(_ revision: Int64, isFirst: Bool, at now: Int64) {
-        state.withLock { state in
+        state.withLockedValue { state in
             if state.expired.contains(revision) { return }
             if state.pins.count > state.purgeThreshold {
                 state.pins = state.pins.filter { Self.isActive($0.value, at: now) }
@@ -41,16 +41,17 @@ final class RevisionPins: Sendable {
     }
 
     /// Keeps the rows of `revision`, if they still exist, until `release`.
-    func hold(_ revision: Int64) { state.withLock { $0.held.append(revision) } }
+    func hold(_ revision: Int64) { state.withLockedValue { $0.held.append(revision) } }
 
     func release(_ revision: Int64) {
-        state.withLock { state in if let position = state.held.firstIndex(of: revision) { state.held.remove(at: position) } }
+        state.withLockedValue { state in if let position = state.held.firstIndex(of: revision) { state.held.remove(at: position) }
+        }
     }
 
     /// Returns the revision up to which the rows of a compaction at `revision` may be deleted now. Earlier revisions are
     /// unavailable from then on.
     func claimRemovable(of revision: Int64, at now: Int64) -> Int64 {
-        state.withLock { state in
+        state.withLockedValue { state in
             for (pinned, pin) in state.pins where pinned < revision && now - pin.since >= Self.maxLifetimeNanoseconds {
                 state.expired.insert(pinned)
             }
@@ -63,13 +64,13 @@ final class RevisionPins: Sendable {
     }
 
     /// Whether the chunks of `revision` have had their time, and must no longer hold it.
-    func hasExpired(_ revision: Int64) -> Bool { state.withLock { $0.expired.contains(revision) } }
+    func hasExpired(_ revision: Int64) -> Bool { state.withLockedValue { $0.expired.contains(revision) } }
 
     /// Records the compaction revision of an installed snapshot.
-    func recordRemoval(before revision: Int64) { state.withLock { $0.removedBefore = max($0.removedBefore, revision) } }
+    func recordRemoval(before revision: Int64) { state.withLockedValue { $0.removedBefore = max($0.removedBefore, revision) } }
 
     /// If this returns true, every read transaction that has already begun has all rows of the revision.
-    func isAvailable(_ revision: Int64) -> Bool { state.withLock { revision >= $0.removedBefore } }
+    func isAvailable(_ revision: Int64) -> Bool { state.withLockedValue { revision >= $0.removedBefore } }
 
     private static func isActive(_ pin: Pin, at now: Int64) -> Bool {
         now - pin.last < idleTimeoutNanoseconds && now - pin.since < maxLifetimeNanoseconds

@@ -4,6 +4,8 @@ import ReplicaCore
 import Storage
 import Synchronization
 
+import struct NIOConcurrencyHelpers.NIOLockedValueBox
+
 /// The apply thread's part of v3 reads. It answers what is in memory, and detaches the rest for the read pools.
 ///
 /// Single keys have their own pool, so that they never wait behind ranges. All other reads ("scans") are detached only when their
@@ -41,7 +43,7 @@ final class V3Reads: @unchecked Sendable {
     private let environment: ReadPool.Environment
     /// Queues a request for the apply thread; with nil, only wakes it.
     private let submit: @Sendable (Request?) -> Void
-    private let findings = Mutex(ReadFindings())
+    private let findings = NIOLockedValueBox(ReadFindings())
     /// The scans that are detached and have not ended.
     private let runningScans = Atomic<Int>(0)
     private var waitingScans = Deque<Request>()
@@ -70,7 +72,7 @@ final class V3Reads: @unchecked Sendable {
         (self.environment, self.submit) = (environment, submit)
         points = ReadPool(name: "read", maxThreads: 16, maxQueued: Self.maxQueued, environment)
         // Fewer, because each may build a response of `ReadLimits.responseBytes`.
-        scans = ReadPool(name: "range", maxThreads: 4, maxQueued: Self.maxRunningScans, environment)
+        scans = ReadPool(name: "range", maxThreads: 4, maxQueued: Self.maxRunningScans, hasLongJobs: true, environment)
         prefetches = ReadPool(name: "prefetch", maxThreads: 16, maxQueued: 512, environment)
         scanWorker = V3ScanWorker(mailbox: environment.mailbox) { submit($0) }
         for pool in [points, scans] { pool.onUnavailable.set { submit(.run($0)) } }
@@ -80,7 +82,7 @@ final class V3Reads: @unchecked Sendable {
     /// snapshot has replaced the file.
     func suspend() {
         for pool in [prefetches, points, scans] { pool.suspend() }
-        findings.withLock { $0 = ReadFindings() }
+        findings.withLockedValue { $0 = ReadFindings() }
     }
 
     func resume() { for pool in [points, scans, prefetches] { pool.resume() } }
@@ -90,7 +92,7 @@ final class V3Reads: @unchecked Sendable {
     /// Passes on what earlier reads have found, and reads ahead for the Bloom filter.
     func beginTurn(_ machine: StateMachine) {
         var found = ReadFindings()
-        findings.withLock { swap(&$0, &found) }
+        findings.withLockedValue { swap(&$0, &found) }
         machine.learn(found)
         guard let (key, count) = machine.takeFilterReadAhead(), prefetches.capacity > 0 else { return }
         let job = ReadPool.Job { (file) throws(StorageError) in
@@ -265,7 +267,7 @@ final class V3Reads: @unchecked Sendable {
         switch outcome {
         case .finished(let result):
             // Before the result is posted, so that the client's next page finds its count.
-            findings.withLock { if $0.bytes + found.bytes <= ReadFindings.maxBytes { $0.append(found) } }
+            findings.withLockedValue { if $0.bytes + found.bytes <= ReadFindings.maxBytes { $0.append(found) } }
             if case .range(let request) = read.operation, request.maxChunkBytes < .max, case .success(.range(let page)) = result,
                 page.hasMore
             {

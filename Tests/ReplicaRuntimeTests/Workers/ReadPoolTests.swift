@@ -1,0 +1,89 @@
+import Glibc
+import NIOPosix
+import Storage
+import TestSupport
+import Testing
+
+@testable import ReplicaRuntime
+
+@Suite("The threads of a read pool")
+final class ReadPoolTests {
+    private let directory: TemporaryDirectory
+    private let store: StateWriter
+    private let pool: ReadPool
+    private let started = Shared(0)
+    private let isReleased = Shared(false)
+
+    init() throws {
+        directory = try TemporaryDirectory()
+        let data = DataDirectory(path: directory.file("data"))
+        _ = try data.openForServing()
+        store = try StateWriter(data.stateDatabase, historyEvents: 10)
+        let mailbox = LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in })
+        let environment = ReadPool.Environment(path: data.stateDatabase, pins: RevisionPins(), mailbox: mailbox) {
+            fatalError("\($0)")
+        }
+        pool = ReadPool(name: "read", maxThreads: 4, maxQueued: 1000, environment)
+    }
+
+    deinit {
+        isReleased.change { $0 = true }
+        pool.suspend()
+    }
+
+    private func jobs(_ count: Int, _ body: @escaping @Sendable () -> Void = {}) -> [ReadPool.Job] {
+        let job = ReadPool.Job { [started] _ in
+            started.change { $0 += 1 }
+            body()
+            return nil
+        }
+        return Array(repeating: job, count: count)
+    }
+
+    /// Jobs that keep their threads until the test ends.
+    private func blockedJobs(_ count: Int) -> [ReadPool.Job] {
+        jobs(count) { [isReleased] in while !isReleased.value { usleep(1000) } }
+    }
+
+    private func submitAndAwaitStart(_ jobs: [ReadPool.Job]) async throws {
+        let expected = started.value + jobs.count
+        pool.submit(jobs)
+        try await eventually(seconds: 60) { [started] in started.value == expected }
+    }
+
+    /// One at a time, so that no thread is left starting, which would take a later job by chance.
+    private func runFastJobs() async throws { for _ in 0..<20 { try await submitAndAwaitStart(jobs(1)) } }
+
+    @Test func firstReadsWaitForTheDiskTogether() async throws { try await submitAndAwaitStart(blockedJobs(4)) }
+
+    @Test func readsBehindASlowOneWaitForTheDiskTogether() async throws {
+        try await runFastJobs()
+        try await submitAndAwaitStart(jobs(1) { usleep(50_000) } + blockedJobs(4))
+    }
+
+    @Test func laterReadsOvertakeABlockedOne() async throws {
+        try await runFastJobs()
+        try await submitAndAwaitStart(blockedJobs(1))
+        try await runFastJobs()
+    }
+
+    @Test func noReadIsLostWhenThePoolIsSuspendedWhileThreadsWakeUp() async throws {
+        for round in 1...30 {
+            pool.submit(jobs(3))
+            pool.suspend()
+            pool.submit(jobs(1))
+            pool.resume()
+            try await eventually(seconds: 60) { [started] in started.value == 4 * round }
+        }
+    }
+
+    @Test func onlyAThreadThatNeverWaitedCountsAsPreempted() {
+        let before = ContextSwitches.ofCurrentThread
+        var preempted = before
+        preempted.involuntary += 1
+        #expect(preempted.wasOnlyPreempted(since: before) && !before.wasOnlyPreempted(since: before))
+        usleep(50_000)
+        preempted.voluntary = ContextSwitches.ofCurrentThread.voluntary
+        #expect(!preempted.wasOnlyPreempted(since: before))
+    }
+}
