@@ -76,14 +76,4 @@ final class ReadPoolTests {
             try await eventually(seconds: 60) { [started] in started.value == 4 * round }
         }
     }
-
-    @Test func onlyAThreadThatNeverWaitedCountsAsPreempted() {
-        let before = ContextSwitches.ofCurrentThread
-        var preempted = before
-        preempted.involuntary += 1
-        #expect(preempted.wasOnlyPreempted(since: before) && !before.wasOnlyPreempted(since: before))
-        usleep(50_000)
-        preempted.voluntary = ContextSwitches.ofCurrentThread.voluntary
-        #expect(!preempted.wasOnlyPreempted(since: before))
-    }
 }

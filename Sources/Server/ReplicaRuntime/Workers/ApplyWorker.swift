@@ -120,7 +120,8 @@ final class ApplyWorker: @unchecked Sendable {
         self.mailbox = mailbox
         self.fail = fail
         let environment = ReadPool.Environment(path: statePath, pins: flushWorker.revisionPins, mailbox: mailbox, fail: fail)
-        v3Reads = V3Reads(environment) { [inbox] in if let request = $0 { inbox.submit(.readV3([request])) } else { inbox.wake() }
+        v3Reads = V3Reads(environment) { [inbox] request in
+            if let request { inbox.submit(.readV3([request])) } else { inbox.wake() }
         }
         flushWorker.onCommit { [inbox] in inbox.wake() }
     }

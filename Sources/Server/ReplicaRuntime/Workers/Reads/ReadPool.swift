@@ -43,7 +43,6 @@ final class ReadPool: Sendable {
     private let name: String
     private let maxThreads: Int
     private let maxQueued: Int
-    private let hasLongJobs: Bool
     private let environment: Environment
     /// Not a `Mutex`; see docs/architecture/threads.md.
     private let state: NIOLockedValueBox<State>
@@ -57,9 +56,8 @@ final class ReadPool: Sendable {
     private static let jobsPerThread = 64
     private static let idleMilliseconds = 5000
 
-    /// - Parameter hasLongJobs: Whether a job can be slow without waiting for anything.
-    init(name: String, maxThreads: Int, maxQueued: Int, hasLongJobs: Bool = false, _ environment: Environment) {
-        (self.name, self.maxQueued, self.hasLongJobs, self.environment) = (name, maxQueued, hasLongJobs, environment)
+    init(name: String, maxThreads: Int, maxQueued: Int, _ environment: Environment) {
+        (self.name, self.maxQueued, self.environment) = (name, maxQueued, environment)
         // A connection takes two file descriptors, which count against the few that are reserved for files.
         self.maxThreads = min(maxThreads, max(1, sysconf(Int32(_SC_OPEN_MAX)) / 64))
         state = NIOLockedValueBox(State(files: FilePresence(database: environment.path)))
@@ -157,7 +155,6 @@ final class ReadPool: Sendable {
             }
             (messages, bytes) = ([], 0)
         }
-        var switches = ContextSwitches.ofCurrentThread
         while let job = state.withLockedValue({ $0.files == nil ? nil : $0.jobs.popFirst() }) {
             let start = WallClock.monotonic
             if let message = try job.run(file) {
@@ -165,20 +162,11 @@ final class ReadPool: Sendable {
                 messages.append(message)
             }
             let isSlow = WallClock.monotonic - start > Self.slowNanoseconds
-            if isSlow { recordSlowJob(since: &switches) } else { recordFastJob() }
+            state.withLockedValue { $0.fastJobsNeeded = isSlow ? Self.fastJobsAfterSlow : max(0, $0.fastJobsNeeded - 1) }
+            if isSlow { wakeThreads() }
             if isSlow || bytes > ApplyWorker.largeResultBytes || messages.count == Self.jobsPerThread { try post() }
         }
         try post()
-    }
-
-    private func recordFastJob() { state.withLockedValue { $0.fastJobsNeeded = max(0, $0.fastJobsNeeded - 1) } }
-
-    private func recordSlowJob(since switches: inout ContextSwitches) {
-        let earlier = exchange(&switches, with: .ofCurrentThread)
-        // More threads are of no use while the cores are busy.
-        if !hasLongJobs, switches.wasOnlyPreempted(since: earlier) { return }
-        state.withLockedValue { $0.fastJobsNeeded = Self.fastJobsAfterSlow }
-        wakeThreads()
     }
 
     /// Returns false if the thread must end.

@@ -44,7 +44,8 @@ final class RevisionPins: Sendable {
     func hold(_ revision: Int64) { state.withLockedValue { $0.held.append(revision) } }
 
     func release(_ revision: Int64) {
-        state.withLockedValue { state in if let position = state.held.firstIndex(of: revision) { state.held.remove(at: position) }
+        state.withLockedValue { state in
+            if let position = state.held.firstIndex(of: revision) { state.held.remove(at: position) }
         }
     }
 

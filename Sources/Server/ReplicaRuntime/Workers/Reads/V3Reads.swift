@@ -72,7 +72,7 @@ final class V3Reads: @unchecked Sendable {
         (self.environment, self.submit) = (environment, submit)
         points = ReadPool(name: "read", maxThreads: 16, maxQueued: Self.maxQueued, environment)
         // Fewer, because each may build a response of `ReadLimits.responseBytes`.
-        scans = ReadPool(name: "range", maxThreads: 4, maxQueued: Self.maxRunningScans, hasLongJobs: true, environment)
+        scans = ReadPool(name: "range", maxThreads: 4, maxQueued: Self.maxRunningScans, environment)
         prefetches = ReadPool(name: "prefetch", maxThreads: 16, maxQueued: 512, environment)
         scanWorker = V3ScanWorker(mailbox: environment.mailbox) { submit($0) }
         for pool in [points, scans] { pool.onUnavailable.set { submit(.run($0)) } }
