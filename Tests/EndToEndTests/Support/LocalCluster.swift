@@ -19,12 +19,16 @@ final class LocalCluster {
         /// A flag that tests may use freely.
         var isMarked = false
         private(set) var child: Child?
+        /// Not beside `directory`, whose disk a test may fill.
+        private let logPath: String
 
         fileprivate init(
-            _ name: String, in directory: String, port: UInt16, peerPort: UInt16, listenPeerPort: UInt16, _ flags: [String]
+            _ name: String, in directory: String, logPath: String, port: UInt16, peerPort: UInt16, listenPeerPort: UInt16,
+            _ flags: [String]
         ) {
             self.name = name
             self.directory = directory
+            self.logPath = logPath
             self.port = port
             self.listenPeerPort = listenPeerPort
             self.flags = flags
@@ -45,7 +49,7 @@ final class LocalCluster {
                     "--listen-peer-urls", "http://127.0.0.1:\(listenPeerPort)", "--initial-advertise-peer-urls", peerURL,
                     "--initial-cluster", initialCluster.joined(separator: ","),
                 ] + flags
-            child = try Child(command[0], Array(command.dropFirst()), environment: environment, output: directory + ".log")
+            child = try Child(command[0], Array(command.dropFirst()), environment: environment, output: logPath)
         }
 
         func awaitReady() throws {
@@ -141,7 +145,7 @@ final class LocalCluster {
         let listen = try Ports.free()
         let peer = try network.map { try $0.proxy(of: name, forwardingTo: listen) } ?? listen
         return Member(
-            name, in: directory, port: try Ports.free(), peerPort: peer, listenPeerPort: listen,
+            name, in: directory, logPath: testDir(name + ".log"), port: try Ports.free(), peerPort: peer, listenPeerPort: listen,
             ["--initial-cluster-token", token] + flags)
     }
 
