@@ -72,7 +72,8 @@ struct HostileTests {
         #expect(try server.eventually { $0.links.receiver == nil })
         // Complete snapshots belong to the owner. No other file is left, and existing files are untouched.
         let completePaths = try server.onLoop { $0.record.snapshots.map(\.path) }
-        #expect(directory.names.filter { $0 != "mine" }.allSatisfy { completePaths.contains("\(directory.path)/\($0)") })
+        let owned = Set(completePaths + ["\(directory.path)/mine"])
+        #expect(try server.eventually { _ in directory.names.allSatisfy { owned.contains("\(directory.path)/\($0)") } })
         #expect(directory.names.contains("mine"))
     }
 

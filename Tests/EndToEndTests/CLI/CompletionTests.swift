@@ -114,7 +114,9 @@ struct CompletionTests {
                 "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default=\(peerURL)",
             ], output: testDir("log"))
         #expect(eventually(within: Server.startSeconds) { server.text.contains("ready to serve") })
-        #expect(try Run(testDir("etcdctl"), ["--endpoints", url, "set", "/k", "v"]).text == "v\n")
+        // A slow sync of the log can outlast the 2 s for which a v2 command waits by default.
+        let patience = ["--timeout", "60s", "--total-timeout", "60s"]
+        #expect(try Run(testDir("etcdctl"), patience + ["--endpoints", url, "set", "/k", "v"]).text == "v\n")
         #expect(try Run(testDir("etcdctl"), ["--endpoints", url, "get", "/k"]).text.hasSuffix("\nv\n"))
         server.kill()
     }

@@ -25,7 +25,7 @@ struct OfflineCommitTests {
 
         leader.flags.append("--force-new-cluster")
         try leader.start()
-        #expect(leader.log.contains("--force-new-cluster treats the whole log as committed"), "\(leader.log)")
+        #expect(eventually { leader.log.contains("--force-new-cluster treats the whole log as committed") }, "\(leader.log)")
         #expect(try leader.client().get("/k", "quorum=true").decodeBody().node?.value == "uncommitted")
     }
 

@@ -82,7 +82,10 @@ struct PackageTests {
         #expect(
             eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
         #expect(!server.text.contains("unknown key"), "\(server.text)")
-        #expect(try Run(image + "/usr/bin/etcdctl", ["--endpoints", url, "set", "/k", "v"]).text == "v\n")
+        // A slow sync of the log can outlast the 2 s for which a v2 command waits by default.
+        let patience = ["--timeout", "60s", "--total-timeout", "60s"]
+        let written = try Run(image + "/usr/bin/etcdctl", patience + ["--endpoints", url, "set", "/k", "v"])
+        #expect(written.text == "v\n")
         #expect(Files.exists(testDir("data") + "/member/log.db"))
         server.kill()
     }

@@ -17,10 +17,14 @@ struct BootstrapTests {
                 })
             // On a busy host an initial member may join late. The cluster version is then raised separately, which takes one more
             // index.
-            let raised = member.log.contains("updated the cluster version") ? 1 : 0
-            // The other members' registrations may not have been applied here yet.
-            _ = try eventually { try member.client().get("/").index >= UInt64(2 * count + 1 + raised) }
-            #expect(try member.client().get("/").index == UInt64(2 * count + 1 + raised), "\(member.log)")
+            func expectedIndex() -> UInt64 {
+                let raised = member.log.contains("updated the cluster version") ? 1 : 0
+                return UInt64(2 * count + 1 + raised)
+            }
+            // The other members' registrations may not have been applied here yet, and the log is written asynchronously.
+            for other in members { try member.awaitListed(other.clientURL) }
+            let isReached = try eventually { try member.client().get("/").index == expectedIndex() }
+            #expect(isReached, "\(member.log)")
         }
     }
 
@@ -56,6 +60,8 @@ struct BootstrapTests {
         let members = try ["a", "b", "c"].map { try ManualMember($0, in: testDir) }
         for member in members { try member.spawn(members) }
         for member in members { try member.awaitReady() }
+        // The last member is ready once a majority has its registration, so one of the others may not have received it yet.
+        for member in members { try member.awaitListed(members[2].clientURL) }
         return members
     }
 

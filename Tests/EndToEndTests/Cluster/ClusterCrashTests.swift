@@ -89,7 +89,8 @@ struct ClusterCrashTests {
     @Test("In a rolling restart under load, a stopping leader transfers leadership and clients of other members see no errors")
     func rollingRestartTransfersLeadershipWithoutErrors() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        // By default, a leader that pauses for half a second is replaced, which would change the number of transfers.
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--election-timeout", "3000"])
         try cluster.start()
         let ledger = Ledger()
         let load = Load(on: cluster.ports, ledger, .init(isPersistent: true))
@@ -104,7 +105,7 @@ struct ClusterCrashTests {
             #expect(try member.stop() == .signal(SIGTERM))
             if member === leader {
                 transfers += 1
-                #expect(member.log.contains("starts leadership transfer to"), "\(member.log)")
+                #expect(eventually { member.log.contains("starts leadership transfer to") }, "\(member.log)")
                 #expect(try cluster.leader() !== member)
             }
             try member.start()

@@ -132,7 +132,8 @@ struct ClusterFullDiskTests {
         #expect(try others[0].client().put("/short", "1", ["ttl": "12"]).isSuccess)
         #expect(try disk.fill("filler", within: 60) { full.log.contains(Self.diskFullMessage) }, "\(full.log.suffix(500))")
         #expect(eventually(within: 20) { others.contains { $0.isLeader } }, "\(full.log.suffix(1000))")
-        #expect(!full.isLeader)
+        // The new leader does not need this member's vote, so this member may learn of the election later.
+        #expect(eventually { !full.isLeader })
         load.throttle()
         let termBefore = try term(others[0])
         try disk.whileFull("filler") {

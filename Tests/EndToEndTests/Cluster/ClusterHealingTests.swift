@@ -150,10 +150,13 @@ struct ClusterHealingTests {
         try Files.write([], to: diverged.directory + "/member/diverged")
         try diverged.spawn()
         try diverged.awaitLog("this member has diverged from the majority")
+        // That is logged before the peer port names the alarm, and the damaged member asks for only one second.
+        let peer = HTTPClient(port: diverged.listenPeerPort)
+        #expect(try eventually { try peer.request("GET", "/members").status == 200 })
         try Damage.missingFile.apply(to: damaged.directory)
         try damaged.spawn()
         #expect(damaged.child?.wait(seconds: 60) == .exit(1))
-        #expect(damaged.log.contains("from \(diverged.peerURL): CORRUPT alarm"), "\(damaged.log)")
+        #expect(eventually { damaged.log.contains("from \(diverged.peerURL): CORRUPT alarm") }, "\(damaged.log)")
     }
 
     @Test func peerPortGivesSnapshotsOnlyToOtherMembers() throws {

@@ -56,7 +56,8 @@ struct ClusterMemberTests {
         try d.start()
         #expect(try d.client().put("/by/d", "1").isSuccess)
         expectProgress("with four members")
-        #expect(try names(a) == ["a", "b", "c", "d"])
+        // The name of `d` is an entry that `d` proposed, and all the writes above may have gone through `b`.
+        #expect(try eventually { try names(a) == ["a", "b", "c", "d"] })
         #expect(try eventually { try names(d) == ["a", "b", "c", "d"] })
 
         // Remove a running member.

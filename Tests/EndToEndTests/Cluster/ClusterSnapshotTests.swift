@@ -97,6 +97,8 @@ struct ClusterSnapshotTests {
         try lagging.awaitLog("receiving database snapshot")
         let transfer = lagging.directory + "/member/transfer"
         let isInFlight = eventually { Files.names(transfer).contains { Files.size(transfer + "/" + $0) > 0 } }
+        // Hold the transfer, so that it cannot finish while the checks below take their time.
+        network.set(.stall, from: leader.name, to: "c")
         #expect(isInFlight)
         #expect(!lagging.log.contains(Self.appliedSnapshotMessage), "the transfer finished before it could be interrupted")
         #expect(try lagging.client().request("GET", "/metrics").text.contains(/snapshot_receive_inflights_total\{From="\w+"\} 1/))

@@ -9,11 +9,17 @@ struct ClusterTests {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
+        // If a member joins late on a busy host, the cluster version is raised separately, which takes one more index.
+        let first = cluster.members[0]
+        #expect(try eventually { try first.client().request("GET", "/version").text.contains(#""etcdcluster":"3.7.0""#) })
         for member in cluster.members {
             let response = try member.client().put("/from/\(member.name)", member.name)
             #expect(response.status == 201, "\(member.name): \(response.text)")
             // The first seven indexes record three members, their three names and the cluster version.
-            if member === cluster.members[0] { #expect(try response.decodeBody().node?.modifiedIndex == 8) }
+            if member === first {
+                let index = try response.decodeBody().node?.modifiedIndex
+                if index == 9 { try first.awaitLog("updated the cluster version") } else { #expect(index == 8) }
+            }
             #expect(
                 try member.client().get("/from/\(member.name)").decodeBody().node?.value == member.name,
                 "a member must read its own write")
@@ -48,7 +54,7 @@ struct ClusterTests {
         for member in members {
             let client = member.client()
             for (key, value) in values.sorted(by: { $0.key < $1.key }) {
-                let isThere = try eventually(within: 5) { try client.get(key).decodeBody().node?.value == value }
+                let isThere = try eventually { try client.get(key).decodeBody().node?.value == value }
                 #expect(isThere, "\(member.name) does not show \(key)=\(value)")
             }
         }

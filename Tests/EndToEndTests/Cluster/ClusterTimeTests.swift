@@ -19,10 +19,13 @@ struct ClusterTimeTests {
         leader.kill()
         #expect(try other.client().put("/after", "1").isSuccess)
         #expect(try other.client().get("/short").status == 200 || monotonicSeconds > sentAt + 9, "the key expired early")
-        var lastSeenAt = monotonicSeconds
+        // A response only shows that the key existed when the request was sent. The test may have paused since then.
+        var lastSeenAt = acknowledgedAt
+        var askedAt = monotonicSeconds
         while try other.client().get("/short").status == 200, monotonicSeconds < acknowledgedAt + 30 {
-            lastSeenAt = monotonicSeconds
+            lastSeenAt = askedAt
             usleep(20_000)
+            askedAt = monotonicSeconds
         }
         #expect(monotonicSeconds > sentAt + 9, "the key expired early")
         // A restarted TTL would take at least 14.5 s in total.
@@ -108,7 +111,8 @@ struct ClusterTimeTests {
         usleep(700_000)
         try expectAlive("with another leader again")
         #expect(try others[0].client().put("/brief", "1", ["ttl": "1"]).isSuccess)
-        #expect(try eventually(within: 15) { try skewed.client().get("/brief").status == 404 })
+        // A local read could miss the key because it has not arrived yet. It would then expire while the members stop.
+        #expect(try eventually(within: 15) { try skewed.client().get("/brief", "quorum=true").status == 404 })
         #expect(try cluster.stopAndFindViolations() == [])
     }
 

@@ -26,8 +26,9 @@ struct ClusterTimeoutTests {
     @Test("A follower that receives from the leader but cannot send to it reports a lost connection")
     func unreachableLeaderIsReportedAsConnectionLost() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(
-            ["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"], usesFaultNetwork: true)
+        // The leader depends on one follower for the whole request timeout, and must outlast a pause of either.
+        let flags = ["--strict-reconfig-check=false", "--election-timeout", "3000"]
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags, usesFaultNetwork: true)
         let network = try #require(cluster.network)
         try cluster.start()
         let leader = try cluster.leader()
@@ -53,7 +54,9 @@ struct ClusterTimeoutTests {
     @Test("If the leader changes soon after a request that reaches neither leader, the cause is a previous leader failure")
     func leaderChangeIsReportedAsPreviousLeaderFailure() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, usesFaultNetwork: true)
+        // A member that stops gives the transfer of its leadership one election timeout, which a loaded host may need.
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--election-timeout", "3000"], usesFaultNetwork: true)
         let network = try #require(cluster.network)
         try cluster.start()
         let leader = try cluster.leader()
@@ -65,12 +68,14 @@ struct ClusterTimeoutTests {
         // The follower cannot acknowledge this entry, so leadership will be transferred to the third member.
         #expect(try leader.client().put("/meanwhile", "1").isSuccess)
         let requests = ConcurrentRequests()
-        requests.start("write", follower.port) { try $0.put("/lost", "1") }
         requests.start("quorum read", follower.port) { try $0.get("/before", "quorum=true") }
+        requests.start("write", follower.port) { try $0.put("/lost", "1") }
+        // Both must arrive before the leader changes. Only the write shows in a metric, so the read is sent first.
+        #expect(try eventually { try follower.client().metric("etcd_server_proposals_pending") == 1 })
         usleep(200_000)
         try leader.stop()
         try leader.start()
-        #expect(third.isLeader)
+        #expect(third.isLeader, "\(third.log)")
         try expect(Self.leaderLost, requests)
 
         network.heal()

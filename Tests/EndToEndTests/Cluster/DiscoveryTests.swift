@@ -66,6 +66,10 @@ struct DiscoveryTests {
         let ids = try initialMembers.map { try $0.id(listedBy: initialMembers[0]) }
         #expect(try Set(service.registered().keys) == Set(ids))
         #expect(try service.registered()[ids[2]] == "test3=\(initialMembers[2].peerURL)")
+        // The client asks any member, which may not have applied the registrations of the others yet.
+        for member in initialMembers {
+            for other in initialMembers { try member.awaitListed(other.clientURL) }
+        }
         let list = try initialMembers[0].ctl("member", "list").text
         for member in initialMembers {
             #expect(list.contains("name=\(member.name) peerURLs=\(member.peerURL) clientURLs=\(member.clientURL)"))
@@ -96,6 +100,8 @@ struct DiscoveryTests {
         let joiner = members[6]
         let added = try initialMembers[0].ctl("member", "add", joiner.name, joiner.peerURL)
         #expect(added.succeeded, "\(added.text)")
+        // The joiner exits if the member that it asks has not received the addition yet.
+        for member in initialMembers { try member.awaitListed(joiner.peerURL) }
         try joiner.spawn([joiner] + initialMembers.reversed(), state: "existing", token: "test-cluster")
         try joiner.awaitReady()
         #expect(try joiner.client().get("/kept", "quorum=true").decodeBody().node?.value == "1")
@@ -127,6 +133,8 @@ struct DiscoveryTests {
 
         // A member that lost its data gets an error, and does not vote again under its old ID.
         let lost = members[2]
+        // The others recognise it only once they have applied its registration.
+        for member in members.dropLast() { try member.awaitListed(lost.clientURL) }
         lost.kill()
         lost.deleteData()
         try lost.spawn(bootstrapFlags: ["--discovery", service.url])

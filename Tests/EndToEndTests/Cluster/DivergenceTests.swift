@@ -41,7 +41,7 @@ struct DivergenceTests {
         diverged.flags += ["--experimental-initial-corrupt-check", "--auto-heal=false"]
         try diverged.start()
         try diverged.awaitLog("differs from that of the majority")
-        #expect(diverged.log.contains("in revision; the difference arose in the index range"))
+        #expect(eventually { diverged.log.contains("in revision; the difference arose in the index range") })
         try expectRejections(from: diverged)
         for member in cluster.members { #expect(try eventually(within: 20) { try alarms(on: member) == ["CORRUPT \(id)"] }) }
         // With one voter down, no majority could detect the divergence again.

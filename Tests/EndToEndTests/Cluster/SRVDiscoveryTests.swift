@@ -91,8 +91,10 @@ struct SRVDiscoveryTests {
             Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--insecure-discovery"],
             output: testDir("gateway.log"))
         try awaitLog("ready to proxy client requests", from: gateway)
+        // The gateway may pick a member that has not applied the write yet.
         let value = try network.run(
-            Program.client, ["--no-sync", "--endpoints", "http://127.0.0.1:23790", "get", "/by"], environment: Self.v2)
+            Program.client, ["--no-sync", "--endpoints", "http://127.0.0.1:23790", "get", "--quorum", "/by"],
+            environment: Self.v2)
         #expect(value.text == "proxy\n", "\(value.text)")
 
         // A member with existing data does not query DNS.
@@ -134,7 +136,8 @@ struct SRVDiscoveryTests {
             ] + forPeers,
             output: testDir("proxy.log"))
         try awaitLog("endpoints found", from: proxy)
-        #expect(try network.run(Program.client, ["--no-sync", "get", "/by"], environment: Self.v2).text == "name\n")
+        // The proxy and the gateway may pick a member that has not applied the write yet.
+        #expect(try network.run(Program.client, ["--no-sync", "get", "--quorum", "/by"], environment: Self.v2).text == "name\n")
 
         let gateway = try network.spawn(
             Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--trusted-ca-file", ca],
@@ -143,7 +146,7 @@ struct SRVDiscoveryTests {
             "ready to proxy client requests to [infra0.example.test:2379 infra1.example.test:2379 infra2.example.test:2379]",
             from: gateway)
         let value = try network.run(
-            Program.client, ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "/by"],
+            Program.client, ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "--quorum", "/by"],
             environment: Self.v2)
         #expect(value.text == "name\n", "\(value.text)")
         let distrustingGateway = try network.run(

@@ -4,6 +4,9 @@ import Testing
 /// Behaviour shown in published etcd tutorials that no other test covers in the same way. See docs/testing.md.
 @Suite("etcd tutorials", .blocking)
 struct TutorialTests {
+    /// A slow sync of the log can outlast the 2 s for which a v2 command waits by default.
+    private let patience = ["--timeout", "60s", "--total-timeout", "60s"]
+
     @Test("After the leader is killed, its successor appears in the log, the member list and /v2/leader")
     func newLeaderIsReportedAfterFailover() throws {
         let testDir = try TestDirectory()
@@ -41,7 +44,8 @@ struct TutorialTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let endpoint = ["--endpoint", "http://127.0.0.1:\(server.port)"]
-        #expect(try Run(Program.client, endpoint + ["set", "/message", "Hello"]).text == "Hello\n")
+        let written = try Run(Program.client, endpoint + patience + ["set", "/message", "Hello"])
+        #expect(written.text == "Hello\n")
         #expect(try Run(Program.client, endpoint + ["get", "/message", "Hello"]).text.hasSuffix("\nHello\n"))
     }
 
@@ -51,7 +55,7 @@ struct TutorialTests {
     func clientFindsServerOnDefaultPorts() throws {
         let testDir = try TestDirectory()
         let network = try NetworkNamespace(addresses: [], records: [], in: testDir)
-        func set(_ value: String) throws -> String { try network.run(Program.client, ["set", "test", value]).text }
+        func set(_ value: String) throws -> String { try network.run(Program.client, patience + ["set", "test", value]).text }
         func serve(_ flags: [String], _ name: String) throws -> Child {
             // Use a separate working directory, because the server creates `default.etcd` in it.
             let workingDirectory = testDir(name)
@@ -61,14 +65,15 @@ struct TutorialTests {
                 output: testDir(name + ".log"))
         }
         let plain = try serve([], "plain")
-        #expect(eventually(within: 20) { plain.text.contains("ready to serve client requests") }, "\(plain.text)")
+        #expect(
+            eventually(within: Server.startSeconds) { plain.text.contains("ready to serve client requests") }, "\(plain.text)")
         #expect(try set("hello world") == "hello world\n")
         #expect(Files.names(testDir("plain")) == ["default.etcd"])
         plain.kill()
         let old = try serve(
             ["-addr", "127.0.0.1:4001", "-peer-addr", "127.0.0.1:7001", "-name", "machine1", "-data-dir", "machines/machine1"],
             "old")
-        #expect(eventually(within: 20) { old.text.contains("ready to serve client requests") }, "\(old.text)")
+        #expect(eventually(within: Server.startSeconds) { old.text.contains("ready to serve client requests") }, "\(old.text)")
         #expect(try set("hoge") == "hoge\n")
         #expect(try network.run(Program.client, ["get", "test"]).text.hasSuffix("\nhoge\n"))
         #expect(try network.run("curl", ["-sS", "http://127.0.0.1:4001/v2/machines"]).text == "http://127.0.0.1:4001")

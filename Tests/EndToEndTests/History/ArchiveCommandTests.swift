@@ -29,7 +29,9 @@ struct ArchiveCommandTests {
         #expect(
             eventually { server.log.contains("the command exited with status 3: no route to the bucket, 100%;") }, "\(server.log)"
         )
-        #expect(try client.metric(metric("failures_total")) ?? 0 > 0 && client.metric(metric("lag_seconds")) ?? 0 > 0)
+        // The archiver logs a failure during a step, and publishes its metrics only at the end of that step.
+        #expect(try eventually { try client.metric(metric("failures_total")) ?? 0 > 0 })
+        #expect(try client.metric(metric("lag_seconds")) ?? 0 > 0)
         try Files.write([], to: testDir("works"))
         try client.awaitArchived("command")
         try server.stop()
@@ -78,7 +80,7 @@ struct ArchiveCommandTests {
         try #require(try server.client().put("/a", "1").isSuccess)
         try server.client().awaitArchived()
         try server.stop()
-        #expect(server.log.contains("stopping before --archive-command has archived"), "\(server.log)")
+        #expect(eventually { server.log.contains("stopping before --archive-command has archived") }, "\(server.log)")
         for pid in try String(contentsOfFile: testDir("pids"), encoding: .utf8).split(separator: "\n") {
             #expect(eventually { (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(pid)/exe")) == nil })
         }
@@ -99,7 +101,7 @@ struct ArchiveCommandTests {
         Files.remove(testDir("down"))
         try #require(try client.put("/last", "1").isSuccess)
         try client.awaitArchived("command")
-        #expect(server.log.contains("this member could not archive the entries"), "\(server.log)")
+        #expect(eventually { server.log.contains("this member could not archive the entries") }, "\(server.log)")
         #expect(eventually { Files.names(server.directory + "/member/transfer").isEmpty })
         server.kill()
         #expect(try HistoryFiles.restore(testDir("remote"), into: testDir("restored")).files().files.count == 11)

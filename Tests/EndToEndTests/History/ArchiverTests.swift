@@ -26,6 +26,12 @@ struct ArchiverTests {
         let ledger = Ledger()
         let load = Load(on: cluster.ports, ledger, .init(writers: 3, isPersistent: true))
         try #require(eventually { ledger.acknowledged > 100 })
+        // The writes may take less time than the first segment needs to reach the archive, and a killed member adds none.
+        let hasEveryMemberArchived = eventually {
+            let names = HistoryFiles.timelines(in: testDir("archive")).flatMap { $0.closed }
+            return Set(names.compactMap { $0.split(separator: "-").last }).count == 3
+        }
+        try #require(hasEveryMemberArchived)
         try cluster.leader().kill()
         let before = ledger.acknowledged
         try #require(eventually { ledger.acknowledged > before + 100 })
@@ -48,7 +54,10 @@ struct ArchiverTests {
     @Test("After a kill at any step of the archiver, the archive gets every write", arguments: failpoints)
     func killAtFailpointLosesNothing(failpoint: String) throws {
         let testDir = try TestDirectory()
-        let more = ["--history-retention", "1s", "--archive-command", "install -D %p \(testDir("remote"))/%f"]
+        // A command outlives a killed server, so it renames its copy: verify must not find a half-written file.
+        let (copy, remote) = (testDir("copy.$$"), testDir("remote"))
+        let command = "mkdir -p \(remote) && install %p \(copy) && mv \(copy) \(remote)/%f"
+        let more = ["--history-retention", "1s", "--archive-command", command]
         let server = try Server(
             spawning: testDir("data"), flags: flags(testDir) + more, environment: ["ETCLITE_FAILPOINT": failpoint + ":2"])
         let ledger = Ledger()
@@ -82,7 +91,7 @@ struct ArchiverTests {
         Files.remove(testDir("archive"))
         try #require(try server.client().put("/last", "3").isSuccess)
         try server.client().awaitArchived()
-        #expect(server.log.contains("has disappeared"))
+        #expect(eventually { server.log.contains("has disappeared") })
         server.kill()
         #expect(try HistoryFiles.restore(testDir("archive"), into: testDir("restored")).files().files.count == 3)
     }
@@ -158,7 +167,7 @@ struct ArchiverTests {
         try server.restart()
         try #require(try server.client().put("/key", "another history").isSuccess)
         try server.stop()
-        #expect(server.log.contains("has a different history for the same indexes"), "\(server.log)")
+        #expect(eventually { server.log.contains("has a different history for the same indexes") }, "\(server.log)")
         let restored = try HistoryFiles.restore(testDir("archive"), into: testDir("restored"))
         #expect(try restored.files().files["/key"]?.value == "archived at shutdown")
     }
@@ -169,6 +178,6 @@ struct ArchiverTests {
         try Files.write([], to: testDir("archive"))
         let server = try Server(spawning: testDir("data"), flags: flags(testDir))
         #expect(server.child.wait(seconds: Server.startSeconds) == .exit(1))
-        #expect(server.log.contains("choose another --archive-dir"), "\(server.log)")
+        #expect(eventually { server.log.contains("choose another --archive-dir") }, "\(server.log)")
     }
 }

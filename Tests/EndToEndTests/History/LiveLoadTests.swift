@@ -36,6 +36,8 @@ struct LiveLoadTests {
         try cluster.start()
         _ = try cluster.leader()
         let (a, b) = (try cluster["a"], try cluster["b"])
+        // `top` learns the client URL of b from a, which may apply that entry later than b does.
+        _ = try a.files()
         let (reader, writer, v2) = (V3JSONClient(port: b.port), V3JSONClient(port: a.port), b.client())
         let top = try Child(
             Program.client, ["top", "--endpoints", "127.0.0.1:\(a.port)", "--command-timeout", "60s", "--json"],

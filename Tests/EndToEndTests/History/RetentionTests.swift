@@ -19,8 +19,13 @@ struct RetentionTests {
             eventually { history.open.isEmpty && history.closed.isEmpty && history.bases.count == 1 },
             "\(Files.names(history.path))")
         #expect(!history.contains("swordfish"))
-        #expect(
-            try server.client().metric("etclite_history_oldest_index") == server.client().metric("etclite_history_base_index"))
+        // The archiver publishes its metrics only after it has removed the files.
+        let isPublished = try eventually {
+            let oldest = try server.client().metric("etclite_history_oldest_index") ?? 0
+            let base = try server.client().metric("etclite_history_base_index") ?? 0
+            return oldest > 0 && oldest == base
+        }
+        #expect(isPublished)
         #expect(try server.client().metric("etclite_backup_age_seconds")?.isFinite == true)
     }
 
@@ -35,7 +40,8 @@ struct RetentionTests {
         }
         #expect(eventually { history.bytes <= 3_000_000 && !history.bases.isEmpty }, "\(history.bytes) \(server.log)")
         #expect(history.contains("value 55 ") && !history.contains("value 0 "))
-        #expect(try client.metric("etclite_history_oldest_index") ?? 0 > 0)
+        // The archiver publishes its metrics only after it has removed the files.
+        #expect(try eventually { try client.metric("etclite_history_oldest_index") ?? 0 > 0 })
         #expect(try client.metric("etclite_history_gaps_total") == 0)
     }
 
@@ -130,7 +136,7 @@ struct RetentionTests {
         try server.restart(moreFlags: ["--archive-dir", testDir("archive")])
         try server.stop()
         #expect(Files.names(history.path).filter { $0.hasSuffix(".rejected") }.count == 2, "\(server.log)")
-        #expect(server.log.contains("\(stale).rejected aside: it is ahead of the Raft log"))
+        #expect(eventually { server.log.contains("\(stale).rejected aside: it is ahead of the Raft log") })
         let timelines = HistoryFiles.timelines(in: testDir("archive"))
         #expect(timelines.count == 1 && !timelines[0].contains("from the first cluster"))
     }

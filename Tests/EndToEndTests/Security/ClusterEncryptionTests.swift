@@ -176,7 +176,8 @@ private final class TLSLoad: Sendable {
             do {
                 let url = try HTTPURL(parsing: urls[number % urls.count]).with(target: "/v2/keys/load/\(worker)")
                 var request = HTTPClientRequest(method: "GET", url: url, deadlines: deadlines)
-                if number % 2 == 0 || number < 3 {
+                // Write through every member first: reads are local, and a member that lags would not find the key.
+                if number % 2 == 0 || number <= worker + urls.count {
                     request.method = "PUT"
                     request.headers = ["Content-Type": "application/x-www-form-urlencoded"]
                     request.body = Array("value=\(number)".utf8)

@@ -5,7 +5,10 @@ import Testing
 struct CrossAPITests {
     private func ctl(_ port: UInt16, api: Int, _ line: String, _ more: String...) throws -> Run {
         let words = ["--endpoints", "http://127.0.0.1:\(port)"] + line.split(separator: " ").map { String($0) } + more
-        return try Run(Program.client, words, environment: ["ETCDCTL_API": "\(api)"])
+        // The default timeouts of 2 s and 5 s can expire on a busy host.
+        let timeouts =
+            api == 2 ? ["--timeout", "20s", "--total-timeout", "20s"] : ["--dial-timeout=20s", "--command-timeout=20s"]
+        return try Run(Program.client, timeouts + words, environment: ["ETCDCTL_API": "\(api)"])
     }
 
     private func requireSuccess(_ port: UInt16, api: Int, _ lines: String...) throws {

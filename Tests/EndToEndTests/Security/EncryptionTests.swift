@@ -69,7 +69,8 @@ struct EncryptionTests {
             })
         for client in [Program.client] + (Program.isInstalled("etcdctl") ? ["etcdctl"] : []) {
             let environment = ["ETCDCTL_API": "2"]
-            let endpoints = ["--endpoints", member.url]
+            // The default timeouts of 2 s and 5 s can expire on a busy host.
+            let endpoints = ["--endpoints", member.url, "--timeout", "20s", "--total-timeout", "20s"]
             #expect(try Run(client, flags + endpoints + ["set", "/c", client], environment: environment).text == client + "\n")
             #expect(
                 try Run(client, endpoints + ["get", "/c"], environment: environment.merging(variables) { $1 }).text == client
@@ -230,7 +231,8 @@ struct EncryptionTests {
             ["user", "add", "root:r"], ["user", "grant-role", "root", "root"], ["auth", "enable"], ["put", "k", "1"],
             ["user", "list"],
         ] {
-            let run = try Run(Program.client, files + ["--endpoints", member.url] + words, environment: ["ETCDCTL_API": "3"])
+            let connection = ["--endpoints", member.url, "--dial-timeout=30s", "--command-timeout=30s"]
+            let run = try Run(Program.client, files + connection + words, environment: ["ETCDCTL_API": "3"])
             #expect(run.succeeded, "\(words): \(run.text)")
         }
         let requestFlags = ["-H", "Content-Type: application/json", "-d", #"{"key":"aw=="}"#]

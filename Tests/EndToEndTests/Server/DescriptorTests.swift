@@ -68,7 +68,8 @@ struct DescriptorTests {
         #expect(try c.client().put("/after", "1").isSuccess)
         b.kill()
         #expect(eventually(within: 30) { (try? c.client().put("/one/less", "1"))?.isSuccess == true })
-        #expect(try writer.get("/after").decodeBody().node?.value == "1")
+        // This plain read goes to another member than the write, which may not have applied it yet.
+        #expect(try eventually { try writer.get("/after").decodeBody().node?.value == "1" })
         withExtendedLifetime(idleClients) {}
     }
 

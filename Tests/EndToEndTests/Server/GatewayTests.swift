@@ -43,13 +43,13 @@ struct GatewayTests {
         let lost = try cluster["b"]
         lost.kill()
         #expect(try names() == ["a", "c"])
-        #expect(
-            child.text.contains(
-                "deactivated endpoint [127.0.0.1:\(lost.port)] due to dial tcp 127.0.0.1:\(lost.port): connect: connection refused"
-            ))
+        // A separate thread writes the log, so lines may appear after their events.
+        let address = "127.0.0.1:\(lost.port)"
+        let deactivated = "deactivated endpoint [\(address)] due to dial tcp \(address): connect: connection refused"
+        #expect(eventually { child.text.contains(deactivated) })
         try lost.start()
         #expect(try eventually(within: 20) { try names().count == 3 })
-        #expect(child.text.contains("activated 127.0.0.1:\(lost.port)"))
+        #expect(eventually { child.text.contains("activated \(address)") })
         child.send(SIGTERM)
         #expect(child.wait(seconds: 20) == .signal(SIGTERM))
     }

@@ -35,9 +35,9 @@ struct MetricsTests {
             #expect(before["etcd_network_peer_received_bytes_total{From=\"\(other)\"}"] ?? 0 > 0)
         }
         let follower = cluster.followers(of: leader)[0]
-        #expect(
-            try Self.values(follower)["etcd_server_apply_duration_seconds_count{op=\"PUT\",success=\"true\",version=\"v2\"}"] ?? 0
-                >= 50)
+        // A follower may apply a write after the leader has acknowledged it.
+        let applies = "etcd_server_apply_duration_seconds_count{op=\"PUT\",success=\"true\",version=\"v2\"}"
+        #expect(try eventually { try Self.values(follower)[applies] ?? 0 >= 50 })
         let id = try follower.id()
         follower.kill()
         #expect(
@@ -136,7 +136,12 @@ struct MetricsTests {
         let key = V3JSONClient.base64("/k9")
         _ = try client.call("kv/txn", ["success": [["requestPut": ["key": key, "value": key]], ["requestRange": ["key": key]]]])
         for _ in 1...2 {
-            let values = try Self.values(cluster.members[0])
+            var values: [String: Double] = [:]
+            // A busy member omits the number of keys.
+            _ = try eventually {
+                values = try Self.values(cluster.members[0])
+                return values["etcd_debugging_mvcc_keys_total"] != nil
+            }
             #expect(values["etcd_debugging_mvcc_keys_total"] == 4)
             #expect(["put", "delete", "txn", "range"].map { values["etcd_mvcc_\($0)_total"] } == [6, 1, 1, 1])
             #expect(["granted", "renewed", "revoked"].map { values["etcd_debugging_lease_\($0)_total"] } == [1, 1, 1])

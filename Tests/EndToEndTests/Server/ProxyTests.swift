@@ -8,6 +8,14 @@ struct ProxyTests {
     private func cluster(_ names: [String], in testDir: TestDirectory) throws -> LocalCluster {
         let cluster = try LocalCluster(names, in: testDir)
         try cluster.start()
+        // A proxy gets its endpoints from one member, which may not have applied the client URLs of the others yet.
+        for member in cluster.members {
+            let knowsAll = try eventually {
+                let text = try member.client().request("GET", "/v2/members").text
+                return cluster.members.allSatisfy { text.contains($0.clientURL) }
+            }
+            try #require(knowsAll)
+        }
         return cluster
     }
 
@@ -143,10 +151,15 @@ struct ProxyTests {
         let gone = try client.get("/a")
         let expectedBody = /\{"message":"httpproxy: unable to get response from [123] endpoint\(s\)"\}/
         #expect(gone.status == 502 && gone.text.wholeMatch(of: expectedBody) != nil, "\(gone.text)")
-        let none = try client.put("/a", "2")
+        // If an endpoint's failure wait has just ended, a request tries it again and gets a 502.
+        var none = HTTPClient.Response()
+        _ = try eventually {
+            none = try client.put("/a", "2")
+            return none.status != 502
+        }
         #expect(
             none.status == 503 && none.text == #"{"message":"httpproxy: zero endpoints currently available"}"#, "\(none.text)")
-        #expect(proxy.log.contains("zero endpoints currently available"))
+        #expect(eventually { proxy.log.contains("zero endpoints currently available") })
         #expect(
             try client.request("GET", "/metrics").text.contains(
                 "etcd_proxy_dropped_total{method=\"PUT\",proxying_error=\"zero_endpoints\"} 1"))
@@ -171,7 +184,7 @@ struct ProxyTests {
         try Files.write(Array("{\"PeerURLs\":".utf8), to: proxy.directory + "/proxy/cluster")
         try proxy.spawn(bootstrapFlags: [])
         #expect(try proxy.awaitTermination() == .exit(1))
-        #expect(proxy.log.contains("cluster file \(proxy.directory)/proxy/cluster cannot be read"))
+        #expect(eventually { proxy.log.contains("cluster file \(proxy.directory)/proxy/cluster cannot be read") })
     }
 
     @Test("A read-only proxy allows only GET requests")
@@ -239,8 +252,11 @@ struct ProxyTests {
     func proxyFailsOverFromStalledMember() throws {
         let testDir = try TestDirectory()
         let cluster = try cluster(["a", "b", "c"], in: testDir)
-        let proxy = try proxy(cluster, in: testDir, flags: ["--proxy-read-timeout", "1000", "--proxy-failure-wait", "60000"])
+        // The timeout also applies to the members that are not stalled, so it must outlast a commit on a loaded host.
+        let proxy = try proxy(cluster, in: testDir, flags: ["--proxy-read-timeout", "5000", "--proxy-failure-wait", "60000"])
         #expect(try proxy.client().put("/a", "1").isSuccess)
+        // A plain read may be served by a member that has not applied the write yet.
+        for member in cluster.members { #expect(try eventually { try member.client().get("/a").isSuccess }) }
         let endpoints = try proxy.client().request("GET", "/v2/config/local/proxy").text
         let first = try #require(cluster.members.first { endpoints.contains("[\"http://127.0.0.1:\($0.port)\"") })
         first.child?.send(SIGSTOP)
@@ -289,7 +305,7 @@ struct ProxyTests {
         proxy.initialCluster = member.initialCluster
         try proxy.spawn()
         try proxy.awaitLog("endpoints found")
-        #expect(proxy.log.contains("clients that send no password get the permissions of its common name"))
+        #expect(eventually { proxy.log.contains("clients that send no password get the permissions of its common name") })
         let long = String(repeating: "v", count: 1 << 20)
         try Files.write(Array("value=\(long)".utf8), to: testDir("long"))
         #expect(try proxy.curl("/v2/keys/long", ["-XPUT", "-d", "@" + testDir("long")]).succeeded)

@@ -54,7 +54,7 @@ struct HealingTests {
         #expect(eventually { metrics(server).contains("etclite_damaged_files_kept 1") }, "\(server.log)")
         #expect(try String(contentsOfFile: "/proc/\(server.child.pid)/comm", encoding: .utf8) == "etclite\n")
         try expectHealed(server)
-        #expect(server.log.contains("healed from its history and its log"))
+        #expect(eventually { server.log.contains("healed from its history and its log") })
         let reason = try String(contentsOfFile: server.directory + "/member/damaged/reason", encoding: .utf8)
         #expect(reason.contains("the checksum of page") && Files.exists(server.directory + "/member/damaged/tree.db"))
     }
@@ -80,7 +80,7 @@ struct HealingTests {
             #expect(try response.decodeBody().node?.value == Damage.value)
         }
         try expectHealed(server)
-        #expect(server.log.contains("restarting to heal") && server.log.contains("healed from its log"))
+        #expect(eventually { server.log.contains("restarting to heal") && server.log.contains("healed from its log") })
     }
 
     @Test func historyResumesAfterAnUnreadablePreviousValue() throws {

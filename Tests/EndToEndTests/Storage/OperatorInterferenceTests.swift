@@ -42,9 +42,10 @@ struct OperatorInterferenceTests {
         #expect(try server.client().put("/before", "1").isSuccess)
         #expect(try server.stop() == .signal(SIGTERM))
         let file = server.directory + "/member/" + name
+        // The shell keeps its transaction until the marker is removed, however long the server takes to start.
+        let hold = ".shell touch \(testDir("holds")); while test -e \(testDir("holds")); do sleep 0.1; done"
         let shell = try Child(
-            "sqlite3", ["-batch", "-init", "/dev/null", file, "BEGIN IMMEDIATE", ".shell touch \(testDir("holds")); sleep 6"],
-            output: testDir("shell"))
+            "sqlite3", ["-batch", "-init", "/dev/null", file, "BEGIN IMMEDIATE", hold], output: testDir("shell"))
         #expect(eventually(within: 10) { Files.exists(testDir("holds")) }, "\(shell.text)")
         try server.respawn()
         let isNamed = eventually { server.log.contains(" has a write transaction open on \(file); end it") }
@@ -52,6 +53,7 @@ struct OperatorInterferenceTests {
         if name == "log.db" {
             #expect(server.log.contains("process \(shell.pid) (sqlite3) has") && server.child.termination == nil, "\(server.log)")
         }
+        Files.remove(testDir("holds"))
         #expect(shell.wait(seconds: 20) == .exit(0))
         if server.child.termination != nil { try server.respawn() }
         try server.waitUntilReady()

@@ -32,6 +32,11 @@ struct RebuildTests {
             if number % 8 == 0 { _ = try client.request("DELETE", "/v2/keys\(key)?prevIndex=3") }
         }
         usleep(2_500_000)
+        // A key that is overdue but not removed yet could expire in only one of the servers that are compared.
+        let haveExpired = try eventually {
+            try client.files("/v", "recursive=true").files.values.allSatisfy { $0.expiration == nil }
+        }
+        try #require(haveExpired)
         try load.stop()
         server.kill()
         return path

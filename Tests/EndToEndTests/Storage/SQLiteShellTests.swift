@@ -23,15 +23,20 @@ struct SQLiteShellTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let index = try server.client().put("/a/b", "hello").index
+        let start = monotonicSeconds
         try server.client().put("/t", "x", ["ttl": "1000"])
         let expected = "/a/b|hello|0|\(index)|\(index)|"
         // `tree.db` is flushed shortly after the log is written.
         #expect(try eventually { try keys(server.directory).contains(expected) })
         #expect(try keys(server.directory).contains("/a||1|\(index)|\(index)|"))
-        #expect(
-            try eventually {
-                try keys(server.directory).contains { $0.hasPrefix("/t|x|0|") && ($0.hasSuffix("|1000") || $0.hasSuffix("|999")) }
-            })
+        // The view counts the TTL down, and a loaded host may take seconds for the flush.
+        let hasRemainingTTL = try eventually {
+            let row = try keys(server.directory).first { $0.hasPrefix("/t|x|0|") } ?? ""
+            guard let last = row.split(separator: "|").last, let ttl = Int(last) else { return false }
+            let lowest: Double = min(999, 1000 - (monotonicSeconds - start))
+            return ttl <= 1000 && Double(ttl) >= lowest
+        }
+        #expect(hasRemainingTTL)
         let year = Calendar(identifier: .gregorian).component(.year, from: Date())
         let entry = try entries(server.directory).first { $0.contains("|/a/b|") } ?? ""
         #expect(entry.contains("|keys|set|/a/b|hello|\(year)-") && entry.contains("|127.0.0.1:"), "\(entry)")

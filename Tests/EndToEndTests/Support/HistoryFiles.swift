@@ -20,7 +20,14 @@ struct HistoryFiles {
 
     /// Whether the bytes of any file contain the text.
     func contains(_ text: String) -> Bool {
-        names.contains { FileManager.default.contents(atPath: path + "/" + $0)?.range(of: Data(text.utf8)) != nil }
+        // A running server renames a segment when it closes it, so a miss counts only if the listing has not changed meanwhile.
+        while true {
+            let listed = names
+            let isFound = listed.contains {
+                FileManager.default.contents(atPath: path + "/" + $0)?.range(of: Data(text.utf8)) != nil
+            }
+            if isFound || listed == names { return isFound }
+        }
     }
 
     /// Restores an archive to its end, and starts a server on the result.

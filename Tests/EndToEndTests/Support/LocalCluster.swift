@@ -106,7 +106,7 @@ final class LocalCluster {
 
         /// The Raft index and the etcd index.
         fileprivate func position() throws -> String {
-            let response = try client(timeoutSeconds: 5).get("/")
+            let response = try client().get("/")
             return "\(response.headers["x-raft-index"] ?? "?") \(response.headers["x-etcd-index"] ?? "?")"
         }
 
@@ -198,6 +198,14 @@ final class LocalCluster {
         guard response.status == success else { throw Failure("member add: \(response.status) \(response.text)") }
         let all = members + [new]
         new.initialCluster = all.map { "\($0.name)=\($0.peerURL)" }
+        // A joining member exits if the first peer that answers, in the order of the URLs, still has an older member list.
+        if let asked = running.min(by: { $0.peerURL < $1.peerURL }) {
+            let peer = HTTPClient(port: asked.listenPeerPort, timeoutSeconds: 5)
+            _ = eventually(within: 20) {
+                let list = (try? peer.request("GET", "/members").text) ?? ""
+                return list.contains(new.peerURL) && list.components(separatedBy: "peerURLs").count == all.count + 1
+            }
+        }
         members = all
         return new
     }

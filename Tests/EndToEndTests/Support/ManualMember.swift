@@ -80,6 +80,13 @@ final class ManualMember {
     /// The response body for a GET on the peer port; nil if the request fails.
     func peerResponse(_ path: String) -> String? { try? HTTPClient(port: peerPort, timeoutSeconds: 2).request("GET", path).text }
 
+    /// Waits until this member's own list of members has the URL. It may learn of a change later than the member that made it.
+    func awaitListed(_ url: String) throws {
+        guard eventually(within: 30, { peerResponse("/members")?.contains(url) == true }) else {
+            throw Failure("\(name) does not list \(url): \(log)")
+        }
+    }
+
     func isLeader() -> Bool {
         (try? client().request("GET", "/v2/stats/self").text.contains("\"state\":\"StateLeader\"")) ?? false
     }

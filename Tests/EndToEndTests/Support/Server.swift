@@ -6,7 +6,8 @@ final class Server: KeyReader {
     let port: UInt16
     let peerPort: UInt16
     private let flags: [String]
-    private let output: String
+    /// Not beside `directory`, whose disk a test may fill.
+    private let outputDirectory: TestDirectory
     private(set) var child: Child
 
     /// The start-up timeout, generous enough for a loaded host.
@@ -18,8 +19,8 @@ final class Server: KeyReader {
         self.flags = flags
         self.port = try port ?? Ports.free()
         peerPort = try Ports.free()
-        output = directory + ".log"
-        child = try Server.spawn(directory, flags, environment, self.port, peerPort, output)
+        outputDirectory = try TestDirectory()
+        child = try Server.spawn(directory, flags, environment, self.port, peerPort, outputDirectory)
     }
 
     /// Starts the server and waits until it serves clients.
@@ -30,7 +31,7 @@ final class Server: KeyReader {
 
     private static func spawn(
         _ directory: String, _ flags: [String], _ environment: [String: String], _ port: UInt16, _ peerPort: UInt16,
-        _ output: String
+        _ outputDirectory: TestDirectory
     ) throws -> Child {
         let client = "http://127.0.0.1:\(port)"
         let peer = "http://127.0.0.1:\(peerPort)"
@@ -39,7 +40,7 @@ final class Server: KeyReader {
             [
                 "--data-dir", directory, "--listen-client-urls", client, "--advertise-client-urls", client,
                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=\(peer)",
-            ] + flags, environment: environment, output: output)
+            ] + flags, environment: environment, output: outputDirectory("server.log"))
     }
 
     /// Standard output and standard error of the current process.
@@ -69,7 +70,7 @@ final class Server: KeyReader {
 
     func respawn(environment: [String: String] = [:], moreFlags: [String] = []) throws {
         guard child.termination != nil else { throw Failure("the server is still running") }
-        child = try Server.spawn(directory, flags + moreFlags, environment, port, peerPort, output)
+        child = try Server.spawn(directory, flags + moreFlags, environment, port, peerPort, outputDirectory)
     }
 
     /// Sends SIGKILL and waits for the process to terminate.

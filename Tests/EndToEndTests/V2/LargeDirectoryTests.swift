@@ -60,7 +60,8 @@ struct LargeDirectoryTests {
         }
         let child = try #require(leader.child)
         #expect(eventually(within: 20) { openTransferFileCount(child) == 0 })
-        #expect(Files.names(leader.directory + "/member/transfer").isEmpty)
+        // An abandoned listing may start only now, and its file has a name for a moment before it is unlinked.
+        #expect(eventually { Files.names(leader.directory + "/member/transfer").isEmpty })
         #expect(try leader.client().get("/big/k0").headers["x-raft-term"] == term)
         #expect(try cluster.stopAndFindViolations() == [])
     }

@@ -9,9 +9,10 @@ struct RestartTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let client = server.client()
-        // One key expires after the restart, one while the server is down, and one much later.
+        // One key expires much later, one after the restart, and one while the server is down. That one is written last, because
+        // an expiry before the kill would be missing from the statistics.
         var deadlines: [String: (earliest: Double, latest: Double)] = [:]
-        for (key, ttl) in [("/up", 4), ("/down", 1), ("/later", 600)] {
+        for (key, ttl) in [("/later", 600), ("/up", 4), ("/down", 1)] {
             let sentAt = monotonicSeconds
             let response = try client.put(key, "x", ["ttl": "\(ttl)"]).decodeBody()
             #expect(response.node?.ttl == ttl)
@@ -37,7 +38,10 @@ struct RestartTests {
             expiredAt < max(up.latest, started) + 1.5 && expiredAt - lastSeenAt < 1,
             "the key expired late: \(expiredAt - up.latest) s")
         let later = try reader.get("/later").decodeBody()
-        #expect((590...600).contains(later.node?.ttl ?? 0), "\(later)")
+        // The lower bound follows the time that has passed, because a restart can be slow.
+        let laterDeadline = try #require(deadlines["/later"])
+        let least = Int(laterDeadline.earliest - monotonicSeconds) - 1
+        #expect((least...600).contains(later.node?.ttl ?? 0), "\(later)")
 
         // Expiry is an ordinary event with its own log entry.
         #expect(try server.client().request("GET", "/v2/stats/store").text.contains("\"expireCount\":2"))

@@ -120,18 +120,19 @@ struct V3ClusterTests {
         let leader = try cluster.leader()
         let other = cluster.followers(of: leader)[0]
         let client = V3JSONClient(port: other.port)
-        let granted = try #require(try client.call("lease/grant", ["TTL": "4"]))
+        // The TTL leaves several seconds for pauses of a loaded host, both before and after the kill.
+        let granted = try #require(try client.call("lease/grant", ["TTL": "10"]))
         let lease = try #require(granted["ID"] as? String)
         for number in 1...5 { _ = try #require(try client.put("/leased/\(number)", "x", lease: lease)) }
-        usleep(2_500_000)
+        Thread.sleep(forTimeInterval: 5)
         leader.kill()
         // The original TTL has elapsed without a renewal, but the new leader has restarted it.
-        usleep(2_500_000)
+        Thread.sleep(forTimeInterval: 6)
         #expect(try client.range("/leased/").states.count == 5)
         let renewed = try #require(try client.call("lease/keepalive", ["ID": lease]))
-        #expect((renewed["result"] as? [String: Any])?["TTL"] as? String == "4")
+        #expect((renewed["result"] as? [String: Any])?["TTL"] as? String == "10")
         let before = try client.range("/leased/").revision
-        #expect(eventually(within: 20) { ((try? client.range("/leased/").states.isEmpty) ?? false) })
+        #expect(eventually(within: 30) { ((try? client.range("/leased/").states.isEmpty) ?? false) })
         #expect(try client.range("/leased/").revision == before + 1)
         try leader.spawn()
         try leader.awaitReady()

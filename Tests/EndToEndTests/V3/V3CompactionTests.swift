@@ -104,18 +104,31 @@ struct V3CompactionTests {
         let download = try Socket(connectingTo: server.port, timeoutSeconds: 60)
         try download.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".utf8))
         var response = try download.receive()
+        let start = monotonicSeconds
+        // The server disconnects a client that reads nothing for a minute, and a loaded host may take that long for the puts.
+        func readSlowly() throws {
+            while Double(response.count) < (monotonicSeconds - start) * 64_000 {
+                let bytes = try download.receive()
+                try #require(!bytes.isEmpty, "the download has ended after \(response.count) bytes: \(server.log)")
+                response += bytes
+            }
+        }
         try #require(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
         #expect(eventually(within: 30) { query("SELECT count(*) FROM revisions") == "1\n" })
         // These reuse the freed pages, and fill the WAL up to a checkpoint.
-        for number in 0..<50 { _ = try put("/other/\(number)", bytes: 1_000_000) }
-        #expect(eventually(within: 30) { Files.names(testDir("data/member/transfer")).contains { $0.hasPrefix("frozen-") } })
+        for number in 0..<50 {
+            try readSlowly()
+            _ = try put("/other/\(number)", bytes: 1_000_000)
+        }
+        let transfers = { Files.names(testDir("data/member/transfer")) }
+        #expect(eventually(within: 30) { transfers().contains { $0.hasPrefix("frozen-") } }, "\(server.log)")
         while let bytes = try? download.receive(), !bytes.isEmpty { response += bytes }
         let body = response[try #require(response.firstRange(of: Array("\r\n\r\n".utf8))).upperBound...]
         try Files.write(Array(body), to: testDir("backup.db"))
         #expect(try Program.sqlite3(testDir("backup.db"), "SELECT count(*) FROM revisions").text == "30\n")
         let restore = try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", testDir("restored"))
         #expect(restore.succeeded, "\(restore.text)")
-        #expect(eventually { Files.names(testDir("data/member/transfer")).isEmpty })
+        #expect(eventually { transfers().isEmpty })
     }
 
     @Test("A revision that is being read stays readable until the response is complete, and is removed afterwards")
@@ -171,7 +184,8 @@ struct V3CompactionTests {
             return try #require(response["ID"].map { "\($0)" })
         }
         let name = V3JSONClient.base64("lock")
-        let owned = try #require(try first.call("lock/lock", ["name": name, "lease": try grant(first, seconds: 5)]))
+        // The lease must outlast the commits before the kill, also on a loaded host.
+        let owned = try #require(try first.call("lock/lock", ["name": name, "lease": try grant(first, seconds: 15)]))
         var revision: Int64 = 0
         for number in 0..<20 { revision = try #require(try first.put("other", "\(number)")) }
         #expect(try first.call("kv/compaction", ["revision": "\(revision)"]) != nil)

@@ -193,6 +193,8 @@ struct V3LargeDeletionTests {
 
         let reader = V3JSONClient(port: slow.port)
         try #require(eventually(within: 120) { (try? reader.range("/last").revision) == last }, "\(slow.log)")
+        // A separate thread writes the log, so the line may appear after the snapshot is served.
+        if needsSnapshot { try slow.awaitLog("applied incoming snapshot") }
         #expect(slow.log.contains("applied incoming snapshot") == needsSnapshot, "\(slow.log)")
         #expect(try reader.range("/k/").states.map(\.key) == Array(keys.prefix(30)))
         #expect(try reader.range("/k/", at: filled + 10).states.map(\.key) == Array(keys.prefix(9)))
