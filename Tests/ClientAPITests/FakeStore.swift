@@ -186,6 +186,7 @@ extension FakeReplica: MaintenanceBackend {
     }
 
     var maxStoreBytes: UInt64 { store.quotaBytes }
+    var freeDiskBytes: UInt64? { nil }
     func mayGrow(by bytes: Int) -> Bool { storeBytes.inUse + UInt64(bytes) <= store.quotaBytes }
 
     var alarms: [MemberAlarm] { store.alarms }

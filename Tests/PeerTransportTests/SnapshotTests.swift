@@ -329,7 +329,7 @@ struct SnapshotTests {
         #expect(try one.onLoop { $0.record.outcomes.isEmpty })
         try one.stop()
         #expect(try one.onLoop { $0.record.outcomes } == [.failed("stopped")])
-        #expect(try two.eventually { $0.links.receiver == nil })
-        #expect(destination.names == [])
+        // An interrupted transfer admits the next one before its file is removed.
+        #expect(try two.eventually { $0.links.receiver == nil && destination.names == [] })
     }
 }

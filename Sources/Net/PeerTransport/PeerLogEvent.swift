@@ -95,6 +95,8 @@ package enum PeerLogEvent: Equatable, Sendable {
             "database snapshot [index: \(position.index), to: \(member)] failed to be sent out: \(reason)"
         case .snapshotProgress(let member, let position, let sent, let bytes):
             "database snapshot [index: \(position.index), to: \(member)]: \(sent >> 20) of \(bytes >> 20) MiB sent"
+        case .snapshotResumed(let member, let position, 0):
+            "database snapshot [index: \(position.index), to: \(member)] starts again"
         case .snapshotResumed(let member, let position, let offset):
             "database snapshot [index: \(position.index), to: \(member)] resumes at byte \(offset)"
         case .snapshotReceiving(let member, let position, let bytes):

@@ -76,8 +76,8 @@ package final class IncomingBackup {
     deinit { abandon() }
 
     package func append(_ bytes: [UInt8]) throws(RecoveryError) {
-        try mappingStorageErrors { () throws(StorageError) in
-            try FileOperations.writeAll(bytes[...], to: descriptor, name: partial)
+        do { try FileOperations.writeAll(bytes[...], to: descriptor, name: partial) } catch {
+            throw .inaccessible("\(error); the backup needs about as much space as tree.db, so free some or choose another disk")
         }
     }
 

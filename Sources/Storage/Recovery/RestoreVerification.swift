@@ -36,6 +36,8 @@ package struct RestoreVerification: Sendable {
         guard FileOperations.isDirectory(path) else {
             do {
                 backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data").backup
+            } catch .inaccessible(let text) {
+                throw .inaccessible("\(text); if the scratch directory is the cause, choose another place with --scratch-dir")
             } catch {
                 problems.append(error.description)
             }

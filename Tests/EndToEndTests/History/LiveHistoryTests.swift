@@ -46,9 +46,13 @@ struct LiveHistoryTests {
         for key in ["/d/a", "/d/s/_b", "/d2"] { try member.v2.put(key, "v") }
         try member.remove("/d")
         try member.v2.put("/ttl", "t", ["ttl": "1"])
-        try #require(try member.v3.call("lease/grant", ["ID": "7", "TTL": "3"]) != nil)
         let puts = ["/l/1", "/l/2"].map { ["request_put": ["key": V3JSONClient.base64($0), "value": "eA==", "lease": "7"]] }
-        try #require(try member.v3.call("kv/txn", ["success": puts]) != nil)
+        // After a pause, the lease may have expired before the transaction, which then changes nothing.
+        let isAttached = try eventually {
+            guard try member.v3.call("lease/grant", ["ID": "7", "TTL": "3"]) != nil else { return false }
+            return try member.v3.call("kv/txn", ["success": puts]) != nil
+        }
+        try #require(isAttached)
         try #require(try eventually { try member.values().isEmpty && member.v2.get("/ttl").status == 404 })
 
         let deletions = try member.inspect("history", "/d/", "--prefix", "--v2").changes().filter { $0.hasPrefix("delete") }
@@ -154,6 +158,8 @@ struct LiveHistoryTests {
         let directory = member.server.directory + "/member/history/"
         func closed() -> String? { Files.names(directory).sorted().first { $0.wholeMatch(of: /log-0+1-\d+-\w+\.db/) != nil } }
         try #require(eventually { closed() != nil })
+        // The archiver's first step would set a damaged segment aside, so the damage must come after it.
+        try #require(try eventually { try member.server.client().metric("etclite_history_bytes") ?? 0 > 0 })
         let path = directory + (closed() ?? "")
         try Files.overwrite(path, at: 0, [UInt8](repeating: 7, count: Files.size(path)))
         for query in [["history", "k"], ["diff", "k", "--from", "1h ago"]] {

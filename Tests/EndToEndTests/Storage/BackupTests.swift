@@ -41,7 +41,8 @@ struct BackupTests {
         try Files.write(plain.body, to: testDir("plain"))
         stopSignal.unlock()
         writes.sync {}
-        #expect(Files.names(server.directory + "/member/transfer").isEmpty)
+        // The flush thread removes the saved pages some time after a download has ended.
+        #expect(eventually { Files.names(server.directory + "/member/transfer").isEmpty })
 
         let cluster = try client.get("/").headers["x-etcd-cluster-id"]
         for file in ["hot1", "hot3", "plain"] {
@@ -256,8 +257,15 @@ struct BackupTests {
         try socket.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
         var received = try socket.receive().count
         let frozenBytes = Files.size(server.directory + "/member/tree.db")
+        let start = monotonicSeconds
         // New values reuse the pages of the old ones, once those have left the event history.
-        for number in 0..<100 { #expect(try client.putWithoutEcho("/large/\(number % 20)", value).isSuccess) }
+        for number in 0..<100 {
+            // The server disconnects a client that reads nothing for a minute, and then never logs the abort.
+            while Double(received) < (monotonicSeconds - start) * 64_000, let bytes = try? socket.receive(), !bytes.isEmpty {
+                received += bytes.count
+            }
+            #expect(try client.putWithoutEcho("/large/\(number % 20)", value).isSuccess)
+        }
         #expect(eventually { Files.names(server.directory + "/member/transfer").isEmpty })
         while let bytes = try? socket.receive(), !bytes.isEmpty { received += bytes.count }
         #expect(received < frozenBytes)

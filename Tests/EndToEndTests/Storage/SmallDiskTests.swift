@@ -18,6 +18,47 @@ struct SmallDiskTests {
         }
     }
 
+    @Test("A range delete that would not fit on the disk is refused, and smaller ones make space", arguments: [0, 2])
+    func deletionThatDoesNotFitIsRefused(ioThreads: Int) throws {
+        let testDir = try TestDirectory()
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 26) else { return print("not tested: a small disk") }
+        let server = try Server(disk.path + "/data", flags: ["--history-retention", "0", "--io-threads", "\(ioThreads)"])
+        let client = V3JSONClient(port: server.port)
+        func key(_ number: Int) -> String { V3JSONClient.base64("/k/\(100_000 + number)" + String(repeating: "k", count: 140)) }
+        for start in stride(from: 0, to: 30_000, by: 125) {
+            let puts = (start..<start + 125).map { ["request_put": ["key": key($0)]] }
+            try #require(try client.call("kv/txn", ["success": puts]) != nil, "\(server.log)")
+        }
+        let rows = { (try? Program.sqlite3(server.directory + "/member/tree.db", "SELECT count(*) FROM newest").text) ?? "" }
+        try #require(eventually { rows() == "30000\n" })
+        let all = #"{"key":"\#(key(0))","range_end":"\#(key(30_000))"}"#
+        let refusal = try server.client().request("POST", "/v3/kv/deleterange", json: all)
+        try #require(refusal.text.contains("too little disk space to delete 30000 keys at once"), "\(refusal.text)")
+        for start in stride(from: 0, to: 30_000, by: 5000) {
+            let part = try #require(try client.call("kv/deleterange", ["key": key(start), "range_end": key(start + 5000)]))
+            #expect(part["deleted"] as? String == "5000")
+            let revision = try #require(V3JSONClient.revision(part))
+            try #require(try client.call("kv/compaction", ["revision": "\(revision)", "physical": true]) != nil)
+        }
+        #expect(eventually { rows() == "0\n" }, "\(server.log)")
+        #expect(try client.put("/after", "1") != nil)
+    }
+
+    @Test("A scratch directory that is too small is not reported as a damaged backup")
+    func verifyDoesNotBlameBackupForFullScratchDisk() throws {
+        let testDir = try TestDirectory()
+        guard let disk = try SmallDisk(testDir("disk"), megabytes: 1) else { return print("not tested: a small disk") }
+        let server = try Server(testDir("data"))
+        for number in 0..<20 { #expect(try server.client().putWithoutEcho("/\(number)", value).isSuccess) }
+        let endpoint = "http://127.0.0.1:\(server.port)"
+        let unsaved = try Program.etcliteutl("backup", "--endpoint", endpoint, disk.path + "/backup.db")
+        #expect(unsaved.termination == .exit(2) && unsaved.text.contains("choose another disk"), "\(unsaved.text)")
+        try Files.write(try server.client().request("GET", "/etclite/backup").body, to: testDir("backup.db"))
+        let run = try Program.etcliteutl("verify", testDir("backup.db"), "--scratch-dir", disk.path)
+        #expect(run.termination == .exit(2) && run.text.contains("another place with --scratch-dir"), "\(run.text)")
+        #expect(try Program.etcliteutl("verify", testDir("backup.db")).succeeded)
+    }
+
     @Test("One full member of three does not fill the disks of the others")
     func fullFollowerDoesNotFillOtherDisks() throws {
         let testDir = try TestDirectory()

@@ -9,7 +9,8 @@ struct SnapshotAdmissionTests {
         let host = FakeHost()
         let (replica, position) = (host.makeReplica(voters: 3), LogPosition(index: 1000, term: 1))
         host.maxSnapshotBytes = 5 << 20
-        #expect(replica.snapshots.admit(position, bytes: 6 << 20, from: MemberID(2)) == "no space left on the device for 6 MiB")
+        let refusal = replica.snapshots.admit(position, bytes: 6 << 20, from: MemberID(2))
+        #expect(refusal == "the receiver has no space left on the device for 6 MiB; free some there")
         #expect("\(host.logEvents)".contains("it needs 6 MiB"))
         #expect(replica.snapshots.admit(position, bytes: 5 << 20, from: MemberID(2)) == nil)
     }

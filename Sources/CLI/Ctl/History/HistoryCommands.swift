@@ -26,7 +26,9 @@ enum HistoryCommands {
             }
         }
         let hint = isPrefix ? "" : " For the keys below it, add --prefix."
-        invocation.explainResult(isFiltered: client.isFiltered, isEmpty: count == 0 && isComplete, "No changes." + hint)
+        let hasGap = since == nil && client.windows.count > 1
+        let none = hasGap ? "No changes were recorded, but the history has a gap." : "No changes."
+        invocation.explainResult(isFiltered: client.isFiltered, isEmpty: count == 0 && isComplete, none + hint)
         guard isComplete else { throw client.notRetained() }
         if since == nil, client.windows.count > 1 || client.windows.first?.start.index != 0 {
             client.printProblems()

@@ -71,7 +71,7 @@ package final class Snapshots: ReplicaComponent {
                 .snapshotFailed(
                     "from \(member): it needs \(bytes >> 20) MiB, but the data directory's disk has \(limit >> 20) MiB available; "
                         + "free some space, and the leader will send it again within a minute"))
-            return "no space left on the device for \(bytes >> 20) MiB"
+            return "the receiver has no space left on the device for \(bytes >> 20) MiB; free some there"
         }
         metrics.recordSnapshotReceiveStart(from: member, at: timers.monotonic)
         return nil

@@ -97,6 +97,14 @@ extension V3Error {
     static let compacted = V3Error(.outOfRange, "etcdserver: mvcc: required revision has been compacted")
     static let futureRevision = V3Error(.outOfRange, "etcdserver: mvcc: required revision is a future revision")
     static let noSpace = V3Error(.resourceExhausted, "etcdserver: mvcc: database space exceeded")
+
+    static func deletionTooLarge(keys: Int64, maxKeys: Int64) -> V3Error {
+        V3Error(
+            .resourceExhausted,
+            "etclite: too little disk space to delete \(keys) keys at once; free some space, "
+                + "or delete up to \(maxKeys) keys at a time and compact after each deletion")
+    }
+
     static let corrupt = V3Error(.dataLoss, "etcdserver: corrupt cluster")
     static let leaseNotFound = V3Error(.notFound, "etcdserver: requested lease not found")
     static let leaseExists = V3Error(.failedPrecondition, "etcdserver: lease already exists")

@@ -10,6 +10,8 @@ package protocol MaintenanceBackend: AnyObject {
 
     /// The size limit of the state database: the quota or, without one, what fits on its disk.
     var maxStoreBytes: UInt64 { get }
+    /// The free space on the disk of the state database; nil if the system does not report it.
+    var freeDiskBytes: UInt64? { get }
     /// Returns false if the store would exceed the quota. If it is also nearly full, the NOSPACE alarm is raised.
     func mayGrow(by bytes: Int) -> Bool
 

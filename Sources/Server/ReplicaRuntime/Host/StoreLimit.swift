@@ -6,8 +6,10 @@ struct StoreLimit: Sendable {
     let quotaBytes: UInt64
     let stateDatabase: String
 
+    var freeDiskBytes: UInt64? { FileOperations.freeBytes(stateDatabase).map(UInt64.init(clamping:)) }
+
     /// - Parameter bytes: The current size.
     func maxBytes(now bytes: UInt64) -> UInt64 {
-        quotaBytes > 0 ? quotaBytes : bytes + UInt64(FileOperations.freeBytes(stateDatabase) ?? 0)
+        quotaBytes > 0 ? quotaBytes : bytes + (freeDiskBytes ?? 0)
     }
 }

@@ -29,6 +29,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
     package var isV3AuthEnabled: Bool { view.authStore.v3.isEnabled }
     package var storeBytes: (total: UInt64, inUse: UInt64) { view.storeBytes }
     package var maxStoreBytes: UInt64 { link.storeLimit.maxBytes(now: storeBytes.total) }
+    package var freeDiskBytes: UInt64? { link.storeLimit.freeDiskBytes }
 
     package func mayGrow(by bytes: Int) -> Bool {
         let (quota, inUse) = (link.storeLimit.quotaBytes, storeBytes.inUse)

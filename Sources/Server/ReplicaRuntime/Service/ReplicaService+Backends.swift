@@ -108,6 +108,7 @@ extension ReplicaService: V2Backend, KVBackend, AuthBackend, MaintenanceBackend 
 
     package var storeBytes: (total: UInt64, inUse: UInt64) { queues.storeBytes }
     package var maxStoreBytes: UInt64 { files.storeLimit.maxBytes(now: storeBytes.total) }
+    package var freeDiskBytes: UInt64? { files.storeLimit.freeDiskBytes }
     package var alarms: [MemberAlarm] { replica.alarms.active }
     package func mayGrow(by bytes: Int) -> Bool { replica.alarms.mayGrow(by: bytes) }
     package func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {

@@ -40,10 +40,11 @@ final class KVService {
             try checkSize(message)
             try context.checkAlarms(adds: nil)
             if request.range.end == .single { return change(.delete(request), caller, completion) }
-            countKeys(in: request.range, caller) { [self] in
+            countKeys(in: request.range, caller) { [self] count in
                 do throws(V3Error) {
                     try context.authorizer.checkPermissions(of: caller, to: .delete(request))
                     try context.checkAlarms(adds: nil)
+                    if let count { try checkSpace(toDelete: count) }
                     change(.delete(request), caller, completion)
                 } catch { completion(.failure(error)) }
             }
@@ -53,24 +54,26 @@ final class KVService {
     }
 
     /// Applying a deletion counts its keys, and later writes wait for that. A read counts them beside other requests, and leaves
-    /// the counts in an index. Its result does not matter.
-    private func countKeys(in range: KeyRange, _ caller: V3Caller, then proceed: @escaping () -> Void) {
+    /// the counts in an index.
+    ///
+    /// - Parameter proceed: Gets nil if the read failed or took too long.
+    private func countKeys(in range: KeyRange, _ caller: V3Caller, then proceed: @escaping (Int64?) -> Void) {
         var count = RangeRequest(range)
         // The metrics leave out a continuation.
         (count.isCountOnly, count.isContinuation) = (true, true)
         var (token, isWaiting) = (RequestToken.completed, true)
-        func finish() {
+        func finish(_ count: Int64?) {
             guard isWaiting else { return }
             isWaiting = false
-            proceed()
+            proceed(count)
         }
         let timer = context.loop.assumeIsolated().scheduleTask(in: Self.maxCountTime) { [kv = context.kv] in
             kv.withdraw(token)
-            finish()
+            finish(nil)
         }
-        token = context.kv.read(.range(count), isSerializable: true) { _ in
+        token = context.kv.read(.range(count), isSerializable: true) { result in
             timer.cancel()
-            finish()
+            if case .done(.range(let found), _) = result { finish(found.count) } else { finish(nil) }
         }
         guard isWaiting else { return }
         caller.onCancel { [kv = context.kv] in
@@ -82,6 +85,18 @@ final class KVService {
 
     /// A read has no timeout of its own once it runs.
     private static let maxCountTime = TimeAmount.seconds(30)
+
+    /// A deletion is written in one transaction. If that does not fit on the disk after the entry is committed, the member can write
+    /// nothing else, not even a compaction, until the disk is enlarged. Small deletions always pass, since they are how to make space.
+    private func checkSpace(toDelete count: Int64) throws(V3Error) {
+        guard count >= Self.minCheckedDeletion, let free = context.cluster.freeDiskBytes else { return }
+        let maxKeys = max(Int64(clamping: free / Self.bytesPerDeletion), Self.minCheckedDeletion - 1)
+        if count > maxKeys { throw .deletionTooLarge(keys: count, maxKeys: maxKeys) }
+    }
+
+    private static let minCheckedDeletion: Int64 = 10_000
+    /// Enough for keys of 150 bytes. 95, 218 and 1,569 bytes were measured for keys of 16, 60 and 500.
+    private static let bytesPerDeletion: UInt64 = 512
 
     func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         do throws(V3Error) {

@@ -30,7 +30,7 @@ package enum ArchiverEvent: Sendable {
         case .segmentClosed: nil
         // The history's own limit counts as a full disk too, so the message does not blame the device.
         case .interrupted(let index, .diskFull(let reason)):
-            "the history has a gap from index \(index) on: \(reason); writes are not affected. "
+            "the history has a gap from index \(index) on: \(reason); writes are not affected, but cannot be reverted. "
                 + "Raise --history-max-bytes, or free some disk space"
         case .interrupted(let index, let error):
             "the history has a gap from index \(index) on: \(error); writes are not affected. "
