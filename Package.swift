@@ -126,7 +126,8 @@ let targets: [Target] = [
     // Tools and programs.
     module("CLI/ProcessStart"),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),
-    module("Testing/Simulation", ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec", "History"]),
+    module(
+        "Testing/Simulation", ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History"]),
     module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec", protobuf] + crypto),
     module(
         "Storage/Recovery",

@@ -36,7 +36,7 @@ private enum Boundaries {
                 "HTTPTransport", "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
             ],
             "CSimulatedDisk": ["CSQLite"],
-            "Simulation": ["History", "CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Codec"],
+            "Simulation": ["History", "CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "Recovery": [
                 "History", "Presentation", "Storage", "SQLite", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth",
                 "Codec",

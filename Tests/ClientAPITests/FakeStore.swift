@@ -1,3 +1,4 @@
+import Auth
 import Glibc
 import MVCC
 import NIOCore
@@ -123,15 +124,19 @@ extension FakeReplica: KVBackend {
         if let seconds = store.store.table.grantedTTL(ofLease: lease) {
             store.dueTimes[lease] = FakeStore.seconds + Double(seconds)
         }
-        timeToLive(lease: lease, withKeys: false, completion: completion)
+        timeToLive(lease: lease, keys: nil, completion: completion)
     }
 
-    func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
+    func timeToLive(lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
+    {
         guard let seconds = store.store.table.grantedTTL(ofLease: lease), let due = store.dueTimes[lease] else {
             return completion(.success(nil))
         }
         var time = LeaseTime(grantedSeconds: seconds, remainingSeconds: Int64(due - FakeStore.seconds))
-        if withKeys { time.keys = store.store.table.keys(ofLease: lease) }
+        if keys != nil { time.keys = store.store.table.keys(ofLease: lease) }
+        if case .anyDenied(let user, let permission) = keys {
+            time.keys.removeAll { v3AuthStore.allows(user, permission, KeyRange($0)) }
+        }
         completion(.success(time))
     }
 

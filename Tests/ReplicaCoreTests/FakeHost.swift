@@ -100,7 +100,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         return v3Handles[v3Handles.count - 1]
     }
     func stopLoadingPrevious() {}
-    func readKeys(ofLease lease: Int64) {}
+    func readLeaseKeys(_ query: LeaseKeyQuery) {}
     func findExpirySlice(upTo time: Int64) {}
     func computeDigests() {}
     func flushState() {}

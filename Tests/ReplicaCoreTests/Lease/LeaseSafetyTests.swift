@@ -1,3 +1,4 @@
+import Auth
 import MVCC
 import Raft
 import Testing
@@ -84,11 +85,27 @@ struct LeaseSafetyTests {
     @Test func leaseThatEndsBeforeItsKeysAreReadIsReportedGone() throws {
         var forwarder = LeaseForwarder(lastNumber: 0)
         var responses: [LeaseTime?] = []
-        let number = forwarder.add(1, renews: false, withKeys: true, deadline: 1) {
+        let number = forwarder.add(1, renews: false, keys: .all, deadline: 1) {
             if case .success(let time) = $0 { responses.append(time) }
         }
         _ = forwarder.handleResponse(try #require(number), LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
-        for case .other(let body) in forwarder.keys(1, nil).deliveries { body() }
+        for case .other(let body) in forwarder.keys(LeaseKeyQuery(lease: 1, .all), nil).deliveries { body() }
         #expect(responses == [nil])
+    }
+
+    @Test(arguments: [(10, [1, 3]), (200_000, [1, 1, 1, 1])])
+    func requestsShareALookupOnlyWhileItsKeysAreFew(keyCount: Int, expected: [Int]) throws {
+        var forwarder = LeaseForwarder(lastNumber: 0)
+        for _ in 0..<4 {
+            let number = forwarder.add(1, renews: false, keys: .all, deadline: 1) { _ in }
+            _ = forwarder.handleResponse(try #require(number), LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
+        }
+        var (delivered, isWanted) = ([Int](), true)
+        while isWanted {
+            let result = forwarder.keys(LeaseKeyQuery(lease: 1, .all), Array(repeating: [1], count: keyCount))
+            delivered.append(result.deliveries.count)
+            isWanted = result.isWantedAgain
+        }
+        #expect(delivered == expected)
     }
 }

@@ -1,5 +1,7 @@
+import Auth
 import Glibc
 import NIOPosix
+import ReplicaCore
 import Storage
 import TestSupport
 import Testing
@@ -11,6 +13,8 @@ final class ReadPoolTests {
     private let directory: TemporaryDirectory
     private let store: StateWriter
     private let pool: ReadPool
+    private let mailbox: LoopMailbox
+    private let threadsAllowed = Shared(Int.max)
     private let started = Shared(0)
     private let isReleased = Shared(false)
 
@@ -19,9 +23,17 @@ final class ReadPoolTests {
         let data = DataDirectory(path: directory.file("data"))
         _ = try data.openForServing()
         store = try StateWriter(data.stateDatabase, historyEvents: 10)
-        let mailbox = LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in })
-        let environment = ReadPool.Environment(path: data.stateDatabase, pins: RevisionPins(), mailbox: mailbox) {
+        // Results count as queued while their receipts exist.
+        let receipts = Shared<[LoopMailbox.Receipt]>([])
+        mailbox = LoopMailbox(
+            loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in },
+            forward: { receipt in receipts.change { $0.append(receipt) } })
+        var environment = ReadPool.Environment(path: data.stateDatabase, pins: RevisionPins(), mailbox: mailbox) {
             fatalError("\($0)")
+        }
+        environment.startThread = { [threadsAllowed] name, run in
+            threadsAllowed.change { $0 -= 1 }
+            return threadsAllowed.value >= 0 && WorkerThread.startDetached(name: name, run)
         }
         pool = ReadPool(name: "read", maxThreads: 4, maxQueued: 1000, environment)
     }
@@ -65,6 +77,22 @@ final class ReadPoolTests {
         try await runFastJobs()
         try await submitAndAwaitStart(blockedJobs(1))
         try await runFastJobs()
+    }
+
+    @Test func readsAreHandedBackIfNoThreadCanStartAndShareOneThatCan() async throws {
+        let handedBack = Shared(0)
+        pool.onUnavailable.set { jobs in handedBack.change { $0 += jobs.count } }
+        threadsAllowed.change { $0 = 0 }
+        pool.submit(jobs(9))
+        #expect(handedBack.value == 9)
+        threadsAllowed.change { $0 = 1 }
+        try await submitAndAwaitStart(jobs(9) { usleep(1000) })
+        #expect(handedBack.value == 9)
+    }
+
+    @Test func resultsOfAFewKilobytesCountAgainstTheMailboxLimit() async throws {
+        pool.submit([ReadPool.Job { _ in .leaseKeys(LeaseKeyQuery(lease: 1, .all), [Array(repeating: 1, count: 5000)]) }])
+        try await eventually(seconds: 60) { [mailbox] in mailbox.queuedBytes >= 5000 }
     }
 
     @Test func noReadIsLostWhenThePoolIsSuspendedWhileThreadsWakeUp() async throws {

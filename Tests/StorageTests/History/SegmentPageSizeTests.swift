@@ -31,7 +31,9 @@ struct SegmentPageSizeTests {
     @Test func largeDeletionStartsASegmentWithLargePages() throws {
         let temporary = try TemporaryDirectory()
         let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
-        (fixture.stateMachine.isRecording, fixture.stateMachine.largeDeletionLimit) = (true, RangeLimit(keys: 100))
+        (fixture.stateMachine.isRecording, fixture.stateMachine.largeDeletionLimit) = (
+            true, LargeDeletionLimit(RangeLimit(keys: 100))
+        )
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         for index in 1...11 as ClosedRange<UInt64> {
             let puts = Txn(success: (0..<1000).map { .put(PutRequest(key: Array("\(index)/\($0)".utf8), value: [])) })

@@ -1,5 +1,6 @@
 import Codec
 import MVCC
+import SQLite
 import TestSupport
 import Testing
 
@@ -40,7 +41,8 @@ struct DetachedReadTests {
             case 2: try store.fixture.finishWriting()
             case 3: _ = try store.fixture.store.compactStep(maxChanges: 1 + random.below(30))
             default:
-                store.stateMachine.largeDeletionLimit = random.chance(50) ? RangeLimit(keys: 1 + random.below(3)) : nil
+                store.stateMachine.largeDeletionLimit =
+                    random.chance(50) ? LargeDeletionLimit(RangeLimit(keys: 1 + random.below(3))) : nil
                 try store.apply(commands.next(&random, current: store.model.current, compacted: store.model.compacted))
             }
         }
@@ -92,6 +94,50 @@ struct DetachedReadTests {
         #expect(finished > 50)
         try file.endRead()
         try store.compareEverything()
+    }
+
+    @Test(arguments: [KeyRange([1]), KeyRange([0], .open)])
+    func missingValueIsCorruptionAndNotAnEmptyValue(range: KeyRange) throws {
+        try put(1, 1)
+        try store.fixture.flush()
+        let read = store.stateMachine.detach(.range(RangeRequest(range)))
+        try store.fixture.close()
+        let writer = try Connection(store.path, as: .stateWriter)
+        defer { writer.close() }
+        try writer.execute("DELETE FROM revisions")
+        let error = #expect(throws: StorageError.self) { try read.run(on: open()) }
+        guard case .corrupted = error else { throw StorageError.failed("\(String(describing: error))") }
+    }
+
+    @Test(arguments: [2, 3] as [Int64])
+    func missingOldChangeIsCorruptionAndNotAnAbsentKeyOrEvent(revision: Int64) throws {
+        for _ in 1...3 { try put(1, 1) }
+        try store.fixture.flush()
+        var request = RangeRequest(KeyRange([1]))
+        request.revision = revision
+        let read = store.stateMachine.detach(.range(request))
+        try store.fixture.close()
+        let writer = try Connection(store.path, as: .stateWriter)
+        defer { writer.close() }
+        try writer.execute("DELETE FROM revisions WHERE revision = 3")
+        #expect(throws: StorageError.self) { try read.run(on: open()) }
+        let history = BufferedMVCCTable.HistoryRequest(
+            first: revision, last: 4, ranges: [KeyRange([1])], wantsPrevious: false, compacted: 0, maxChanges: 9, maxBytes: .max)
+        if revision == 2 { #expect(throws: StorageError.self) { try open().changes(history) } }
+    }
+
+    @Test func flushedKeysOfALeaseAreCurrentAndNilOnceItIsRevoked() throws {
+        let file = try open()
+        var request = PutRequest(key: [1], value: [])
+        request.lease = 7
+        let steps: [(MVCCCommand, [[UInt8]]?)] = [
+            (.grant(lease: 7, seconds: 5), []), (.operation(.put(request)), [[1]]), (.revoke(leases: [7], isExpiry: false), nil),
+        ]
+        for (command, expected) in steps {
+            try store.apply(command)
+            try store.fixture.flush()
+            #expect(try file.flushedKeys(ofLease: 7) == expected)
+        }
     }
 
     @Test func compactionEndsReadUnlessItsRowsAreRetained() throws {

@@ -2,6 +2,7 @@ import Codec
 import MVCC
 import Raft
 import SQLite
+import Synchronization
 import TestSupport
 import Testing
 
@@ -13,6 +14,7 @@ private final class Twins {
     let ordinary: StateFixture
     private(set) var model = MVCCStore(table: MemoryMVCCTable())
     private(set) var largeDeletions = 0
+    var clock: @Sendable () -> Int64 = { 0 }
     private let directory: TemporaryDirectory
     private var next: UInt64 = 1
 
@@ -34,7 +36,7 @@ private final class Twins {
     func apply(_ command: MVCCCommand, largeFrom keys: Int = 1, wantsPrevious: Bool = false) throws {
         let payload = MVCCCodec.encode(command, time: Int64(next), client: Array("u@\(next)".utf8), request: next)
         let expected = model.apply(command)
-        large.stateMachine.largeDeletionLimit = RangeLimit(keys: keys)
+        large.stateMachine.largeDeletionLimit = LargeDeletionLimit(RangeLimit(keys: keys), now: clock)
         try both { fixture in
             fixture.stateMachine.wantsPrevious = wantsPrevious
             let outcome = try fixture.stateMachine.apply(LogEntry(index: Index(next), term: 1, payload: payload))
@@ -52,6 +54,22 @@ private final class Twins {
 
     func compare(_ request: RangeRequest) throws {
         try #require(try large.stateMachine.read(.range(request)) == model.read(.range(request)), "\(request)")
+    }
+
+    /// - Returns: The number of keys that were examined.
+    @discardableResult
+    func compareKeys(ofLease lease: Int64, outside ranges: [KeyRange]) throws -> Int {
+        var (visited, examined) = ([KeyBytes](), 0)
+        func range(around key: [UInt8]) -> KeyRange? { ranges.first { $0.contains(key) } }
+        try large.stateMachine.mvccTable.visitKeys(ofLease: lease) { key in
+            examined += 1
+            return range(around: key)
+        } _: { key in
+            visited.append(KeyBytes(key))
+            return true
+        }
+        #expect(visited.sorted().map(\.bytes) == model.table.keys(ofLease: lease).filter { range(around: $0) == nil })
+        return examined
     }
 
     /// Reads the history as a watcher does, and calls `meanwhile` between the queries.
@@ -146,6 +164,7 @@ struct LargeDeletionTests {
                     try twins.compare(request)
                 }
                 #expect(try twins.large.stateMachine.keys(ofLease: lease) == twins.model.table.keys(ofLease: lease))
+                try twins.compareKeys(ofLease: lease, outside: (0..<3).map { _ in commands.keyRange(&random) })
             case 13...15: command = .operation(.delete(DeleteRequest(commands.keyRange(&random))))
             case 16, 17: command = .revoke(leases: [lease, 1], isExpiry: random.chance(50))
             case 18...21: command = .grant(lease: lease, seconds: 5)
@@ -168,6 +187,15 @@ struct LargeDeletionTests {
         try twins.compareFiles(withPointers: !sweeps)
     }
 
+    @Test(arguments: [false, true])
+    func oneKeyOfEachSkippedRangeIsExamined(isFlushed: Bool) throws {
+        let twins = try Twins()
+        try twins.apply(.grant(lease: 1, seconds: 5))
+        try twins.apply(.operation(.txn(Txn(success: (0..<100).map { put([$0], lease: 1) }))))
+        if isFlushed { try twins.both { try $0.flush() } }
+        #expect(try twins.compareKeys(ofLease: 1, outside: [KeyRange([0], .before([50])), KeyRange([51], .open)]) == 3)
+    }
+
     @Test("A small deletion counts as large only if its own batch has crowded the buffer", arguments: [false, true])
     func crowdingIsMeasuredWithinABatch(isNewBatch: Bool) throws {
         let twins = try Twins()
@@ -175,6 +203,19 @@ struct LargeDeletionTests {
         if isNewBatch { twins.large.stateMachine.beginBatch() }
         try twins.apply(.operation(.delete(DeleteRequest(KeyRange([1], .before([4]))))), largeFrom: 10)
         #expect(twins.largeDeletions == (isNewBatch ? 0 : 1))
+    }
+
+    @Test(arguments: [(keys: UInt8(100), isSlow: true, large: 1), (100, false, 0), (10, true, 0)], [false, true])
+    func mediumDeletionIsLargeOnlyIfReadingItIsSlow(row: (keys: UInt8, isSlow: Bool, large: Int), isLease: Bool) throws {
+        let twins = try Twins()
+        let time = Atomic<Int64>(0)
+        let step = row.isSlow ? LargeDeletionLimit.maxReadNanoseconds / 100 : 1
+        twins.clock = { time.add(step, ordering: .relaxed).newValue }
+        try twins.apply(.grant(lease: 1, seconds: 5))
+        try twins.apply(.operation(.txn(Txn(success: (0..<row.keys).map { put([$0], lease: 1) }))))
+        let all = MVCCCommand.operation(.delete(DeleteRequest(KeyRange([0], .open))))
+        try twins.apply(isLease ? .revoke(leases: [1], isExpiry: false) : all, largeFrom: 1000, wantsPrevious: !isLease)
+        #expect(twins.largeDeletions == row.large)
     }
 
     @Test("Thousands of deleted keys take no room in the write buffer, and counts stay exact until they are flushed")

@@ -40,11 +40,22 @@ struct MergedRanges: Equatable, Sendable {
         }
     }
 
+    /// The merged range that contains `key`, if any.
+    func range(containing key: [UInt8]) -> KeyRange? {
+        guard let span = lastSpan(startingAtOrBefore: key) else { return nil }
+        let range = KeyRange(span.start, span.end.map { .before($0) } ?? .open)
+        return range.contains(key) ? range : nil
+    }
+
+    private func lastSpan(startingAtOrBefore key: [UInt8]) -> Span? {
+        let next = spans.partitioningIndex { key.compareBytes(to: $0.start) < 0 }
+        return next > 0 ? spans[next - 1] : nil
+    }
+
     /// Whether the union contains every possible key of `range`, existing or not. An empty range counts as its start key.
     func covers(_ range: KeyRange) -> Bool {
-        let next = spans.partitioningIndex { range.start.compareBytes(to: $0.start) < 0 }
-        guard next > 0 else { return false }
-        guard let end = spans[next - 1].end else { return true }
+        guard let span = lastSpan(startingAtOrBefore: range.start) else { return false }
+        guard let end = span.end else { return true }
         guard range.start.compareBytes(to: end) < 0 else { return false }
         return switch range.end {
         case .single: true

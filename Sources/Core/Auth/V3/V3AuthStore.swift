@@ -52,6 +52,13 @@ package struct V3AuthStore: Equatable, Sendable {
         return effective.isRoot || (permission == .read ? effective.read : effective.write).covers(range)
     }
 
+    /// The largest range around `key` that `allows` accepts; nil if it denies the key.
+    package func allowedRange(_ user: AuthName?, _ permission: PermissionType, around key: [UInt8]) -> KeyRange? {
+        if isRoot(user) { return KeyRange([], .open) }
+        guard let user, let effective = effective[user] else { return nil }
+        return (permission == .read ? effective.read : effective.write).range(containing: key)
+    }
+
     /// Whether `user` may read and change users, roles and members.
     package func isRoot(_ user: AuthName?) -> Bool {
         guard isEnabled else { return true }

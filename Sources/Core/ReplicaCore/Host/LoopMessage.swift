@@ -1,3 +1,4 @@
+import Auth
 import Codec
 import MVCC
 import Raft
@@ -17,7 +18,8 @@ package enum LoopMessage: Sendable {
     /// The events found by a history query, and the first revision that is not complete, with the position in it if it is
     /// read in pieces.
     case changes(HistoryQuery, [MVCCEvent], next: Int64, rest: HistoryCursor?)
-    case leaseKeys(lease: Int64, [[UInt8]])
+    /// Nil if the lease has ended.
+    case leaseKeys(LeaseKeyQuery, [[UInt8]]?)
     case watch(WatchToken, TreePath, HistoryLookup, index: UInt64)
     /// The history lookup of a v2 watch was rejected because too many are queued.
     case watchRefused(WatchToken, TreePath)

@@ -1,3 +1,4 @@
+import Auth
 import Codec
 import MVCC
 import Raft
@@ -98,7 +99,7 @@ package protocol StateQueue: AnyObject {
     func readHistory(_ query: HistoryQuery) -> (any Cancellable)?
     func stopLoadingPrevious()
     /// Result: `leaseKeys`.
-    func readKeys(ofLease lease: Int64)
+    func readLeaseKeys(_ query: LeaseKeyQuery)
     /// Finds the end of the next slice of v2 keys that have expired by `time`. Result: `expirySlice`.
     func findExpirySlice(upTo time: Int64)
     /// Result: `digests`.

@@ -1,3 +1,4 @@
+import Auth
 import Codec
 
 /// Tracks keep-alive and time-to-live requests that wait for the leader's response.
@@ -5,7 +6,7 @@ struct LeaseForwarder {
     struct Request {
         let lease: Int64
         let renews: Bool
-        let withKeys: Bool
+        let keys: LeaseKeyQuery.Selection?
         fileprivate let completion: (Result<LeaseTime?, Unavailable>) -> Void
         fileprivate var time: LeaseTime?
         fileprivate(set) var attempt = 0
@@ -15,9 +16,12 @@ struct LeaseForwarder {
     private var lastNumber: UInt64
 
     private static let maxPending = 65_536
-    /// By lease, the requests served by the key lookup in progress (`now`) and those that arrived too late and share the next
-    /// one. A lease may have very many keys, so only one lookup per lease runs at a time.
-    private var keyLookups: [Int64: (now: [UInt64], next: [UInt64])] = [:]
+    /// Each response is encoded separately, on the event loop. Requests beyond this size wait for the next lookup.
+    private static let maxDeliveredBytes = 8 << 20
+    private static let bytesPerKey = 64
+    /// The requests served by the key lookup in progress (`now`) and those that arrived too late and share the next
+    /// one. A lease may have very many keys, so only one lookup per query runs at a time.
+    private var keyLookups: [LeaseKeyQuery: (now: [UInt64], next: [UInt64])] = [:]
 
     /// - Parameter lastNumber: Higher than any number used before a restart, because responses to those requests may still
     ///   arrive.
@@ -25,13 +29,13 @@ struct LeaseForwarder {
 
     /// Returns the request's number, or nil if too many requests are pending.
     mutating func add(
-        _ lease: Int64, renews: Bool, withKeys: Bool, deadline: Int64,
+        _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?, deadline: Int64,
         _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) -> UInt64? {
         guard !waitList.isFull else { return nil }
         lastNumber += 1
         waitList.add(
-            lastNumber, deadline: deadline, Request(lease: lease, renews: renews, withKeys: withKeys, completion: completion))
+            lastNumber, deadline: deadline, Request(lease: lease, renews: renews, keys: keys, completion: completion))
         return lastNumber
     }
 
@@ -46,20 +50,21 @@ struct LeaseForwarder {
     enum NextStep {
         case callback(DeferredCallback)
         /// The request also needs the lease's keys, and no lookup is in progress.
-        case lookUpKeys(lease: Int64)
+        case lookUpKeys(LeaseKeyQuery)
     }
 
     /// Handles the leader's response. Returns nil if the request is no longer pending or was queued for the next key lookup.
     mutating func handleResponse(_ number: UInt64, _ time: LeaseTime?) -> NextStep? {
         guard let request = waitList[number] else { return nil }
-        if let time, request.withKeys {
+        if let time, let keys = request.keys {
+            let query = LeaseKeyQuery(lease: request.lease, keys)
             waitList[number]?.time = time
-            guard keyLookups[request.lease] == nil else {
-                keyLookups[request.lease]?.next.append(number)
+            guard keyLookups[query] == nil else {
+                keyLookups[query]?.next.append(number)
                 return nil
             }
-            keyLookups[request.lease] = ([number], [])
-            return .lookUpKeys(lease: request.lease)
+            keyLookups[query] = ([number], [])
+            return .lookUpKeys(query)
         }
         _ = waitList.remove(number)
         return .callback(.other { request.completion(.success(time)) })
@@ -68,22 +73,25 @@ struct LeaseForwarder {
     /// Completes the requests that wait for a key lookup.
     ///
     /// - Parameter keys: Nil if the lease has ended since the leader responded.
-    mutating func keys(_ lease: Int64, _ keys: [[UInt8]]?) -> (deliveries: [DeferredCallback], isWantedAgain: Bool) {
-        guard let lookup = keyLookups.removeValue(forKey: lease) else { return ([], false) }
-        let callbacks = lookup.now.compactMap { number -> DeferredCallback? in
+    mutating func keys(_ query: LeaseKeyQuery, _ keys: [[UInt8]]?) -> (deliveries: [DeferredCallback], isWantedAgain: Bool) {
+        guard let lookup = keyLookups.removeValue(forKey: query) else { return ([], false) }
+        let pending = lookup.now.filter { waitList[$0] != nil }
+        let bytes = (keys ?? []).reduce(1) { $0 + $1.count + Self.bytesPerKey }
+        let count = max(1, Self.maxDeliveredBytes / bytes)
+        let callbacks = pending.prefix(count).compactMap { number -> DeferredCallback? in
             guard let request = waitList.remove(number) else { return nil }
             var time = request.time
             if let keys { time?.keys = keys } else { time = nil }
             return .other { [time] in request.completion(.success(time)) }
         }
-        let next = lookup.next.filter { waitList[$0] != nil }
-        if !next.isEmpty { keyLookups[lease] = (next, []) }
+        let next = Array(pending.dropFirst(count)) + lookup.next.filter { waitList[$0] != nil }
+        if !next.isEmpty { keyLookups[query] = (next, []) }
         return (callbacks, !next.isEmpty)
     }
 
-    /// Fails the requests that wait for the keys of `lease`.
-    mutating func failKeys(of lease: Int64, _ reason: Unavailable) -> [DeferredCallback] {
-        guard let lookup = keyLookups.removeValue(forKey: lease) else { return [] }
+    /// Fails the requests that wait for the keys of `query`.
+    mutating func failKeys(of query: LeaseKeyQuery, _ reason: Unavailable) -> [DeferredCallback] {
+        guard let lookup = keyLookups.removeValue(forKey: query) else { return [] }
         return (lookup.now + lookup.next).compactMap { waitList.remove($0).map { Self.failure(of: $0, reason) } }
     }
 

@@ -1,3 +1,4 @@
+import Auth
 import Codec
 import MVCC
 import Raft
@@ -27,20 +28,23 @@ package final class Leases: ReplicaComponent {
     package var ids: [Int64] { lessor.ids }
 
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        startRequest(lease, renews: true, withKeys: false, completion)
+        startRequest(lease, renews: true, keys: nil, completion)
     }
 
-    package func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        startRequest(lease, renews: false, withKeys: withKeys, completion)
+    package func timeToLive(
+        lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+    ) {
+        startRequest(lease, renews: false, keys: keys, completion)
     }
 
     private func startRequest(
-        _ lease: Int64, renews: Bool, withKeys: Bool, _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+        _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?,
+        _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) {
         if disk.isQuarantined { return completion(.failure(.corrupt)) }
         let deadline = timers.monotonic + context.requestTimeout
         guard !disk.isStopping,
-            let number = forwarder.add(lease, renews: renews, withKeys: withKeys, deadline: deadline, completion)
+            let number = forwarder.add(lease, renews: renews, keys: keys, deadline: deadline, completion)
         else { return completion(.failure(disk.isStopping ? .stopped : .overloaded)) }
         work.perform { attemptRequest(number) }
     }
@@ -126,24 +130,24 @@ package final class Leases: ReplicaComponent {
         }
         switch forwarder.handleResponse(number, time) {
         case .callback(let callback): work.add(callback)
-        case .lookUpKeys(let lease): lookUpKeys(of: lease)
+        case .lookUpKeys(let query): lookUpKeys(of: query)
         case nil: break
         }
     }
 
-    func handleKeys(of lease: Int64, _ keys: [[UInt8]]) {
-        let (callbacks, isWantedAgain) = forwarder.keys(lease, lessor.contains(lease) ? keys : nil)
+    func handleKeys(of query: LeaseKeyQuery, _ keys: [[UInt8]]?) {
+        let (callbacks, isWantedAgain) = forwarder.keys(query, lessor.contains(query.lease) ? keys : nil)
         for callback in callbacks { work.add(callback) }
-        if isWantedAgain { lookUpKeys(of: lease) }
+        if isWantedAgain { lookUpKeys(of: query) }
     }
 
     /// Looks up the lease's keys locally, once all acknowledged writes are applied.
-    private func lookUpKeys(of lease: Int64) {
+    private func lookUpKeys(of query: LeaseKeyQuery) {
         reads.waitForReadIndex { [self] failure in
             if let failure {
-                work.perform { work.add(contentsOf: forwarder.failKeys(of: lease, failure)) }
+                work.perform { work.add(contentsOf: forwarder.failKeys(of: query, failure)) }
             } else {
-                stateQueue.readKeys(ofLease: lease)
+                stateQueue.readLeaseKeys(query)
             }
         }
     }

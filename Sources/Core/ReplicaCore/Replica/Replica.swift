@@ -192,7 +192,7 @@ package final class Replica: ReplicaComponent {
         case .read(let number, let result): reads.complete(number, result)
         case .v3Read(let number, let result): reads.complete(number, result)
         case .changes(let query, let events, let next, let rest): v3Watches.handleHistory(query, events, next: next, rest: rest)
-        case .leaseKeys(let lease, let keys): leases.handleKeys(of: lease, keys)
+        case .leaseKeys(let query, let keys): leases.handleKeys(of: query, keys)
         case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)
         case .watchRefused(let token, let path): v2Watches.handleRejectedLookup(token, path)
         case .expirySlice(let time): expiry.proposeSlice(upTo: time)

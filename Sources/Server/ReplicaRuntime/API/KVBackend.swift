@@ -1,3 +1,4 @@
+import Auth
 import MVCC
 import NIOCore
 import ReplicaCore
@@ -35,7 +36,7 @@ package protocol KVBackend: AnyObject {
     /// exist.
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
     /// The result is nil if the lease does not exist.
-    func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
+    func timeToLive(lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
 
     /// Opens a watch stream. `sink` receives nothing until a watch is added.
     func openWatches(_ sink: any MVCCWatchSink) -> WatchStreamToken

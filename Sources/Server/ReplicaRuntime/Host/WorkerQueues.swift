@@ -1,3 +1,4 @@
+import Auth
 import Codec
 import MVCC
 import NIOCore
@@ -105,7 +106,7 @@ final class WorkerQueues: LogQueue, StateQueue {
     func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
     func readHistory(_ query: HistoryQuery) -> (any Cancellable)? { submit(CancellableRead(query)) }
     func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
-    func readKeys(ofLease lease: Int64) { submit(.leaseKeys(lease)) }
+    func readLeaseKeys(_ query: LeaseKeyQuery) { submit(.leaseKeys(query)) }
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }
     func computeDigests() { submit(.digests) }
     func flushState() { submit(.flush) }

@@ -171,8 +171,10 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         ask(completion) { $0.service.keepAlive(lease: lease, completion: $1) }
     }
 
-    package func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        ask(completion) { $0.service.timeToLive(lease: lease, withKeys: withKeys, completion: $1) }
+    package func timeToLive(
+        lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+    ) {
+        ask(completion) { $0.service.timeToLive(lease: lease, keys: keys, completion: $1) }
     }
 
     package func changeV2Auth(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void) {

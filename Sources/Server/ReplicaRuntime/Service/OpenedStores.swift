@@ -81,7 +81,7 @@ struct OpenedStores: @unchecked Sendable {
             reader: stateReader, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
-        stateMachine.largeDeletionLimit = ApplyWorker.largeDeletionLimit
+        stateMachine.largeDeletionLimit = LargeDeletionLimit(ApplyWorker.largeDeletionLimit) { WallClock.monotonic }
         let archiveWorker =
             history.isRecording
             ? ArchiveWorker(

@@ -66,8 +66,10 @@ extension ReplicaService: V2Backend, KVBackend, AuthBackend, MaintenanceBackend 
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         onLoop.leases.keepAlive(lease: lease, completion: completion)
     }
-    package func timeToLive(lease: Int64, withKeys: Bool, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        onLoop.leases.timeToLive(lease: lease, withKeys: withKeys, completion: completion)
+    package func timeToLive(
+        lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+    ) {
+        onLoop.leases.timeToLive(lease: lease, keys: keys, completion: completion)
     }
 
     package var authStore: V2AuthStore { replica.accounts.store }

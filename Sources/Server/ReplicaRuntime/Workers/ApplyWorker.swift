@@ -30,7 +30,7 @@ final class ApplyWorker: @unchecked Sendable {
         case readV3([V3Reads.Request])
         /// No watcher needs previous values any more.
         case stopLoadingPrevious
-        case leaseKeys(Int64)
+        case leaseKeys(LeaseKeyQuery)
         /// Asks for the digests that members compare.
         case digests
         /// Flushes all applied changes and reports completion.
@@ -80,6 +80,7 @@ final class ApplyWorker: @unchecked Sendable {
         case flush
         case vacuum(compacted: Int64, @Sendable () -> Void)
         case listing(V2ScanWorker.Listing)
+        case leaseKeys(LeaseKeyQuery)
         case query(HistoryPosition, CancellationToken, @Sendable (HistoryPosition?) -> Void)
     }
 
@@ -96,6 +97,8 @@ final class ApplyWorker: @unchecked Sendable {
 
     /// Takes a few milliseconds. Larger listings go to `V2ScanWorker`.
     private static let listingBudget = ListingBudget(nodes: 4096, bytes: 1 << 20)
+    /// The keys of a larger lease are listed by the read pool, after a flush.
+    private static let leaseKeyLimit = RangeLimit(keys: 4096, bytes: 4 << 20)
     /// The most history events scanned here for a watch. Longer scans go to `V2ScanWorker`.
     private static let maxLookupEvents = 2048
     /// The approximate number of nodes that one entry expires.
@@ -187,8 +190,10 @@ final class ApplyWorker: @unchecked Sendable {
     private var isFlushAwaited: Bool {
         flushWaiters.contains { index, waiter in
             guard index > stateMachine.flushed.index else { return false }
-            guard case .query = waiter else { return true }
-            return (WallClock.monotonic - lastFlushAt) / 1_000_000 >= FlushPolicy.ageMilliseconds
+            switch waiter {
+            case .flush, .vacuum, .listing: return true
+            case .query, .leaseKeys: return (WallClock.monotonic - lastFlushAt) / 1_000_000 >= FlushPolicy.ageMilliseconds
+            }
         }
     }
 
@@ -208,15 +213,10 @@ final class ApplyWorker: @unchecked Sendable {
         case .unwatch(let path): stateMachine.watched.remove(path)
         case .readV3(let requests):
             for request in requests {
-                guard let message = try v3Reads.handle(request, stateMachine, reader) else { continue }
-                messages.append(message)
-                let bytes = message.resultBytes
-                if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
+                if let message = try v3Reads.handle(request, stateMachine, reader) { append(message, to: &messages) }
             }
         case .stopLoadingPrevious: stateMachine.wantsPrevious = false
-        case .leaseKeys(let lease):
-            try reader.beginRead()
-            messages.append(.leaseKeys(lease: lease, try stateMachine.keys(ofLease: lease)))
+        case .leaseKeys(let query): try read(query, &messages)
         case .digests: messages.append(.digests(stateMachine.digests()))
         case .expiry(let time): requestedExpiry = time
         case .flush: flushWaiters.append((stateMachine.applied.index, .flush))
@@ -270,6 +270,20 @@ final class ApplyWorker: @unchecked Sendable {
         }
     }
 
+    private func read(_ query: LeaseKeyQuery, _ messages: inout [LoopMessage]) throws(StorageError) {
+        try reader.beginRead()
+        guard let keys = try stateMachine.keys(for: query, below: ApplyWorker.leaseKeyLimit) else {
+            return flushWaiters.append((stateMachine.applied.index, .leaseKeys(query)))
+        }
+        append(.leaseKeys(query, keys), to: &messages)
+    }
+
+    private func append(_ result: LoopMessage, to messages: inout [LoopMessage]) {
+        messages.append(result)
+        let bytes = result.resultBytes
+        if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
+    }
+
     private func delegateListing(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) {
         guard flushWaiters.count < ScanPool.maxQueued else { return reject(listing, .overloaded, &messages) }
         flushWaiters.append((stateMachine.applied.index, .listing(listing)))
@@ -311,9 +325,12 @@ final class ApplyWorker: @unchecked Sendable {
             case .listing(let listing) where flushWorker.isDiskFull:
                 try read(listing, within: .unlimited, &messages)
                 try reader.endRead()
+            case .leaseKeys(let query) where index <= stateMachine.flushed.index: inbox.submit(.readV3([.leaseKeys(query.lease)]))
+            case .leaseKeys(let query) where flushWorker.isDiskFull:
+                append(.leaseKeys(query, try stateMachine.keys(ofLease: query.lease)), to: &messages)
             case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
             case .query(_, let cancellation, let done) where flushWorker.isDiskFull || cancellation.isCancelled: done(nil)
-            case .flush, .vacuum, .listing, .query: rest.append((index, waiter))
+            case .flush, .vacuum, .listing, .leaseKeys, .query: rest.append((index, waiter))
             }
         }
         flushWaiters = rest

@@ -48,6 +48,20 @@ package final class WorkerThread: Sendable {
 
     /// `name` shows in `top -H`; at most 15 bytes.
     package init(name: String, _ run: @escaping @Sendable () -> Void) {
+        guard let handle = Self.start(name: name, run) else {
+            fatalError("cannot start the thread \(name); raise the limit on threads (ulimit -u, TasksMax or pids.max)")
+        }
+        self.handle = handle
+    }
+
+    /// Returns false if the system allows no further thread.
+    static func startDetached(name: String, _ run: @escaping @Sendable () -> Void) -> Bool {
+        guard let handle = start(name: name, run) else { return false }
+        pthread_detach(handle)
+        return true
+    }
+
+    private static func start(name: String, _ run: @escaping @Sendable () -> Void) -> pthread_t? {
         let body = Unmanaged.passRetained(
             Body {
                 WorkerThread.nameCurrentThread(name)
@@ -64,8 +78,9 @@ package final class WorkerThread: Sendable {
                 return nil
             }, body.toOpaque())
         pthread_attr_destroy(&attributes)
-        precondition(result == 0, "pthread_create failed")
-        self.handle = handle
+        if result == 0 { return handle }
+        body.release()
+        return nil
     }
 
     package static func nameCurrentThread(_ name: String) {

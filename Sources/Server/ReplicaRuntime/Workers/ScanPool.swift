@@ -33,17 +33,20 @@ final class ScanPool: Sendable {
         self.maxThreads = maxThreads
     }
 
-    /// Returns false if the queue is full or the pool is stopped. Otherwise `run` is called once, even after a cancellation.
+    /// Returns false if the queue is full, the pool is stopped or has no thread. Otherwise `run` is called once, even after a cancellation.
     func submit(cancellation: CancellationToken, _ run: @escaping @Sendable () -> Void) -> Bool {
         let scan = Scan(cancellation: cancellation, run: run)
-        let (isAccepted, startsThread) = state.withLock { state -> (Bool, Bool) in
-            guard !state.isStopped, state.waiting.count < Self.maxQueued else { return (false, false) }
-            let startsThread = state.running.count < maxThreads
-            if startsThread { state.running.append(scan) } else { state.waiting.append(scan) }
-            return (true, startsThread)
+        return state.withLock { state in
+            guard !state.isStopped, state.waiting.count < Self.maxQueued else { return false }
+            if state.running.count < maxThreads, WorkerThread.startDetached(name: threadName, { [self] in runScans(from: scan) })
+            {
+                state.running.append(scan)
+                return true
+            }
+            guard !state.running.isEmpty else { return false }
+            state.waiting.append(scan)
+            return true
         }
-        if startsThread { WorkerThread(name: threadName) { [self] in runScans(from: scan) }.detach() }
-        return isAccepted
     }
 
     /// Cancels all scans and rejects further ones.

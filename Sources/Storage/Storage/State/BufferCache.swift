@@ -1,3 +1,5 @@
+import V2Store
+
 /// One generation of a `BufferCache`: a map that is dropped as a whole.
 protocol CacheGeneration {
     associatedtype Key
@@ -5,6 +7,8 @@ protocol CacheGeneration {
 
     /// - Parameter expected: The number of keys to reserve capacity for.
     init(expected: Int)
+    /// The approximate memory of an entry.
+    static func bytes(of value: Value, at key: Key) -> Int
     var count: Int { get }
     func find(_ key: Key) -> Value?
     mutating func set(_ value: consuming Value, at key: Key)
@@ -30,9 +34,12 @@ struct BufferCache<Generation: CacheGeneration> {
     private(set) var bufferNumber: UInt64 = 1
     /// The approximate bytes read from the database into the young generation.
     private var bytesRead = 0
+    private var bytesPromoted = 0
 
     /// The limit for each generation.
     static var maxBytesRead: Int { 2 << 20 }
+    /// Without this limit, every written value would stay for as long as clients poll its key.
+    static var maxBytesPromoted: Int { 16 << 20 }
 
     var count: Int { young.count + old.count }
 
@@ -40,7 +47,10 @@ struct BufferCache<Generation: CacheGeneration> {
     mutating func find(_ key: Generation.Key) -> Generation.Value? {
         if let value = young.find(key) { return value }
         guard let value = old.find(key) else { return nil }
-        young.set(value, at: key)
+        if bytesPromoted < Self.maxBytesPromoted {
+            bytesPromoted += Generation.bytes(of: value, at: key)
+            young.set(value, at: key)
+        }
         return value
     }
 
@@ -50,7 +60,7 @@ struct BufferCache<Generation: CacheGeneration> {
     mutating func admitRead(bytes: Int, areBuffersEmpty: @autoclosure () -> Bool) -> Bool {
         if bytesRead + bytes > Self.maxBytesRead {
             guard areBuffersEmpty() else { return false }
-            (old, young, bytesRead) = (young, Generation(expected: 0), 0)
+            (old, young, bytesRead, bytesPromoted) = (young, Generation(expected: 0), 0, 0)
             guard bytes <= Self.maxBytesRead / 4 else { return false }
         }
         bytesRead += bytes
@@ -61,19 +71,20 @@ struct BufferCache<Generation: CacheGeneration> {
     /// thread can free it.
     mutating func startNextBuffer(expected: Int) -> Generation {
         let evicted = old
-        (old, young, bytesRead) = (young, Generation(expected: expected), 0)
+        (old, young, bytesRead, bytesPromoted) = (young, Generation(expected: expected), 0, 0)
         bufferNumber += 1
         return evicted
     }
 
     /// Empties the cache and returns its contents so that another thread can free them. Both buffers must be empty.
     mutating func removeAll() -> [Generation] {
-        defer { (young, old, bytesRead) = (Generation(expected: 0), Generation(expected: 0), 0) }
+        defer { (young, old, bytesRead, bytesPromoted) = (Generation(expected: 0), Generation(expected: 0), 0, 0) }
         return [young, old]
     }
 }
 
-extension Dictionary: CacheGeneration {
+extension NodeCache: CacheGeneration {
+    static func bytes(of value: CachedNode, at path: TreePath) -> Int { 160 + path.bytes.count + (value.node?.value.count ?? 0) }
     init(expected: Int) { self.init(minimumCapacity: expected) }
     func find(_ key: Key) -> Value? { self[key] }
     mutating func set(_ value: consuming Value, at key: Key) { self[key] = value }

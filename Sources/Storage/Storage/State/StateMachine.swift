@@ -29,7 +29,7 @@ package final class StateMachine {
     }
     /// A v3 deletion that reaches this limit is left to the flush, and its keys stay in `state.hash` until then. Nil keeps the
     /// hash exact at all times.
-    package var largeDeletionLimit: RangeLimit? {
+    package var largeDeletionLimit: LargeDeletionLimit? {
         get { mvccStore.table.largeDeletionLimit }
         set { mvccStore.table.largeDeletionLimit = newValue }
     }
@@ -243,15 +243,19 @@ package final class StateMachine {
         guard access.v3.isEnabled, !payload.client.isEmpty else { return true }
         let user = Requester(payload.client).user
         return try access.v3.allows(user, command) { (lease) throws(StorageError) in
-            // One key that is not permitted decides, and the lease may have too many to list.
-            var denied: [[UInt8]] = []
-            if access.v3.allows(user, .write, KeyRange([0], .open)) { return denied }
-            try mvccStore.table.visitKeys(ofLease: lease) { key in
-                if !access.v3.allows(user, .write, KeyRange(key)) { denied.append(key) }
-                return denied.isEmpty
-            }
-            return denied
+            try deniedKey(ofLease: lease, to: user, .write).map { [$0] } ?? []
         }
+    }
+
+    /// Any key of a lease on which the user lacks the permission. It reads at most one row of each range that the user is granted.
+    private func deniedKey(ofLease id: Int64, to user: AuthName?, _ permission: PermissionType) throws(StorageError) -> [UInt8]? {
+        if access.v3.allows(user, permission, KeyRange([0], .open)) { return nil }
+        var denied: [UInt8]?
+        try mvccStore.table.visitKeys(ofLease: id, skipping: { access.v3.allowedRange(user, permission, around: $0) }) { key in
+            denied = key
+            return false
+        }
+        return denied
     }
 
     /// Rechecks the permission. The handler checked it before proposing, but possibly against older auth state.
@@ -344,6 +348,16 @@ package final class StateMachine {
 
     /// The keys attached to a lease, in byte order.
     package func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]] { try mvccStore.table.keys(ofLease: id) }
+
+    /// Returns nil if the query asks for all keys, and they reach the limit.
+    package func keys(for query: LeaseKeyQuery, below limit: RangeLimit = .none) throws(StorageError)
+        -> [[UInt8]]?
+    {
+        switch query.selection {
+        case .all: try mvccStore.table.keys(ofLease: query.lease, below: limit)
+        case .anyDenied(let user, let permission): try deniedKey(ofLease: query.lease, to: user, permission).map { [$0] } ?? []
+        }
+    }
 
     /// The events in `ranges`, in order, for unsynced watchers. A revision is never split across calls.
     ///

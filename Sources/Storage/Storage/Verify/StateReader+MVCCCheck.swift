@@ -22,9 +22,11 @@ extension StateReader {
                 (SELECT count(*) FROM newest WHERE version NOT BETWEEN 1 AND \(Self.maxCounter) OR created < 0 OR revision < 0),
                 (SELECT count(*) FROM revisions
                     WHERE previous NOT BETWEEN 0 AND change - 1 OR jump NOT BETWEEN 0 AND change - 1
-                        OR depth NOT BETWEEN 1 AND \(Self.maxCounter))
-            """, columns: 10)
-        guard row.count == 10 else { return "the consistency query returned no result" }
+                        OR depth NOT BETWEEN 1 AND \(Self.maxCounter)),
+                (SELECT ifnull(max(change) - min(change) + 1 - count(*), 0) FROM revisions
+                    WHERE revision > \(state.revisions.compacted))
+            """, columns: 11)
+        guard row.count == 11 else { return "the consistency query returned no result" }
         if row[0] > 0 { return "\(row[0]) keys in newest do not match their change in revisions" }
         if row[1] > 0 { return "\(row[1]) keys in deleted have no deletion in revisions" }
         if row[2] > 0 { return "\(row[2]) keys are both live and deleted" }
@@ -42,6 +44,7 @@ extension StateReader {
             return
                 "the tables go up to revision \(row[6]) and change \(row[7]), but table state only to \(state.revisions.current) and \(state.revisions.change)"
         }
+        if row[10] > 0 { return "\(row[10]) changes after the compaction revision are missing" }
         return state.revisions.compacted > state.revisions.current ? "the compaction revision is above the current revision" : nil
     }
 }

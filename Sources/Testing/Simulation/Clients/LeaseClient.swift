@@ -1,3 +1,4 @@
+import Auth
 import MVCC
 import ReplicaCore
 
@@ -76,7 +77,9 @@ final class LeaseClient: BackgroundClient {
             checks.check { () throws(Violation) in try checks.leases.reportedAlive(id, isRenewed: renews, sent: sent) }
         }
         world.submit(to: member) { member in
-            guard renews else { return member.replica.leases.timeToLive(lease: id, withKeys: withKeys, completion: completion) }
+            guard renews else {
+                return member.replica.leases.timeToLive(lease: id, keys: withKeys ? .all : nil, completion: completion)
+            }
             member.replica.leases.keepAlive(lease: id, completion: completion)
         }
     }

@@ -1,3 +1,4 @@
+import Auth
 import Codec
 import MVCC
 import Raft
@@ -69,7 +70,7 @@ final class SimulatedApplyThread: StateQueue {
             if batch.count > 0, loop.random.happens(10) { loop.post(.applied(batch.takeBatch(of: machine, nanoseconds: 0))) }
             // Members disagree about which deletions are large.
             let large = Int((entry.index.value &+ loop.id.value) % 4)
-            machine.largeDeletionLimit = large == 0 ? nil : RangeLimit(keys: large)
+            machine.largeDeletionLimit = large == 0 ? nil : LargeDeletionLimit(RangeLimit(keys: large))
             let outcome = try applyOrDiverge(entry, to: machine)
             if !machine.largeDeletions.isEmpty { world.count("large deletions") }
             world.applied(entry, outcome, on: member)
@@ -181,8 +182,8 @@ final class SimulatedApplyThread: StateQueue {
         return limits
     }
 
-    func readKeys(ofLease lease: Int64) {
-        submitRead { (machine) throws(StorageError) in .leaseKeys(lease: lease, try machine.keys(ofLease: lease)) }
+    func readLeaseKeys(_ query: LeaseKeyQuery) {
+        submitRead { (machine) throws(StorageError) in .leaseKeys(query, try machine.keys(for: query)) }
     }
 
     func findExpirySlice(upTo time: Int64) {

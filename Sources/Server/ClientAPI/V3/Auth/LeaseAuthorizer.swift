@@ -1,5 +1,6 @@
 import Auth
 import MVCC
+import ReplicaCore
 import ReplicaRuntime
 
 /// Checks a user's permissions on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease, read to
@@ -7,15 +8,7 @@ import ReplicaRuntime
 ///
 /// Attaching a key goes through the log and is checked at apply time. Confined to the event loop.
 final class LeaseAuthorizer {
-    private struct Lookup: Hashable {
-        let lease: Int64
-        let user: AuthName?
-        let isWrite: Bool
-    }
-
     private let replica: any V3Replica
-    /// Requests that share a lookup in progress, so that pipelined renewals do not each scan the keys of a large lease.
-    private var waiting: [Lookup: [(V3Error?) -> Void]] = [:]
 
     /// The maximum number of concurrent lookups for one request. They share ReadIndex rounds.
     private static let maxParallelLookups = 64
@@ -32,8 +25,8 @@ final class LeaseAuthorizer {
         var remaining = batch.count
         var firstError: V3Error?
         for lease in batch {
-            lookUp(Lookup(lease: lease, user: user, isWrite: permission == .write)) { [self] error in
-                firstError = firstError ?? error
+            replica.timeToLive(lease: lease, keys: .anyDenied(to: user, permission)) { [self] result in
+                firstError = firstError ?? Self.error(for: result)
                 remaining -= 1
                 guard remaining == 0 else { return }
                 if let firstError { return then(firstError) }
@@ -42,22 +35,10 @@ final class LeaseAuthorizer {
         }
     }
 
-    private func lookUp(_ lookup: Lookup, then: @escaping (V3Error?) -> Void) {
-        let isInProgress = waiting[lookup] != nil
-        waiting[lookup, default: []].append(then)
-        if isInProgress { return }
-        replica.timeToLive(lease: lookup.lease, withKeys: true) { [self] result in
-            let error: V3Error?
-            switch result {
-            case .failure(let reason): error = V3Error(reason)
-            case .success(let time):
-                let store = replica.v3AuthStore
-                let permission: PermissionType = lookup.isWrite ? .write : .read
-                error =
-                    (time?.keys ?? []).allSatisfy { store.allows(lookup.user, permission, KeyRange($0)) }
-                    ? nil : .permissionDenied
-            }
-            for waiter in waiting.removeValue(forKey: lookup) ?? [] { waiter(error) }
+    private static func error(for lookup: Result<LeaseTime?, Unavailable>) -> V3Error? {
+        switch lookup {
+        case .failure(let reason): V3Error(reason)
+        case .success(let time): time?.keys.first == nil ? nil : .permissionDenied
         }
     }
 }

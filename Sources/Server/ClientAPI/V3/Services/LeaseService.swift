@@ -1,3 +1,4 @@
+import Auth
 import DequeModule
 import EtcdProto
 import MVCC
@@ -59,7 +60,7 @@ final class LeaseService {
     }
 
     func timeToLive(_ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        context.kv.timeToLive(lease: request.id, withKeys: request.keys) { [context] result in
+        context.kv.timeToLive(lease: request.id, keys: request.keys ? .all : nil) { [context] result in
             switch result {
             case .failure(let reason): completion(.failure(V3Error(reason)))
             case .success(let time?)

@@ -21,6 +21,7 @@ final class ReadPool: Sendable {
         let pins: RevisionPins
         let mailbox: LoopMailbox
         let fail: @Sendable (StorageError) -> Never
+        var startThread: @Sendable (String, @escaping @Sendable () -> Void) -> Bool = WorkerThread.startDetached
 
         func makeReader(_ reader: StateReader) throws(StorageError) -> RevisionReader {
             try RevisionReader(reader, now: { WallClock.monotonic }, isRetained: pins.isAvailable)
@@ -47,13 +48,15 @@ final class ReadPool: Sendable {
     /// Not a `Mutex`; see docs/architecture/threads.md.
     private let state: NIOLockedValueBox<State>
     private let threadEnded = Condition()
-    /// Receives the queued jobs when a thread cannot open a connection.
+    /// Receives the queued jobs when no thread can start, or one cannot open a connection.
     let onUnavailable = Hook<[Job]>()
 
     /// Longer than a read from the kernel's cache, and shorter than one from a disk.
     private static let slowNanoseconds: Int64 = 80_000
     private static let fastJobsAfterSlow = 4
     private static let jobsPerThread = 64
+    /// Results up to this size are bounded by the number of pending requests.
+    private static let smallResultBytes = 1024
     private static let idleMilliseconds = 5000
 
     init(name: String, maxThreads: Int, maxQueued: Int, _ environment: Environment) {
@@ -104,7 +107,23 @@ final class ReadPool: Sendable {
         }
         for signal in signals { signal.wake() }
         guard let files else { return }
-        for _ in 0..<started { WorkerThread(name: name) { [self] in run(files) }.detach() }
+        for _ in 0..<started where !environment.startThread(name, { [self] in run(files) }) { handleFailedStart() }
+    }
+
+    /// Leaves the queued jobs to the other threads, if there are any. No thread becomes idle while jobs are queued.
+    private func handleFailedStart() {
+        let (signal, jobs) = state.withLockedValue { state -> (Inbox<Void>?, [Job]) in
+            state.threads -= 1
+            // A job that arrived meanwhile relied on this thread, and has not woken an idle one.
+            if let signal = state.idle.popLast() { return (signal, []) }
+            state.waking -= 1
+            guard state.threads == 0 else { return (nil, []) }
+            defer { state.jobs = [] }
+            return (nil, Array(state.jobs))
+        }
+        signal?.wake()
+        if !jobs.isEmpty { onUnavailable.call(jobs) }
+        threadEnded.notifyAll()
     }
 
     // MARK: One thread
@@ -148,7 +167,7 @@ final class ReadPool: Sendable {
         var (messages, bytes) = ([LoopMessage](), 0)
         func post() throws(StorageError) {
             try file.endRead()
-            if bytes > ApplyWorker.largeResultBytes {
+            if bytes > messages.count * Self.smallResultBytes {
                 environment.mailbox.postWithBackpressure(messages, bytes: bytes)
             } else {
                 environment.mailbox.post(messages)

@@ -1,3 +1,4 @@
+import Auth
 import DequeModule
 import MVCC
 import ReplicaCore
@@ -32,6 +33,8 @@ final class V3Reads: @unchecked Sendable {
         case history(HistoryQuery)
         /// Adds `rest` to the count index, and then repeats the read. The pages of `loaded` have just been prefetched.
         case index(ClientRead, rest: KeyRange, loaded: KeyRange?)
+        /// Lists the keys of a large lease. All entries that were applied before the request are flushed.
+        case leaseKeys(Int64)
         /// Reads for which a pool had no connection.
         case run([ReadPool.Job])
     }
@@ -140,7 +143,7 @@ final class V3Reads: @unchecked Sendable {
             }
             try file.endRead()
             return nil
-        case .chunk, .index: break
+        case .chunk, .index, .leaseKeys: break
         }
         waitingScans.append(request)
         return nil
@@ -203,6 +206,10 @@ final class V3Reads: @unchecked Sendable {
                 try file.prefetch(bucket: bucket)
                 submit(.index(read, rest: rest, loaded: bucket))
                 return nil
+            }
+        case .leaseKeys(let lease):
+            startScan(holding: nil) { (file) throws(StorageError) in
+                .leaseKeys(LeaseKeyQuery(lease: lease, .all), try file.flushedKeys(ofLease: lease))
             }
         case nil, .cancellable, .run: break
         }
@@ -295,7 +302,7 @@ extension V3Reads.Request {
         switch self {
         case .cancellable(let read): read.request
         case .read(let read), .index(let read, _, _): read.cancellation?.isCancelled == true ? nil : self
-        case .chunk, .history, .run: self
+        case .chunk, .history, .leaseKeys, .run: self
         }
     }
 }

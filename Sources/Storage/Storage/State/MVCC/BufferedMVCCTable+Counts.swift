@@ -83,7 +83,7 @@ extension BufferedMVCCTable {
             try frozen.map { (frozen) throws(StorageError) in
                 try mapErrors { () throws(SQLiteError) in try rows?.lastChange() ?? 0 } >= frozen.end - 1
             } ?? true
-        let (frozenKeys, activeKeys) = touchedKeys()
+        let (frozenKeys, activeKeys) = touchedKeys(ofLease: lease)
         let start = KeyBytes(range.start)
         var count: Int64 = 0
         for (keys, isActive) in isFrozenFlushed ? [(activeKeys, true)] : [(frozenKeys, false), (activeKeys, true)] {

@@ -98,7 +98,11 @@ extension BufferedMVCCTable {
         mutating func read(_ rows: MVCCReader, from first: Int64, upTo last: Int64, shouldStop: () -> Bool = { false })
             throws(SQLiteError)
         {
+            // Only compaction leaves gaps in the numbers.
+            var expected: Int64?
             try rows.changes(from: first) { (row, state) throws(SQLiteError) in
+                if let expected, expected != row.change { throw rows.missing(expected) }
+                expected = row.revision > request.compacted ? row.change &+ 1 : nil
                 guard row.change <= last, admits(row.revision, change: row.change) else { return false }
                 if matches(row.key), row.key.compareBytes(to: firstUnreadKey(at: row.change)) >= 0 {
                     let wantsPrevious = wantsPrevious(revision: row.revision, version: row.version)
@@ -153,11 +157,15 @@ extension BufferedMVCCTable {
         let unread = KeyRange(scan.firstUnreadKey(at: tombstone.first), .open)
         guard let one = watched.first, let range = watched.reduce(one, { $0.spanning($1) }).intersection(unread) else { return }
         let wantsPrevious = scan.wantsPrevious(revision: revision, version: 0)
-        var keys = try MergeIterator(self, range, upTo: tombstone.first - 1, withValues: wantsPrevious, isAfterStored: true)
+        // Many other keys may lie between those of a lease, and their values are not needed.
+        let (bound, scansValues) = (tombstone.first - 1, wantsPrevious && tombstone.target.lease == nil)
+        var keys = try MergeIterator(self, range, upTo: bound, withValues: scansValues, isAfterStored: true)
         defer { keys.stop() }
         while let state = try keys.next(), scan.admits(revision, change: tombstone.first, at: (tombstone.end, state.key)) {
             guard tombstone.target.covers(state.key, lease: state.lease), scan.matches(state.key) else { continue }
-            scan.append(KeyValue(key: state.key, modified: revision), version: 0, previous: wantsPrevious ? state : nil)
+            var previous = scansValues ? state : nil
+            if wantsPrevious, !scansValues { previous = try self.state(of: KeyBytes(state.key), upTo: bound, withValue: true) }
+            scan.append(KeyValue(key: state.key, modified: revision), version: 0, previous: previous)
         }
     }
 

@@ -99,7 +99,7 @@ extension BufferedMVCCTable {
         return try lastChange(upTo: revision)
     }
 
-    private func state(of key: KeyBytes, upTo bound: Int64?, withValue: Bool) throws(StorageError) -> KeyValue? {
+    func state(of key: KeyBytes, upTo bound: Int64?, withValue: Bool) throws(StorageError) -> KeyValue? {
         guard let bound else { return try state(of: key.bytes, at: nil, withValue: withValue) }
         return try state(of: key, lookUp(key), upTo: bound, withValue: withValue)
     }

@@ -23,14 +23,7 @@ extension BufferedMVCCTable {
     {
         guard let limit = largeDeletionLimit, target.range.end != .single else { return nil }
         return try reader.withSnapshot { () throws(StorageError) -> LargeDeletion? in
-            // Many smaller deletions add up before the buffer can be frozen, in one entry or in one batch of entries.
-            let (changes, bytes) = (active.changes.count - active.batchStart.changes, active.bytes - active.batchStart.bytes)
-            let isCrowded = changes / 8 > limit.keys || bytes / 8 > limit.bytes
-            let allowed = isCrowded ? RangeLimit(keys: limit.keys / 64 + 1, bytes: limit.bytes / 64 + 1) : limit
-            // The keys come first, because each value may have to be read from the disk.
-            var isLarge = try exhausts(allowed, target, withValues: false)
-            if withValues, !isLarge { isLarge = try exhausts(allowed, target, withValues: true) }
-            guard isLarge else { return nil }
+            guard try isLarge(target, limit, withValues: withValues) else { return nil }
             let count = try countKeys(of: target)
             let buffered = try bufferedKeys(of: target)
             let deletion = LargeDeletion(range: try bounds(of: target, buffered), revision: revision, count: count)
@@ -49,25 +42,47 @@ extension BufferedMVCCTable {
             + bufferedDelta(target.range, lease: lease, without: unflushed)
     }
 
-    /// Whether there are keys to delete, and they reach the limit.
-    private func exhausts(_ limit: RangeLimit, _ target: LargeDeletion.Target, withValues: Bool) throws(StorageError) -> Bool {
-        var remaining = limit
+    /// Reads what an ordinary deletion would read, until that reaches the limit.
+    private func isLarge(_ target: LargeDeletion.Target, _ limit: LargeDeletionLimit, withValues: Bool) throws(StorageError)
+        -> Bool
+    {
+        let isCrowded = limit.isCrowded(
+            changes: active.changes.count - active.batchStart.changes, bytes: active.bytes - active.batchStart.bytes)
+        let deadline = limit.now() + LargeDeletionLimit.maxReadNanoseconds
+        // The index comes first, because its pages hold many keys each.
+        for isIndexOnly in withValues || target.lease != nil ? [true, false] : [true] {
+            var (full, reduced, isLarge) = (limit.size, limit.reducedSize, false)
+            try visitStates(of: target, isIndexOnly: isIndexOnly, withValues: withValues && !isIndexOnly) { state in
+                full.subtract(state)
+                reduced.subtract(state)
+                isLarge = full.isExhausted || reduced.isExhausted && (isCrowded || limit.now() >= deadline)
+                return !isLarge
+            }
+            if isLarge || !withValues && !reduced.isExhausted { return isLarge }
+        }
+        return false
+    }
+
+    /// Visits the keys of a target until `body` returns false.
+    private func visitStates(of target: LargeDeletion.Target, isIndexOnly: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+        throws(StorageError)
+    {
         switch target {
         case .range(let range):
-            for state in try states(in: range, at: nil, limit: limit, withValues: withValues) { remaining.subtract(state) }
+            var states = try MergeIterator(self, range, upTo: nil, withValues: withValues)
+            defer { states.stop() }
+            while let state = try states.next(), body(state) {}
         case .lease(let id):
             try visitKeys(ofLease: id) { (key) throws(StorageError) in
-                remaining.subtract(try (withValues ? state(of: key, at: nil, withValue: true) : nil) ?? KeyValue(key: key))
-                return !remaining.isExhausted
+                body(try (isIndexOnly ? nil : state(of: key, at: nil, withValue: withValues)) ?? KeyValue(key: key))
             }
         }
-        return remaining.isExhausted && remaining.keys < limit.keys
     }
 
     /// `RangeTombstone.bufferedKeys`.
     private func bufferedKeys(of target: LargeDeletion.Target) throws(StorageError) -> [KeyBytes: Int64] {
         var found: [KeyBytes: Int64] = [:]
-        let (touched, range) = (touchedKeys(), target.range)
+        let (touched, range) = (touchedKeys(ofLease: target.lease), target.range)
         for keys in [touched.frozen, touched.current] {
             var position = keys.start(at: KeyBytes(range.start))
             while let key = keys.element(at: position)?.key, range.contains(key.bytes) {
@@ -98,30 +113,49 @@ extension BufferedMVCCTable {
     // MARK: The keys of a lease
 
     package func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]] {
-        var keys: [KeyBytes] = []
+        try keys(ofLease: id, below: .none) ?? []
+    }
+
+    /// The keys in order; nil if they reach the limit.
+    func keys(ofLease id: Int64, below limit: RangeLimit) throws(StorageError) -> [[UInt8]]? {
+        var (keys, remaining) = ([KeyBytes](), limit)
         try visitKeys(ofLease: id) { key in
             keys.append(KeyBytes(key))
-            return true
+            remaining.subtract(KeyValue(key: key))
+            return !remaining.isExhausted
         }
-        return keys.sorted().map(\.bytes)
+        return remaining.isExhausted ? nil : keys.sorted().map(\.bytes)
     }
 
     /// Visits the keys that are attached to a lease, in no particular order, until `body` returns false.
-    func visitKeys(ofLease id: Int64, _ body: ([UInt8]) throws(StorageError) -> Bool) throws(StorageError) {
+    ///
+    /// - Parameter skippedRange: Returns a range around a key to leave out all keys in it. Their rows are not read.
+    func visitKeys(
+        ofLease id: Int64, skipping skippedRange: ([UInt8]) -> KeyRange? = { _ in nil },
+        _ body: ([UInt8]) throws(StorageError) -> Bool
+    ) throws(StorageError) {
         try reader.withSnapshot { () throws(StorageError) in
             var buffered = Set<KeyBytes>()
+            var skipped: KeyRange?
             for buffer in [frozen, active] {
-                for key in buffer?.leased[id] ?? [] where buffered.insert(key).inserted {
+                for key in buffer?.leased[id] ?? [] where skipped?.contains(key.bytes) != true {
+                    skipped = skippedRange(key.bytes)
+                    guard skipped == nil, buffered.insert(key).inserted else { continue }
                     if try lookUp(key).state?.lease == id, try !body(key.bytes) { return }
                 }
             }
             let unflushed = try unflushedTombstones()
             guard let rows, !unflushed.contains(where: { $0.target == .lease(id) }) else { return }
-            for part in unflushed.remainder(of: KeyRange([], .open)) {
+            var parts = unflushed.remainder(of: KeyRange([], .open))
+            while let part = parts.popLast() {
                 let keys = try mapErrors { () throws(SQLiteError) in try rows.selectKeys(ofLease: id, in: part) }
                 defer { keys.reset() }
                 while try mapErrors({ () throws(SQLiteError) in try keys.step() }) {
                     let key = KeyBytes(keys.bytes(0))
+                    if let skipped = skippedRange(key.bytes) {
+                        parts += KeyRange(key.bytes, part.end).subtracting(skipped)
+                        break
+                    }
                     // A key that is not cached has not changed since the last flush.
                     if buffered.contains(key) || findCached(key).map({ $0.state?.lease != id }) ?? false { continue }
                     if try !body(key.bytes) { return }

@@ -19,8 +19,8 @@ package final class BufferedMVCCTable: MVCCTable {
     private(set) var frozen: MVCCWriteBuffer?
     /// Those of both buffers, oldest first.
     private(set) var tombstones: [RangeTombstone] = []
-    /// A deletion that reaches this limit becomes a tombstone; nil for none.
-    var largeDeletionLimit: RangeLimit?
+    /// Nil if no deletion becomes a tombstone.
+    var largeDeletionLimit: LargeDeletionLimit?
     /// The change to the hash of all live keys since this table was created, except by tombstones.
     private(set) var hash = StateHash()
     /// The time and client of the entry being applied, which are recorded in the history.
@@ -249,8 +249,13 @@ package final class BufferedMVCCTable: MVCCTable {
     func bufferedChange(_ change: Int64) -> MVCCChange? { active[change] ?? frozen?[change] }
 
     /// The keys changed in each write buffer.
-    func touchedKeys() -> (frozen: SortedKeys, current: SortedKeys) {
-        (frozen?.touchedKeys() ?? SortedKeys(), active.touchedKeys())
+    ///
+    /// - Parameter lease: Selects the keys that had it before or after a change.
+    func touchedKeys(ofLease lease: Int64? = nil) -> (frozen: SortedKeys, current: SortedKeys) {
+        let all = (frozen: frozen?.touchedKeys() ?? SortedKeys(), current: active.touchedKeys())
+        guard let lease else { return all }
+        let keys = Set(frozen?.leased[lease] ?? []).union(active.leased[lease] ?? [])
+        return (all.frozen.intersection(keys), all.current.intersection(keys))
     }
 
     // MARK: Cache
@@ -283,7 +288,7 @@ package final class BufferedMVCCTable: MVCCTable {
 
     private func addToCache(_ cached: CachedKey, at key: KeyCache.Key) {
         if cached.bufferNumber == 0 {
-            let bytes = 200 + 2 * key.bytes.bytes.count + (cached.state?.value.count ?? 0)
+            let bytes = KeyCache.bytes(of: cached, at: key)
             guard cache.admitRead(bytes: bytes, areBuffersEmpty: active.isEmpty && frozen == nil) else { return }
         }
         cache.young.set(cached, at: key)

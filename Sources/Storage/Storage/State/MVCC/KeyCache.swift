@@ -41,6 +41,10 @@ struct KeyCache: CacheGeneration, Sendable {
 
     var count: Int { keys.count }
 
+    static func bytes(of value: CachedKey, at key: Key) -> Int {
+        200 + 2 * key.bytes.bytes.count + (value.state?.value.count ?? 0)
+    }
+
     func find(_ key: Key) -> CachedKey? {
         let index = slots[slot(of: key)].index
         return index < 0 ? nil : values[Int(index)]

@@ -25,7 +25,7 @@ final class MVCCReader {
         selectKeysAfter = try connection.prepare("SELECT key FROM newest WHERE key > ? ORDER BY key LIMIT ?")
         selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
         selectValue = try connection.prepare("SELECT value FROM revisions WHERE change = ?")
-        selectPointers = try connection.prepare("SELECT previous, jump FROM revisions WHERE change = ?")
+        selectPointers = try connection.prepare("SELECT previous, jump, version FROM revisions WHERE change = ?")
         selectChange = try connection.prepare("SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
         selectLastUpTo = try connection.prepare(
             "SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
@@ -75,26 +75,34 @@ final class MVCCReader {
     func value(of change: Int64) throws(SQLiteError) -> [UInt8] {
         try selectValue.bind(1, change)
         defer { selectValue.reset() }
-        guard try selectValue.step() else {
-            throw SQLiteError(
-                extendedCode: 11, message: "change \(change) is missing", file: connection.path, sql: "table revisions")
-        }
+        guard try selectValue.step() else { throw missing(change) }
         return selectValue.bytes(0)
     }
 
+    /// The corruption of a row that refers to a change that is not stored.
+    func missing(_ change: Int64) -> SQLiteError { Self.missing(change, in: connection.path) }
+
+    private static func missing(_ change: Int64, in file: String) -> SQLiteError {
+        SQLiteError(extendedCode: 11, message: "change \(change) is missing", file: file, sql: "table revisions")
+    }
+
     /// Nil if the change is not stored: not flushed yet, or compacted.
-    func pointers(of change: Int64) throws(SQLiteError) -> (previous: Int64, jump: Int64)? {
+    func pointers(of change: Int64) throws(SQLiteError) -> (previous: Int64, jump: Int64, version: Int64)? {
         try selectPointers.bind(1, change)
         defer { selectPointers.reset() }
-        return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1)) : nil
+        return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1), selectPointers.integer(2)) : nil
     }
 
     /// Follows a key's change chain from `newest` back to the last change at or before `bound`; 0 if there is none.
+    ///
+    /// - Precondition: No row that is visible at `bound` has been swept.
     func change(from newest: Int64, upTo bound: Int64) throws(SQLiteError) -> Int64 {
         var change = newest
         while change > bound {
-            guard let pointers = try pointers(of: change) else { return 0 }
+            guard let pointers = try pointers(of: change) else { throw missing(change) }
             change = pointers.jump > bound ? pointers.jump : pointers.previous
+            // Only a creation may lack its predecessor, a compacted deletion.
+            if change > 0, change <= bound, pointers.version != 1, try self.pointers(of: change) == nil { throw missing(change) }
         }
         return change
     }
@@ -143,11 +151,25 @@ final class MVCCReader {
 
     private var leaseKeyStatements: [Bool: Statement] = [:]
 
-    /// A statement whose rows are the keys of a lease. The caller resets it.
+    /// A statement whose rows are the keys of a lease, in order. The caller resets it.
     func selectKeys(ofLease id: Int64, in range: KeyRange) throws(SQLiteError) -> Statement {
-        let statement = try statement(&leaseKeyStatements, range) { "SELECT key FROM \(MVCCReader.rowsOfLease) AND \($0)" }
+        let statement = try statement(&leaseKeyStatements, range) {
+            "SELECT key FROM \(MVCCReader.rowsOfLease) AND \($0) ORDER BY key"
+        }
         try statement.bind(3, id)
         return statement
+    }
+
+    /// The keys of a lease in order; nil if there is no such lease.
+    func keys(ofLease id: Int64) throws(SQLiteError) -> [[UInt8]]? {
+        let lease = try connection.prepare("SELECT 1 FROM leases WHERE id = ?")
+        defer { lease.reset() }
+        try lease.bind(1, id)
+        guard try lease.step() else { return nil }
+        let rows = try selectKeys(ofLease: id, in: KeyRange([], .open))
+        var keys: [[UInt8]] = []
+        while try rows.step() { keys.append(rows.bytes(0)) }
+        return keys
     }
 
     private static let rowsOfLease = "newest INDEXED BY newest_lease WHERE lease = ?3 AND lease <> 0"
@@ -176,9 +198,11 @@ final class MVCCReader {
     /// Iterates over the keys of a range in order. Call `next` until it returns nil, or call `stop`.
     final class RangeCursor {
         private let rows: Statement
+        private let file: String
         private let withValues: Bool
 
-        fileprivate init(_ rows: Statement, withValues: Bool) {
+        fileprivate init(_ rows: Statement, file: String, withValues: Bool) {
+            self.file = file
             self.rows = rows
             self.withValues = withValues
         }
@@ -188,6 +212,7 @@ final class MVCCReader {
             guard try rows.step() else { return nil }
             let key = KeyBytes(rows.bytes(0))
             if rows.integer(4) == 0 { return (key, CachedKey(state: nil, change: rows.integer(1))) }
+            if withValues, rows.isNull(6) { throw MVCCReader.missing(rows.integer(1), in: file) }
             let state = KeyValue(
                 key: key.bytes, value: withValues ? rows.bytes(6) : [], created: rows.integer(3), modified: rows.integer(2),
                 version: rows.integer(4), lease: rows.integer(5))
@@ -247,7 +272,7 @@ final class MVCCReader {
         }
         try statement.bind(1, blob: range.start)
         if let end { try statement.bind(2, blob: end) }
-        return RangeCursor(statement, withValues: withValues)
+        return RangeCursor(statement, file: connection.path, withValues: withValues)
     }
 
     static func condition(_ range: KeyRange) -> (sql: String, end: [UInt8]?) {

@@ -69,7 +69,7 @@ struct MVCCWriteBuffer: Sendable {
     private(set) var leaseCheckpoint = LeaseCheckpoint()
     /// `StoredLeases.checksum` after these changes; set when the buffer is frozen.
     var leasesChecksum: UInt64 = 0
-    /// Keys that were attached to a lease; they may have been detached since.
+    /// The changed keys that had a lease before or after a change. They may have been detached since.
     private(set) var leased: [Int64: [KeyBytes]] = [:]
     /// The approximate size in memory.
     private(set) var bytes = 0
@@ -119,7 +119,11 @@ struct MVCCWriteBuffer: Sendable {
     mutating func append(_ tombstone: RangeTombstone) {
         bytes += Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count
         tombstones.append(tombstone)
+        sortTouchedKeys()
     }
+
+    /// Whether this buffer changed the key before one of its tombstones.
+    func hasChanged(_ key: KeyBytes, before tombstone: RangeTombstone) -> Bool { sorted[key]?.offset ?? .max < tombstone.offset }
 
     /// Far more than its memory, so that a buffer is full before it has many: each lookup in the database checks all of them.
     private static let tombstoneBytes = 64 << 10
@@ -132,7 +136,8 @@ struct MVCCWriteBuffer: Sendable {
 
     /// - Precondition: This buffer has not changed the key before.
     mutating func touch(_ key: KeyBytes, existed: Bool, lease: Int64) {
-        touched.append(SortedKeys.Element(key: key, existed: existed, lease: lease))
+        touched.append(SortedKeys.Element(key: key, existed: existed, lease: lease, offset: changes.count))
+        if lease != 0 { leased[lease, default: []].append(key) }
     }
 
     mutating func set(lease id: Int64, seconds: Int64?) {
@@ -148,9 +153,13 @@ struct MVCCWriteBuffer: Sendable {
 
     /// The changed keys, in order.
     mutating func touchedKeys() -> SortedKeys {
+        sortTouchedKeys()
+        return sorted
+    }
+
+    private mutating func sortTouchedKeys() {
         for element in touched[indexed...] { sorted.insert(element) }
         indexed = touched.count
-        return sorted
     }
 }
 

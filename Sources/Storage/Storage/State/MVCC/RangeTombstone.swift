@@ -37,6 +37,9 @@ extension LargeDeletion.Target {
         }
     }
 
+    /// A state has at most one lease.
+    fileprivate func mayOverlap(_ other: Self) -> Bool { lease == nil || other.lease == nil || lease == other.lease }
+
     var range: KeyRange { if case .range(let range) = self { range } else { KeyRange([], .open) } }
     var lease: Int64? { if case .lease(let id) = self { id } else { nil } }
 }
@@ -69,8 +72,8 @@ extension MVCCWriteBuffer {
     func visitKeys(
         ofTombstone index: Int, stored: StateReader, _ body: (KeyValue, CachedKey) throws(StorageError) -> Void
     ) throws(StorageError) {
-        let (tombstone, earlier) = (tombstones[index], Array(tombstones[..<index]))
-        let changed = Set(changes[..<tombstone.offset].lazy.map(\.key))
+        let tombstone = tombstones[index]
+        let earlier = tombstones[..<index].filter { $0.target.mayOverlap(tombstone.target) }
         var buffered = tombstone.bufferedKeys.filter { $0.value >= first }.sorted { $0.key < $1.key }[...]
         func visitBuffered(before key: KeyBytes?) throws(StorageError) {
             while let next = buffered.first, key.map({ next.key < $0 }) ?? true {
@@ -86,7 +89,7 @@ extension MVCCWriteBuffer {
             defer { rows?.stop() }
             while let cached = try mapErrors({ () throws(SQLiteError) in try rows?.next() }), let state = cached.state {
                 let key = KeyBytes(state.key)
-                if changed.contains(key) || earlier.hide(state, writtenBy: cached.change) { continue }
+                if hasChanged(key, before: tombstone) || earlier.hide(state, writtenBy: cached.change) { continue }
                 try visitBuffered(before: key)
                 try body(state, cached)
             }

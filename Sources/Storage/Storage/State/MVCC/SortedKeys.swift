@@ -7,6 +7,8 @@ struct SortedKeys: Sendable {
         let key: KeyBytes
         let existed: Bool
         var lease: Int64 = 0
+        /// How many of the buffer's changes precede the key's first.
+        var offset = 0
     }
 
     /// Invariant: no chunk is empty, and keys are sorted within and across chunks.
@@ -41,7 +43,13 @@ struct SortedKeys: Sendable {
         return Position(chunk: chunk, offset: chunks[chunk].partitioningIndex { !($0.key < key) })
     }
 
-    func contains(_ key: KeyBytes) -> Bool { element(at: start(at: key))?.key == key }
+    func contains(_ key: KeyBytes) -> Bool { self[key] != nil }
+
+    subscript(key: KeyBytes) -> Element? { element(at: start(at: key)).flatMap { $0.key == key ? $0 : nil } }
+
+    func intersection(_ keys: Set<KeyBytes>) -> SortedKeys {
+        keys.reduce(into: SortedKeys()) { result, key in if let element = self[key] { result.insert(element) } }
+    }
 
     /// Nil at the end.
     func element(at position: Position) -> Element? {

@@ -192,6 +192,15 @@ package final class RevisionReader {
         }
     }
 
+    // MARK: Leases
+
+    /// The keys of a lease as last flushed, in order; nil if it has ended. Their index has no history, so this takes one transaction.
+    package func flushedKeys(ofLease id: Int64) throws(StorageError) -> [[UInt8]]? {
+        try endRead()
+        _ = try begin(reaching: 0)
+        return try mapErrors { () throws(SQLiteError) in try rows.keys(ofLease: id) }
+    }
+
     // MARK: History
 
     /// Reads flushed changes in one short transaction. Returns none if a compaction has overtaken the request.

@@ -304,9 +304,10 @@ package final class BufferedNodeTable: NodeTable {
     }
 
     private func cacheRead(_ node: TreeNode, at path: TreePath) {
-        let bytes = 160 + path.bytes.count + node.value.count
+        let cached = CachedNode(node: node, bufferNumber: 0)
+        let bytes = NodeCache.bytes(of: cached, at: path)
         guard cache.admitRead(bytes: bytes, areBuffersEmpty: active.changes.isEmpty && !hasFrozen) else { return }
-        cache.young[path] = CachedNode(node: node, bufferNumber: 0)
+        cache.young[path] = cached
     }
 
     private func isCleared(_ path: TreePath) -> Bool {

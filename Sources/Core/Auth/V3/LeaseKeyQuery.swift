@@ -1,0 +1,13 @@
+/// A lookup of the keys that are attached to a lease.
+package struct LeaseKeyQuery: Hashable, Sendable {
+    package enum Selection: Hashable, Sendable {
+        case all
+        /// One key on which the user lacks the permission, or none. That decides a check, however many keys the lease has.
+        case anyDenied(to: AuthName?, PermissionType)
+    }
+
+    package let lease: Int64
+    package let selection: Selection
+
+    package init(lease: Int64, _ selection: Selection) { (self.lease, self.selection) = (lease, selection) }
+}
