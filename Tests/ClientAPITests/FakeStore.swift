@@ -27,6 +27,8 @@ final class FakeStore {
     var heldCatchUps: [(Unavailable?) -> Void]?
     /// If not nil, keep-alives wait here for the test to answer them.
     var heldKeepAlives: [(Result<LeaseTime?, Unavailable>) -> Void]?
+    /// The same for time-to-live requests.
+    var heldLookups: [(Result<LeaseTime?, Unavailable>) -> Void]?
     var unavailable: Unavailable?
     fileprivate var streams: [UInt64: Stream] = [:]
     fileprivate var lastStream: UInt64 = 0
@@ -129,6 +131,7 @@ extension FakeReplica: KVBackend {
 
     func timeToLive(lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
     {
+        if store.heldLookups != nil { return store.heldLookups?.append(completion) ?? () }
         guard let seconds = store.store.table.grantedTTL(ofLease: lease), let due = store.dueTimes[lease] else {
             return completion(.success(nil))
         }

@@ -211,6 +211,18 @@ struct V3AuthorizerTests {
         #expect(error(V3Caller(address: [], commonName: BuiltIn.root, token: [1]), [9]) == .tokenInvalid)
     }
 
+    @Test func concurrentLeaseListingsShareTheirParallelLookups() {
+        let leases = LeaseAuthorizer(replica)
+        var allowed = 0
+        replica.store.heldLookups = []
+        for _ in 0..<100 {
+            leases.check(V3Caller(address: []), may: .read, leases: ArraySlice(1...70)) { if $0 == nil { allowed += 1 } }
+        }
+        #expect(replica.store.heldLookups?.count == 352)
+        while let answer = replica.store.heldLookups?.popLast() { answer(.success(nil)) }
+        #expect(allowed == 100)
+    }
+
     @Test("A token newer than the applied index makes the member catch up")
     func tokenAheadOfAppliedIndexNeedsCatchUp() throws {
         let secret = SimpleToken.random()

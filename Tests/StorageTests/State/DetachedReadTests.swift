@@ -109,8 +109,8 @@ struct DetachedReadTests {
         guard case .corrupted = error else { throw StorageError.failed("\(String(describing: error))") }
     }
 
-    @Test(arguments: [2, 3] as [Int64])
-    func missingOldChangeIsCorruptionAndNotAnAbsentKeyOrEvent(revision: Int64) throws {
+    @Test(arguments: [(2, 3), (3, 3), (2, 4)] as [(Int64, Int64)])
+    func missingOldChangeIsCorruptionAndNotAnAbsentKeyOrEvent(revision: Int64, missing: Int64) throws {
         for _ in 1...3 { try put(1, 1) }
         try store.fixture.flush()
         var request = RangeRequest(KeyRange([1]))
@@ -119,11 +119,11 @@ struct DetachedReadTests {
         try store.fixture.close()
         let writer = try Connection(store.path, as: .stateWriter)
         defer { writer.close() }
-        try writer.execute("DELETE FROM revisions WHERE revision = 3")
+        try writer.execute("DELETE FROM revisions WHERE revision = \(missing)")
         #expect(throws: StorageError.self) { try read.run(on: open()) }
         let history = BufferedMVCCTable.HistoryRequest(
             first: revision, last: 4, ranges: [KeyRange([1])], wantsPrevious: false, compacted: 0, maxChanges: 9, maxBytes: .max)
-        if revision == 2 { #expect(throws: StorageError.self) { try open().changes(history) } }
+        #expect(throws: StorageError.self) { try open().changes(history) }
     }
 
     @Test func flushedKeysOfALeaseAreCurrentAndNilOnceItIsRevoked() throws {

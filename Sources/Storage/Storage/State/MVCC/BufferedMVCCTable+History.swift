@@ -98,15 +98,12 @@ extension BufferedMVCCTable {
         mutating func read(_ rows: MVCCReader, from first: Int64, upTo last: Int64, shouldStop: () -> Bool = { false })
             throws(SQLiteError)
         {
-            // Only compaction leaves gaps in the numbers.
-            var expected: Int64?
-            try rows.changes(from: first) { (row, state) throws(SQLiteError) in
-                if let expected, expected != row.change { throw rows.missing(expected) }
-                expected = row.revision > request.compacted ? row.change &+ 1 : nil
+            try rows.changes(from: first, compacted: request.compacted) { (row, state) throws(SQLiteError) in
                 guard row.change <= last, admits(row.revision, change: row.change) else { return false }
                 if matches(row.key), row.key.compareBytes(to: firstUnreadKey(at: row.change)) >= 0 {
                     let wantsPrevious = wantsPrevious(revision: row.revision, version: row.version)
                     let previous = wantsPrevious ? try rows.state(after: row.previous, key: row.key, withValue: true) : nil
+                    if wantsPrevious, previous == nil { try rows.require(row.previous) }
                     append(state(), version: row.version, previous: previous)
                 }
                 isOverdue = shouldStop()

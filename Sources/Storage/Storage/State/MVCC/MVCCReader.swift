@@ -80,11 +80,14 @@ final class MVCCReader {
     }
 
     /// The corruption of a row that refers to a change that is not stored.
-    func missing(_ change: Int64) -> SQLiteError { Self.missing(change, in: connection.path) }
+    private func missing(_ change: Int64) -> SQLiteError { Self.missing(change, in: connection.path) }
 
     private static func missing(_ change: Int64, in file: String) -> SQLiteError {
         SQLiteError(extendedCode: 11, message: "change \(change) is missing", file: file, sql: "table revisions")
     }
+
+    /// Reports corruption unless a link leads to a stored change, or is 0.
+    func require(_ change: Int64) throws(SQLiteError) { if change > 0, try pointers(of: change) == nil { throw missing(change) } }
 
     /// Nil if the change is not stored: not flushed yet, or compacted.
     func pointers(of change: Int64) throws(SQLiteError) -> (previous: Int64, jump: Int64, version: Int64)? {
@@ -102,7 +105,7 @@ final class MVCCReader {
             guard let pointers = try pointers(of: change) else { throw missing(change) }
             change = pointers.jump > bound ? pointers.jump : pointers.previous
             // Only a creation may lack its predecessor, a compacted deletion.
-            if change > 0, change <= bound, pointers.version != 1, try self.pointers(of: change) == nil { throw missing(change) }
+            if change <= bound, pointers.version != 1 { try require(change) }
         }
         return change
     }
@@ -346,13 +349,21 @@ final class MVCCReader {
 
     /// Visits the changes from `first` on, in order, until `body` returns false. Its second argument loads the full state, and is
     /// valid only during the call.
+    ///
+    /// - Parameter compacted: Only compaction leaves gaps in the numbers, so a gap after a later revision is corruption.
     func changes(
-        from first: Int64, _ body: (Row, () -> KeyValue) throws(SQLiteError) -> Bool
+        from first: Int64, compacted: Int64 = .max, _ body: (Row, () -> KeyValue) throws(SQLiteError) -> Bool
     ) throws(SQLiteError) {
+        func successor(_ row: Statement) -> Int64? { row.integer(1) > compacted ? row.integer(0) &+ 1 : nil }
+        try selectLastUpTo.bind(1, first - 1)
+        var expected = try selectLastUpTo.step() ? successor(selectLastUpTo) : nil
+        selectLastUpTo.reset()
         let rows = selectChangesFrom
         try rows.bind(1, first)
         defer { rows.reset() }
         while try rows.step() {
+            if let expected, expected != rows.integer(0) { throw missing(expected) }
+            expected = successor(rows)
             let key = rows.bytes(2)
             let row = Row(
                 change: rows.integer(0), revision: rows.integer(1), version: rows.integer(4), previous: rows.integer(6), key: key,
@@ -364,5 +375,6 @@ final class MVCCReader {
             }
             if !shouldContinue { return }
         }
+        if let expected, expected <= (try lastChange()) { throw missing(expected) }
     }
 }
