@@ -49,6 +49,7 @@ package final class WorkerThread: Sendable {
     /// `name` shows in `top -H`; at most 15 bytes.
     package init(name: String, _ run: @escaping @Sendable () -> Void) {
         guard let handle = Self.start(name: name, run) else {
+            // These callers have no fallback, and would wait forever for the work. Acknowledged writes are already durable.
             fatalError("cannot start the thread \(name); raise the limit on threads (ulimit -u, TasksMax or pids.max)")
         }
         self.handle = handle
