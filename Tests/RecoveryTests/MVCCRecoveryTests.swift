@@ -129,6 +129,12 @@ struct MVCCCorruptionDetectionTests {
         return "no error"
     }
 
+    @Test func checkCountsAllKeysWhoseRowsAreMissing() throws {
+        let directory = try makeDirectory(scratch("d"), history)
+        try edit(directory.stateDatabase, as: .stateWriter, "DELETE FROM revisions WHERE change IN (2, 4)")
+        #expect(try Check.run(directory.path).findings.description.contains("2 keys in newest do not match"))
+    }
+
     @Test("Deleted or modified rows are detected in a directory and a backup", arguments: edits)
     func modifiedRowsAreDetectedInDirectoryAndBackup(sql: String, expected: String) throws {
         let directory = try makeDirectory(scratch("d"), history)

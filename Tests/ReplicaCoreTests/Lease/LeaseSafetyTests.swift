@@ -93,6 +93,16 @@ struct LeaseSafetyTests {
         #expect(responses == [nil])
     }
 
+    @Test func requestsThatTimeOutDoNotAccumulateBehindALongLookup() throws {
+        var forwarder = LeaseForwarder(lastNumber: 0)
+        for now in 1...100 as ClosedRange<Int64> {
+            _ = forwarder.failTimedOut(at: now * 10)
+            let number = forwarder.add(1, renews: false, keys: .all, deadline: now * 10 + 15) { _ in }
+            _ = forwarder.handleResponse(try #require(number), LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
+        }
+        #expect(forwarder.keyLookups.values.map(\.next) == [[99, 100]])
+    }
+
     @Test(arguments: [(10, [1, 3]), (200_000, [1, 1, 1, 1])])
     func requestsShareALookupOnlyWhileItsKeysAreFew(keyCount: Int, expected: [Int]) throws {
         var forwarder = LeaseForwarder(lastNumber: 0)

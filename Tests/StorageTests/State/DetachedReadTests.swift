@@ -1,5 +1,6 @@
 import Codec
 import MVCC
+import Raft
 import SQLite
 import TestSupport
 import Testing
@@ -124,6 +125,29 @@ struct DetachedReadTests {
         let history = BufferedMVCCTable.HistoryRequest(
             first: revision, last: 4, ranges: [KeyRange([1])], wantsPrevious: false, compacted: 0, maxChanges: 9, maxBytes: .max)
         #expect(throws: StorageError.self) { try open().changes(history) }
+    }
+
+    @Test(arguments: [false, true])
+    func missingPreviousStateIsCorruptionAndNotAnEventWithoutIt(isFlushed: Bool) throws {
+        // A short value is also in table `newest`, so the second put succeeds.
+        let put = MVCCCommand.operation(.put(PutRequest(key: [1], value: [1])))
+        for _ in 1...(isFlushed ? 2 : 1) { try store.apply(put) }
+        try store.fixture.flush()
+        try store.fixture.close()
+        let writer = try Connection(store.path, as: .stateWriter)
+        try writer.execute("DELETE FROM revisions WHERE revision = 2")
+        writer.close()
+        let machine = try StateMachine(reader: StateReader(path: store.path, as: .pooledReader), historyEvents: 10)
+        if !isFlushed {
+            _ = try machine.apply(LogEntry(index: 2, term: 1, payload: MVCCCodec.encode(put, time: 2, client: [], request: 2)))
+        }
+        func events(wantsPrevious: Bool) throws -> Int {
+            try machine.changes(
+                from: 3, upTo: 3, maxChanges: 9, maxBytes: .max, wantsPrevious: wantsPrevious, in: [KeyRange([1])]
+            ).events.count
+        }
+        #expect(try events(wantsPrevious: false) == 1)
+        #expect(throws: StorageError.self) { try events(wantsPrevious: true) }
     }
 
     @Test func flushedKeysOfALeaseAreCurrentAndNilOnceItIsRevoked() throws {

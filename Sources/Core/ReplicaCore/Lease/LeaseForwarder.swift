@@ -21,7 +21,7 @@ struct LeaseForwarder {
     private static let bytesPerKey = 64
     /// The requests served by the key lookup in progress (`now`) and those that arrived too late and share the next
     /// one. A lease may have very many keys, so only one lookup per query runs at a time.
-    private var keyLookups: [LeaseKeyQuery: (now: [UInt64], next: [UInt64])] = [:]
+    private(set) var keyLookups: [LeaseKeyQuery: (now: [UInt64], next: [UInt64])] = [:]
 
     /// - Parameter lastNumber: Higher than any number used before a restart, because responses to those requests may still
     ///   arrive.
@@ -96,7 +96,11 @@ struct LeaseForwarder {
     }
 
     mutating func failTimedOut(at now: Int64) -> [DeferredCallback] {
-        waitList.removeExpired(at: now).map { Self.failure(of: $0, .timedOut) }
+        let expired = waitList.removeExpired(at: now)
+        // A lookup can wait for a flush, and so outlast any number of requests.
+        let queries = Set(expired.compactMap { request in request.keys.map { LeaseKeyQuery(lease: request.lease, $0) } })
+        for query in queries { keyLookups[query]?.next.removeAll { [waitList] in waitList[$0] == nil } }
+        return expired.map { Self.failure(of: $0, .timedOut) }
     }
 
     mutating func failAll(_ reason: Unavailable) -> [DeferredCallback] {

@@ -22,6 +22,8 @@ extension FullVerification {
 
     private func checkNodes(_ reader: StateReader, _ state: StateMetadata) throws(StorageError) {
         let file = directory.stateDatabase
+        // Before the summary, which fails at the first missing value and cannot tell how many there are.
+        if let problem = try reader.findMVCCProblem(state) { report(file, "tables newest, deleted and revisions", problem) }
         let progress = progress
         let summary = try StateSummary(reader) { progress?("checking the state database", UInt64($0), nil) }
         nodes = UInt64(summary.nodes)
@@ -44,7 +46,6 @@ extension FullVerification {
         }
         for problem in problems { report(problem) }
         if let problem = try ValueLog.findProblem(reader) { report(file, "table change_values", problem) }
-        if let problem = try reader.findMVCCProblem(state) { report(file, "tables newest, deleted and revisions", problem) }
     }
 
     private static func problem(_ path: TreePath, _ node: TreeNode, index: UInt64) -> String? {

@@ -102,8 +102,7 @@ extension BufferedMVCCTable {
                 guard row.change <= last, admits(row.revision, change: row.change) else { return false }
                 if matches(row.key), row.key.compareBytes(to: firstUnreadKey(at: row.change)) >= 0 {
                     let wantsPrevious = wantsPrevious(revision: row.revision, version: row.version)
-                    let previous = wantsPrevious ? try rows.state(after: row.previous, key: row.key, withValue: true) : nil
-                    if wantsPrevious, previous == nil { try rows.require(row.previous) }
+                    let previous = wantsPrevious ? try rows.replacedState(row.previous, key: row.key) : nil
                     append(state(), version: row.version, previous: previous)
                 }
                 isOverdue = shouldStop()
@@ -144,7 +143,7 @@ extension BufferedMVCCTable {
         guard scan.admits(change.revision, change: number), scan.matches(change.key.bytes) else { return }
         let wantsPrevious = scan.wantsPrevious(revision: change.revision, version: change.version)
         scan.append(
-            change.state, version: change.version, previous: wantsPrevious ? try state(after: change.previous, change.key) : nil)
+            change.state, version: change.version, previous: wantsPrevious ? try replacedState(change.previous, change.key) : nil)
     }
 
     /// Derives the events of a tombstone that is not flushed from the state before it, for the watched keys only.
@@ -166,8 +165,8 @@ extension BufferedMVCCTable {
         }
     }
 
-    private func state(after change: Int64, _ key: KeyBytes) throws(StorageError) -> KeyValue? {
+    private func replacedState(_ change: Int64, _ key: KeyBytes) throws(StorageError) -> KeyValue? {
         if let change = bufferedChange(change) { return change.version == 0 ? nil : change.state }
-        return try mapErrors { () throws(SQLiteError) in try rows?.state(after: change, key: key.bytes, withValue: true) }
+        return try mapErrors { () throws(SQLiteError) in try rows?.replacedState(change, key: key.bytes) }
     }
 }

@@ -87,7 +87,9 @@ final class MVCCReader {
     }
 
     /// Reports corruption unless a link leads to a stored change, or is 0.
-    func require(_ change: Int64) throws(SQLiteError) { if change > 0, try pointers(of: change) == nil { throw missing(change) } }
+    private func require(_ change: Int64) throws(SQLiteError) {
+        if change > 0, try pointers(of: change) == nil { throw missing(change) }
+    }
 
     /// Nil if the change is not stored: not flushed yet, or compacted.
     func pointers(of change: Int64) throws(SQLiteError) -> (previous: Int64, jump: Int64, version: Int64)? {
@@ -119,6 +121,13 @@ final class MVCCReader {
             key: key, value: withValue ? selectChange.bytes(4) : [], created: selectChange.integer(1),
             modified: selectChange.integer(0),
             version: selectChange.integer(2), lease: selectChange.integer(3))
+    }
+
+    /// The state that an update or a deletion after the compaction revision replaced. Compaction keeps it, so its absence is corruption.
+    func replacedState(_ change: Int64, key: [UInt8]) throws(SQLiteError) -> KeyValue? {
+        let state = try state(after: change, key: key, withValue: true)
+        if state == nil { try require(change) }
+        return state
     }
 
     /// Binary search for a change number that separates the changes up to `revision` from the later ones.
