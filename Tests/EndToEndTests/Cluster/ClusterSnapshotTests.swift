@@ -189,8 +189,9 @@ struct ClusterSnapshotTests {
         #expect(try others[0].client().put("/missed", "2").isSuccess)
         let ledger = Ledger()
         let load = Load(on: [try cluster.leader().port], ledger, .init(writers: 32, keysPerWriter: 5, postEvery: 40, round: 1))
-        // Overflow the shorter history, and compact the entries that the isolated member needs.
-        #expect(eventually(within: 180) { ledger.acknowledged >= 1100 && others.allSatisfy { $0.compactedIndex > 100 } })
+        // Overflow the shorter history, and compact the entries that the isolated member needs. Counting acknowledged writes
+        // is not enough: a snapshot holds only the flushed ones, which include all compacted ones.
+        #expect(eventually(within: 180) { others.allSatisfy { $0.compactedIndex > 1100 } })
         try load.stop()
         #expect(
             try isolated.client().get("/read").decodeBody().node?.value == "before",

@@ -75,14 +75,16 @@ struct SpaceReclamationTests {
         #expect(again.succeeded, "\(again.text)")
     }
 
-    @Test("Space is reclaimed without data loss even if another process immediately takes the freed space")
-    func vacuumCompletesOnDiskThatStaysFull() throws {
+    /// With a short history, the WAL file stays smaller than the size at which it is checkpointed.
+    @Test(
+        "Space is reclaimed without data loss even if another process immediately takes the freed space", arguments: [10, 1000])
+    func vacuumCompletesOnDiskThatStaysFull(historyEvents: Int) throws {
         let testDir = try TestDirectory()
         guard let disk = try SmallDisk(testDir("disk"), megabytes: 180) else {
             print("not tested: space reclamation on a full disk (mounting a small file system is not allowed here)")
             return
         }
-        let server = try Server(disk.path + "/data")
+        let server = try Server(disk.path + "/data", flags: ["--history-events", "\(historyEvents)"])
         let client = server.client()
         #expect(try client.put("/kept", "1").isSuccess)
         let value = String(repeating: "v", count: 1 << 16)
@@ -92,7 +94,7 @@ struct SpaceReclamationTests {
         try #require(eventually(within: 120) { Files.size(tree + "-wal") == 0 && Files.size(tree) > 600 << 16 })
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the events that refer to the values out of the history.
-        for number in 0..<1000 { #expect(try client.put("/small", "\(number)").isSuccess) }
+        for number in 0..<historyEvents { #expect(try client.put("/small", "\(number)").isSuccess) }
         try #require(try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM change_values").text == "0\n" })
         #expect(
             try eventually(within: 120) {

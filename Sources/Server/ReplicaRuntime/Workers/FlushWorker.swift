@@ -337,9 +337,14 @@ final class FlushWorker: @unchecked Sendable {
     private func vacuum() throws(StorageError) {
         guard needsVacuum, !retriesCheckpoint, !isHistoryPinned, !store.isFrozen else { return }
         hasCachedPages = true
-        // Before the step: if the disk has filled up since the last flush, the step fits only at the start of the WAL file.
         try checkpoint(force: false)
         isVacuuming = try vacuumStep(isIdle: true)
+        if !isVacuuming, store.needsVacuum {
+            // The step did not fit on the disk. A small one may fit at the start of the WAL file, unless that is truncated first.
+            try checkpoint(force: true)
+            vacuumPages.restartAtMinimum()
+            isVacuuming = try vacuumStep(isIdle: true)
+        }
         if isVacuuming { return }
         do {
             // If a reader blocks the truncation, it is retried later.

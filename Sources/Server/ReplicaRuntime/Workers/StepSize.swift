@@ -11,6 +11,8 @@ struct StepSize {
     /// Starts small, because nothing is known about the cost yet.
     init(_ limits: ClosedRange<Int>) { (count, self.limits) = (max(limits.lowerBound, limits.upperBound / 16), limits) }
 
+    mutating func restartAtMinimum() { count = limits.lowerBound }
+
     /// Records the duration of a step that did work.
     mutating func record(nanoseconds: Int64) {
         if nanoseconds > Self.targetNanoseconds {

@@ -98,8 +98,7 @@ final class ReadPool: Sendable {
         let (signals, started, files) = state.withLockedValue { state -> ([Inbox<Void>], Int, FilePresence?) in
             let share = state.fastJobsNeeded > 0 ? 1 : Self.jobsPerThread
             let wanted = state.files == nil ? 0 : max(0, (state.jobs.count + share - 1) / share - state.waking)
-            let signals = Array(state.idle.suffix(wanted))
-            state.idle.removeLast(signals.count)
+            let signals = (0..<min(wanted, state.idle.count)).compactMap { _ in state.idle.popLast() }
             let started = min(wanted - signals.count, maxThreads - state.threads)
             state.threads += started
             state.waking += signals.count + started
