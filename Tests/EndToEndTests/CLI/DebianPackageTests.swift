@@ -17,9 +17,7 @@ struct DebianPackageTests {
         return (try? Run("/bin/sh", ["-c", script])).flatMap { $0.succeeded ? $0.text : nil }
     }()
 
-    @Test(
-        .enabled(if: mirror != nil, "needs root on Debian, namespaces, debootstrap and a mirror"),
-        .disabled(if: Program.isSanitized, "the chroot lacks the sanitizer's settings"))
+    @Test(.enabled(if: mirror != nil, "needs root on Debian, namespaces, debootstrap and a mirror"))
     func packageReplacesDebiansEtcdAndRunsWithItsSettings() throws {
         let testDir = try TestDirectory()
         let bin = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path

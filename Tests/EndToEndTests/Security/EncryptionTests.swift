@@ -361,8 +361,7 @@ struct EncryptionTests {
         }
         for _ in 0..<5 { #expect(try member.curl("/v2/keys/k", ["-XPUT", "-d", "value=1"], as: nil).succeeded) }
         let grown = try resident() - before
-        // The sanitizer's shadow memory counts as resident.
-        if !Program.isSanitized { #expect(grown < 100 << 20, "\(grown) bytes") }
+        #expect(grown < 100 << 20, "\(grown) bytes")
         let metrics = try member.curl("/metrics", as: nil).text
         #expect(metrics.contains("etclite_client_handshakes_in_progress "))
         #expect(

@@ -137,8 +137,6 @@ enum Program {
     static let server = path("etclite")
     static let offlineTool = path("etcliteutl")
     static let client = path("etclitectl")
-    /// Whether the programs are built with ThreadSanitizer (`tools/test --tsan`).
-    static let isSanitized = ProcessInfo.processInfo.environment["ETCLITE_TEST_SANITIZED"] != nil
 
     /// Looks in `ETCLITE_BIN` if it is set, otherwise in the directory of the test executable.
     private static func path(_ name: String) -> String {
