@@ -12,13 +12,7 @@ let settings: [SwiftSetting] = [
 ]
 
 // To add a migration, add its SQL file, its name here, and a line in migrations/Migrations.swift.
-let migrations = [
-    "0001_log_initial", "0002_tree_initial", "0003_log_install", "0004_tree_checksum", "0005_log_row_checksums",
-    "0006_log_access",
-    "0007_tree_access", "0008_tree_values", "0009_tree_revisions", "0010_log_revisions", "0011_tree_range_access",
-    "0012_tree_alarms", "0013_tree_compaction", "0014_tree_lease_checkpoints", "0015_tree_timeline",
-    "0016_history_initial",
-]
+let migrations = ["0017_log_initial", "0018_tree_initial", "0019_history_initial"]
 
 /// A library below `Sources/`, named after its directory.
 func module(_ path: String, _ dependencies: [Target.Dependency] = []) -> Target {
@@ -223,7 +217,7 @@ let targets: [Target] = [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "Storage", "SQLite", "V2Store", "Codec",
             "etclite",
         ] + nio,
-        exclude: ["Clients", "Releases"]),
+        exclude: ["Clients", "Upgrade/prerelease.tar.gz"]),
     .target(
         name: "FuzzTargets",
         dependencies: [

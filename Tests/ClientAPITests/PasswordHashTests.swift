@@ -5,24 +5,14 @@ import Testing
 @Suite("Password hashes")
 struct PasswordHashTests {
     private let format = PasswordHash(cost: 4)
-    /// The password `secret` at the lowest cost, from Python's `hashlib.scrypt`.
-    private let hash = Array(
-        "$scrypt$ln=1,r=1,p=1$000102030405060708090a0b0c0d0e0f$7480df07162d231e5389814f2330eb017b52a558cc510bb5cb55d3ddbfabae3a"
-            .utf8)
+    /// The password `secret` at the lowest cost, from Go's bcrypt.
+    private let hash = Array("$2a$04$naEN857FazXqUV7bFVvTHescYRfHd9qvXtz101m2XHCBI7ixq/G9q".utf8)
 
     @Test func correctPasswordMatches() { #expect(format.matches(Array("secret".utf8), hash)) }
 
     /// A comparison that depends on too few bytes accepts some of these.
     @Test func noneOfManyWrongPasswordsMatches() {
         #expect((0..<4000).filter { format.matches(Array("wrong\($0)".utf8), hash) }.isEmpty)
-    }
-
-    @Test func everyDigitOfTheKeyIsCompared() {
-        for index in hash.indices.suffix(64) {
-            var changed = hash
-            changed[index] = changed[index] == UInt8(ascii: "0") ? UInt8(ascii: "1") : UInt8(ascii: "0")
-            #expect(!format.matches(Array("secret".utf8), changed), "digit \(index)")
-        }
     }
 
     /// The hashes are from Go's bcrypt. libxcrypt's own `$2a$` gives another result for the second password.
@@ -60,11 +50,10 @@ struct PasswordHashTests {
     @Test(arguments: ["abNANd1rDfiNc", "$2a$31$naEN857FazXqUV7bFVvTHescYRfHd9qvXtz101m2XHCBI7ixq/G9q", "", "$2a$04$"])
     func otherHashMatchesNothing(text: String) { #expect(!format.matches(Array("secret".utf8), Array(text.utf8))) }
 
-    @Test func scryptIsUsedOnlyWhereBcryptCannotBe() throws {
-        func prefix(_ hash: [UInt8]?) -> String { String(decoding: (hash ?? []).prefix(7), as: UTF8.self) }
-        #expect(prefix(format.make([1])) == "$2a$04$")
-        #expect(prefix(format.make([1], allowsBcrypt: false)) == "$scrypt")
-        #expect(prefix(format.make([1, 0, 2])) == "$scrypt")
+    @Test func passwordThatBcryptWouldTruncateIsRejected() {
+        let longest = [UInt8](repeating: 1, count: 72)
+        #expect(PasswordHash.rejection(of: longest) == nil && format.make(longest)?.starts(with: "$2a$04$".utf8) == true)
+        for password in [longest + [1], [1, 0, 2]] { #expect(PasswordHash.rejection(of: password) != nil && format.make(password) == nil) }
     }
 
     @Test func invalidCostSelectsTheDefault() {

@@ -74,7 +74,7 @@ struct PeerHandshakeTests {
         #expect(try reason(1) { $0.to = MemberID(3) } == .toMismatch)
         #expect(try reason(2) { _ in } == .toMismatch)
         #expect(try reason(0) { _ in } == .toMismatch)
-        #expect(try reason(1) { $0.protocolVersion = 2 } == .incompatibleVersion)
+        #expect(try reason(1) { $0.protocolVersion = 1 } == .incompatibleVersion)
         #expect(try reason(1) { $0.cluster = MemberID(7) } == .clusterMismatch)
         #expect(try reason(1) { _ in } == nil)
     }
@@ -127,20 +127,18 @@ struct PeerHandshakeTests {
             cluster: MemberID(0x0102), member: MemberID(1), serverVersion: "3.4.23", minimumVersion: "3.0.0")
         let handshake = Handshake(.snapshot, from: identity, to: MemberID(2))
         let handshakeHex =
-            "0102" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05332e302e30"
-        // The feature byte comes last, and is absent from the handshakes of older versions.
-        let handshakeWithFeatures = handshakeHex + "df"
+            "0202" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05332e302e30"
         #expect(String(decoding: Handshake.preface, as: UTF8.self) == "ETCLITE/PEER/1\r\n" && Handshake.preface.count == 16)
         let frame = Frame.wrap(.handshake) { handshake.encode(into: &$0) }
-        #expect(hex(frame) == "29000000" + "02b0400d" + "01" + handshakeWithFeatures)
+        #expect(hex(frame) == "28000000" + "a302314a" + "01" + handshakeHex)
         let rejection = HandshakeRejection(.senderRemoved, "gone")
         #expect(
             HandshakeReply(handshake: handshake, rejection: rejection).frame
-                == bytes("02" + "03" + "04676f6e65" + handshakeWithFeatures))
+                == bytes("02" + "03" + "04676f6e65" + handshakeHex))
         #expect(
-            HandshakeReply(bytes("02" + "03" + "04676f6e65" + handshakeWithFeatures + "0a0b"))
+            HandshakeReply(bytes("02" + "03" + "04676f6e65" + handshakeHex + "0a0b"))
                 == HandshakeReply(handshake: handshake, rejection: rejection))
-        #expect(HandshakeReply(handshake: handshake, rejection: nil).frame == bytes("02" + "00" + "00" + handshakeWithFeatures))
+        #expect(HandshakeReply(handshake: handshake, rejection: nil).frame == bytes("02" + "00" + "00" + handshakeHex))
         #expect(HandshakeReply(bytes("02" + "63" + "00" + handshakeHex))?.rejection?.reason == .other)
 
         let header = SnapshotHeader(

@@ -12,9 +12,9 @@ struct PeerSendQueueTests {
     private let two = MemberID(2)
 
     /// Drains the queue and decodes its frames.
-    private func frames(_ queue: inout PeerSendQueue, inParts: Bool) -> [(kind: FrameKind, bytes: [UInt8])] {
+    private func frames(_ queue: inout PeerSendQueue) -> [(kind: FrameKind, bytes: [UInt8])] {
         var frames: [(FrameKind, [UInt8])] = []
-        while let frame = queue.takeBatch() ?? queue.takeBulk(inParts: inParts) {
+        while let frame = queue.takeBatch() ?? queue.takeBulk() {
             var input = PeerFrameDecoder()
             input.append(frame)
             guard case .frame(let kind, let body) = input.next(maxBytes: 64 << 20) else { return [] }
@@ -23,8 +23,8 @@ struct PeerSendQueueTests {
         return frames
     }
 
-    @Test("Small messages share a frame in order; large ones follow in parts and are reassembled", arguments: [true, false])
-    func smallMessagesBatchAndLargeOnesReassembleInOrder(inParts: Bool) {
+    @Test("Small messages share a frame in order; large ones follow in parts and are reassembled")
+    func smallMessagesBatchAndLargeOnesReassembleInOrder() {
         var queue = PeerSendQueue()
         let small = [append(1, bytes: 100, from: one, to: two), heartbeat(7, from: one, to: two)]
         let large = [
@@ -34,7 +34,7 @@ struct PeerSendQueueTests {
         for message in small + large { queue.add(message, size: PeerMessageCodec.maxSize(of: message)) }
         queue.add(heartbeat(8, from: one, to: two), size: 128)
         #expect(queue.messages == 6 && queue.hasBulk)
-        let frames = frames(&queue, inParts: inParts)
+        let frames = frames(&queue)
         #expect(queue.bytes == 0 && queue.messages == 0)
         #expect(frames.first.map { PeerMessageCodec.decode($0.bytes, from: 1) } == small + [heartbeat(8, from: one, to: two)])
         var parts = PartAssembler()
@@ -43,7 +43,7 @@ struct PeerSendQueueTests {
             switch frame.kind {
             case .messages: received += PeerMessageCodec.decode(frame.bytes, from: 1) ?? []
             case .part:
-                #expect(inParts && frame.bytes.count <= PeerLimits.partBytes + 2)
+                #expect(frame.bytes.count <= PeerLimits.partBytes + 2)
                 if case .complete(let bytes) = parts.append(frame.bytes, maxBytes: 1 << 20) {
                     received += PeerMessageCodec.decode(bytes) ?? []
                 }
@@ -51,7 +51,7 @@ struct PeerSendQueueTests {
             }
         }
         #expect(received == large)
-        #expect(frames.count == (inParts ? 1 + 4 + 1 + 2 : 4))
+        #expect(frames.count == 1 + 4 + 1 + 2)
     }
 
     @Test("Empty, malformed and oversized sequences of parts are rejected")
@@ -74,12 +74,12 @@ struct PeerSendQueueTests {
     }
 
     /// A connected fake peer that has been sent a 10 MiB append and has read none of it.
-    private func slowPeer(_ features: Handshake.Features) throws -> (TestMember, RawServer, RawClient) {
+    private func slowPeer() throws -> (TestMember, RawServer, RawClient) {
         let member = try TestMember(1)
         let server = try RawServer()
         try member.setPeers([(two, [server.url])])
         let peer = try server.accept()
-        try peer.replyToHandshake(as: two) { $0.features = features }
+        try peer.replyToHandshake(as: two)
         #expect(try member.eventually { $0.links.isConnected(MemberID(2)) })
         try member.send(append(1, bytes: 10 << 20, from: one, to: two))
         return (member, server, peer)
@@ -87,7 +87,7 @@ struct PeerSendQueueTests {
 
     @Test("A heartbeat overtakes a 10 MiB append to a slow peer")
     func heartbeatOvertakesLargeAppend() throws {
-        let (member, server, peer) = try slowPeer(.parts)
+        let (member, server, peer) = try slowPeer()
         pause(milliseconds: 50)
         try member.send(heartbeat(5, from: one, to: two))
         var bytesBefore = 0
@@ -101,28 +101,6 @@ struct PeerSendQueueTests {
         }
         #expect(kinds.contains(.part) && bytesBefore < 10 << 20)
         withExtendedLifetime(server) {}
-    }
-
-    @Test("A peer of an older version is sent no parts")
-    func olderPeerIsSentNoParts() throws {
-        let (member, server, peer) = try slowPeer([])
-        while true {
-            let frame = try peer.frame()
-            #expect(frame[0] != FrameKind.part.rawValue)
-            if frame[0] == FrameKind.messages.rawValue {
-                #expect(PeerMessageCodec.decode(frame, from: 1) == [append(1, bytes: 10 << 20, from: one, to: two)])
-                break
-            }
-        }
-        withExtendedLifetime((member, server)) {}
-        var reader = ByteReader(
-            HandshakeReply(
-                handshake: Handshake(
-                    .messages,
-                    from: PeerIdentity(
-                        cluster: one, member: one, serverVersion: "3.4.23", minimumVersion: "3.0.0"), to: two), rejection: nil
-            ).frame.dropLast(), from: 3)
-        #expect(Handshake(from: &reader)?.features == [], "an older handshake has no feature byte")
     }
 
     @Test("Invalid parts close the connection")

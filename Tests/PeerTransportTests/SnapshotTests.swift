@@ -190,7 +190,9 @@ struct SnapshotTests {
 
     @Test("A receiver that disconnects, rejects midway or violates the protocol ends the transfer", arguments: 0..<5)
     func misbehavingReceiverEndsTransfer(kind: Int) throws {
-        let one = try TestMember(1)
+        var limits = PeerLimits()
+        limits.transferResumeSeconds = 0
+        let one = try TestMember(1, limits: limits)
         let server = try RawServer()
         // The first connection is the message stream.
         try one.setPeers([(MemberID(2), [server.url])])
@@ -199,7 +201,7 @@ struct SnapshotTests {
         let peer = try server.accept()
         try peer.replyToHandshake(as: MemberID(2))
         _ = try peer.frame()
-        let acceptance = Frame.wrap(SnapshotReply.frame(nil))
+        let acceptance = Frame.wrap(SnapshotReply.acceptance(from: 0))
         switch kind {
         case 0:
             peer.hangUp()
@@ -281,13 +283,14 @@ struct SnapshotTests {
     @Test("A receiver that answers pings may take any time for its reply")
     func slowReplyMeetsNoDeadline() throws {
         var limits = PeerLimits()
-        limits.transferReplyTimeoutSeconds = 0
+        limits.transferIdleTimeoutSeconds = 2
+        limits.transferResumeSeconds = 0
         let (one, two) = try pair(limits)
         try two.onLoop { $0.record.holdsReplies = true }
         try send(source.write("tree", [1, 2, 3]), from: one, to: two.id)
         #expect(try two.eventually { $0.record.heldReplies.count == 1 })
         let start = NIODeadline.now()
-        #expect(try one.eventually { _ in .now() > start + .seconds(2) })
+        #expect(try one.eventually { _ in .now() > start + .seconds(4) })
         try two.onLoop { $0.record.heldReplies[0](nil) }
         #expect(try outcome(one) == .delivered)
     }
@@ -296,6 +299,7 @@ struct SnapshotTests {
     func stalledSenderOrReceiverTimesOut() throws {
         var limits = PeerLimits()
         limits.transferIdleTimeoutSeconds = 1
+        limits.transferResumeSeconds = 0
         let (one, two) = try pair(limits)
         let client = try offer(10 << 20, to: two)
         client.send(chunk([1]))
@@ -310,7 +314,7 @@ struct SnapshotTests {
         let peer = try server.accept()
         try peer.replyToHandshake(as: MemberID(4))
         _ = try peer.frame()
-        peer.send(Frame.wrap(SnapshotReply.frame(nil)))
+        peer.send(Frame.wrap(SnapshotReply.acceptance(from: 0)))
         #expect(try outcome(one) == .failed("timed out waiting for the peer"))
     }
 

@@ -113,7 +113,7 @@ struct MVCCCorruptionDetectionTests {
             "1 keys are both live and deleted"
         ),
         ("DELETE FROM leases WHERE id = 8", "table state, checksum"),
-        ("UPDATE leases SET seconds = 61 WHERE id = 7", "table state, checksum"),
+        ("UPDATE leases SET ttl = 61 WHERE id = 7", "table state, checksum"),
         ("DELETE FROM leases WHERE id = 7; UPDATE state SET checksum = NULL", "1 keys have a lease that does not exist"),
         ("UPDATE state SET compacted = 9, checksum = NULL", "the compaction revision is above"),
     ]

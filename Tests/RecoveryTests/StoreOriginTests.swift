@@ -11,7 +11,7 @@ import Testing
 @Suite("MVCC history of new, imported, restored and rebuilt stores")
 struct StoreOriginTests {
     enum Origin: CaseIterable {
-        case new, imported, importedThenRestored, restored, bumped, bumpedImport, markedCompacted, snapshot, upgraded
+        case new, imported, importedThenRestored, restored, bumped, bumpedImport, markedCompacted, snapshot
         case compacted, replayed, forked
     }
 
@@ -88,7 +88,6 @@ struct StoreOriginTests {
         }
         switch origin {
         case .new: return source.directory.stateDatabase
-        case .upgraded: return try olderCopy(of: source.directory.stateDatabase)
         case .compacted:
             _ = try Compaction.run(source.path, into: new.path)
             return new.stateDatabase
@@ -124,20 +123,5 @@ struct StoreOriginTests {
         model = Model(table: model.table, current: model.current + bump, compacted: model.compacted, skipped: skipped)
         if origin == .markedCompacted { _ = model.apply(.compact(revision: model.current)) }
         return new.stateDatabase
-    }
-
-    /// Copies the rows into a file with the first schema version that has the MVCC tables.
-    private func olderCopy(of tree: String) throws -> String {
-        let connection = try Connection(scratch("older.db"), as: .stateWriter)
-        defer { connection.close() }
-        _ = try Migrator.migrate(connection, Schema.state.filter { $0.number <= 9 })
-        try connection.execute("ATTACH '\(tree)' AS source")
-        for table in ["state", "members", "events", "revisions", "newest", "deleted", "leases"] {
-            let names = "SELECT group_concat('\"' || name || '\"') FROM pragma_table_info('\(table)', 'main')"
-            let columns = try connection.text(names) ?? ""
-            try connection.execute("INSERT INTO main.\(table)(\(columns)) SELECT \(columns) FROM source.\(table)")
-        }
-        try connection.execute("DETACH source")
-        return connection.path
     }
 }

@@ -142,7 +142,7 @@ final class StateFixture {
 }
 
 /// The rows of some tables as text; by default the v2, state and member rows of a state database.
-func dump(_ path: String, tables: [String] = ["nodes", "change_values", "past_values", "events", "state", "members"]) throws
+func dump(_ path: String, tables: [String] = ["nodes", "change_values", "event_only_values", "events", "state", "members"]) throws
     -> [String]
 {
     let connection = try Connection(path, as: .reader)

@@ -15,7 +15,7 @@ struct PathLimitsTests {
         #expect(!long(TreePath.maxBytes + 1).isWithinLimits)
     }
 
-    @Test("Apply ignores the limits, because a log from an older version may exceed them")
+    @Test("Apply ignores the limits, because the result of a logged entry must not depend on them")
     func applyIgnoresLimits() {
         var tree = KeyTree(table: MemoryNodeTable(), index: 3)
         guard case .success = tree.apply(Command(.set, deep(TreePath.maxSegments + 50)), at: 0, watched: WatchedPaths()) else {

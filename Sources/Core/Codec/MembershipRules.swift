@@ -66,9 +66,6 @@ package enum MembershipRules {
     }
 
     /// An additional check by the leader: another member has one of the peer URLs in a different but equivalent form.
-    ///
-    /// It must not be used during apply. Members of earlier versions compare URLs as strings, and all members must reach the same
-    /// result.
     package static func canonicalURLConflict(_ change: MembershipChange, in members: [Member]) -> MembershipError? {
         let (id, peerURLs): (MemberID, [String])
         switch change {

@@ -55,8 +55,6 @@ final class DialedConnection: ChannelInboundHandler {
     private var input = PeerFrameDecoder()
     private var context: ChannelHandlerContext?
     private var deadline: Scheduled<Void>?
-    /// The features that the peer supports; empty before its handshake.
-    private(set) var peerFeatures: Handshake.Features = []
     /// Bytes passed to `write` so far.
     private(set) var writtenBytes = 0
 
@@ -144,7 +142,6 @@ final class DialedConnection: ChannelInboundHandler {
         }
         deadline?.cancel()
         phase = .open
-        peerFeatures = reply.handshake.features
         owner?.connectionOpened(self)
     }
 

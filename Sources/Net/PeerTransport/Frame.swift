@@ -19,12 +19,11 @@ enum FrameKind: UInt8, Sendable {
     /// The sender's peer URLs: a count byte followed by the URLs.
     case addresses = 11
     /// A fragment of a `messages` body without its kind: a byte that is 1 for the last fragment and otherwise 0, then the data.
-    /// Fragments are sent in order, never interleaved with those of another body, and only to peers whose handshake has
-    /// `Features.parts`.
+    /// Fragments are sent in order, and never interleaved with those of another body.
     case part = 12
     /// The sender's disk was full and has free space again. No payload.
     case diskSpaceAvailable = 13
-    /// A snapshot's header again, after its connection broke. Sent only to a receiver whose acceptance had an offset.
+    /// A snapshot's header again, after its connection broke.
     case snapshotResume = 14
 }
 

@@ -28,7 +28,7 @@ package struct Handshake: Equatable, Sendable {
 
     /// The bytes before the first frame of every connection. No HTTP request starts with them.
     package static let preface = Array("ETCLITE/PEER/1\r\n".utf8)
-    package static let protocolVersion: UInt8 = 1
+    package static let protocolVersion: UInt8 = 2
 
     package var protocolVersion = Handshake.protocolVersion
     package var purpose: Purpose
@@ -37,10 +37,6 @@ package struct Handshake: Equatable, Sendable {
     package var to: MemberID
     package var serverVersion: String
     package var minimumVersion: String
-    /// The optional features that the sender supports. Older versions omit the field.
-    package var features = Features.supported
-
-    package typealias Features = PeerFeatures
 
     package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {
         self.purpose = purpose
@@ -59,7 +55,6 @@ package struct Handshake: Equatable, Sendable {
         writer.write(to.value)
         writer.write(Array(serverVersion.utf8))
         writer.write(Array(minimumVersion.utf8))
-        writer.write(features.rawValue)
     }
 
     /// Fails for malformed input. Fields that a newer version appends are ignored.
@@ -75,7 +70,6 @@ package struct Handshake: Equatable, Sendable {
         self.to = MemberID(to)
         self.serverVersion = serverVersion
         self.minimumVersion = minimumVersion
-        features = Features(rawValue: reader.readByte() ?? 0)
     }
 }
 

@@ -30,9 +30,6 @@ package struct PeerLimits: Sendable {
     package var transferIdleTimeoutSeconds = 60
     /// Time for which both sides keep a snapshot transfer whose connection has broken.
     package var transferResumeSeconds = 30
-    /// Time from the last byte of a snapshot to the reply of a receiver of an earlier version, which reads the whole file and
-    /// answers no pings meanwhile.
-    package var transferReplyTimeoutSeconds = 600
     /// Minimum interval between identical log events about one peer.
     package var logIntervalSeconds = 60
 

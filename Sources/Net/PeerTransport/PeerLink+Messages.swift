@@ -46,7 +46,7 @@ extension PeerLink {
         while let open {
             sendBatch(on: open)
             var parts = 0
-            while open.isWritable, let frame = sendQueue.takeBulk(inParts: open.peerFeatures.contains(.parts)) {
+            while open.isWritable, let frame = sendQueue.takeBulk() {
                 bytes += frame.readableBytes
                 parts += 1
                 write(frame, on: open)

@@ -14,8 +14,7 @@ import NIOCore
 ///      └─────────────────────────────────────> bulk: split into parts ──────────┘    (bulk only while writable)
 /// ```
 ///
-/// Appends keep their relative order, and so do forwarded proposals. A peer that does not support parts gets large messages
-/// whole.
+/// Appends keep their relative order, and so do forwarded proposals.
 struct PeerSendQueue {
     /// The small messages of this event-loop tick, as one frame body; empty if there are none.
     private var batch = ByteWriter()
@@ -61,9 +60,9 @@ struct PeerSendQueue {
     }
 
     /// Removes and returns the next bulk frame: a whole message, or its next part.
-    mutating func takeBulk(inParts: Bool) -> ByteBuffer? {
+    mutating func takeBulk() -> ByteBuffer? {
         guard let body = bulk.first else { return nil }
-        guard inParts, body.count > PeerLimits.partBytes else {
+        guard body.count > PeerLimits.partBytes else {
             removeFirst(body.count)
             return Frame.wrap(body)
         }

@@ -31,7 +31,7 @@ enum ForwardedFields {
                 headers.add(name: name, value: value)
             }
         }
-        // Also for a client of a unix socket: older members recognise a proxy by this field alone.
+        // Also for a client of a unix socket: this field marks the request as forwarded.
         forwardedFor.append(address(of: request.remoteAddress) ?? "unknown")
         headers.add(name: "X-Forwarded-For", value: forwardedFor.joined(separator: ", "))
         headers.add(name: "Via", value: via)

@@ -120,7 +120,7 @@ package final class DirectoryBuilder {
         descriptor = opened
         var status = stat()
         if fstat(opened, &status) == 0, status.st_uid != geteuid() || status.st_mode & 0o077 != 0 {
-            _ = fchown(opened, geteuid(), gid_t.max)
+            if status.st_uid != geteuid() { _ = fchown(opened, geteuid(), gid_t.max) }
             fchmod(opened, 0o700)
         }
         for name in names { try FileOperations.removeTree(partial.path + "/" + name) }

@@ -1,5 +1,4 @@
 import Auth
-import Bcrypt
 import EtcdFormats
 import Glibc
 import Storage
@@ -37,7 +36,6 @@ package enum EtcdExport {
             let staged = workDirectory + "/snapshot.db"
             let (revision, summary, notices) = try mappingStorageErrors { () throws(StorageError) in
                 let revisions = try BackupRevisions(backup: backup)
-                try requireRootAccess(revisions.access.v3)
                 try write(revisions, to: staged, progress)
                 let summary = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotSummary(staged) }
                 try FileOperations.renameWithoutReplacing(staged, to: path)
@@ -72,28 +70,7 @@ package enum EtcdExport {
                     + (revisions.access.v3.isEnabled ? "" : ", so a cluster restored from it has no authentication at all")
                     + "; set up authentication again before clients can reach the restored cluster")
         }
-        let users = revisions.access.v3.users.filter(hasForeignHash)
-        if !users.isEmpty { notices.append("in etcd, some users cannot log in: \(passwordAdvice(for: users))") }
         return notices
-    }
-
-    /// Refuses a snapshot from which etcd would start with authentication, but without a root who can log in.
-    private static func requireRootAccess(_ auth: V3AuthStore) throws(StorageError) {
-        let roots = auth.users.filter { auth.isRoot($0.name) && $0.password?.isEmpty == false }
-        guard auth.isEnabled, !roots.isEmpty, roots.allSatisfy(hasForeignHash) else { return }
-        throw .rejected(
-            "in etcd, no root could log in: \(passwordAdvice(for: auth.users.filter(hasForeignHash))), and export again")
-    }
-
-    private static func hasForeignHash(_ user: V3User) -> Bool {
-        user.password.map { !$0.isEmpty && BcryptHash($0) == nil } ?? false
-    }
-
-    private static func passwordAdvice(for users: [V3User]) -> String {
-        let names = users.prefix(20).map { String(decoding: $0.name, as: UTF8.self).debugDescription }
-        let others = users.count > names.count ? " and \(users.count - names.count) more" : ""
-        return "it cannot verify the scrypt hashes of \(names.joined(separator: ", "))\(others). With all members upgraded, "
-            + "set each password again with `etclitectl user passwd NAME` (the same one will do, up to 72 bytes)"
     }
 
     private static func write(_ revisions: BackupRevisions, to path: String, _ progress: ProgressReport?) throws(StorageError) {

@@ -72,7 +72,7 @@ package struct KeyListing {
         order.flush(body)
     }
 
-    // MARK: MVCC store (empty in files whose schema predates it)
+    // MARK: MVCC store
 
     /// Returns the state of a v3 key; nil if it does not exist.
     package func state(of key: [UInt8]) throws(RecoveryError) -> KeyValue? {

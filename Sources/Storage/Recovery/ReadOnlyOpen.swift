@@ -32,6 +32,7 @@ package enum ReadOnlyOpen {
                     "cannot read \(file): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
             }
         }
+        try mappingStorageErrors { () throws(StorageError) in try directory.requireSupportedFormat() }
         return directory
     }
 

@@ -3,16 +3,11 @@ package struct Migration: Sendable {
     package let number: Int
     package let title: String
     package let sql: String
-    /// Updates existing rows in ways that SQL cannot compute. Runs after `sql`, in the same transaction.
-    package let backfill: (@Sendable (Connection) throws(SQLiteError) -> Void)?
 
-    package init(
-        number: Int, title: String, sql: String, backfill: (@Sendable (Connection) throws(SQLiteError) -> Void)? = nil
-    ) {
+    package init(number: Int, title: String, sql: String) {
         self.number = number
         self.title = title
         self.sql = sql
-        self.backfill = backfill
     }
 }
 
@@ -22,10 +17,13 @@ package enum Migrator {
         case sqlite(SQLiteError)
         /// The file was written by a newer version.
         case newer(file: String, found: Int, known: Int)
+        /// The file's schema precedes the first migration.
+        case older(file: String, found: Int)
 
         package var description: String {
             switch self {
             case .sqlite(let error): return error.description
+            case .older(let file, let found): return "\(file): schema number \(found) is not valid for this kind of file"
             case .newer(let file, let found, let known):
                 return "\(file): its schema is number \(found), but this version supports only up to \(known); "
                     + "use the version that wrote it, or a newer one"
@@ -41,13 +39,14 @@ package enum Migrator {
         return Int(try connection.integer("SELECT max(number) FROM schema_migrations") ?? 0)
     }
 
-    /// Returns the file's schema version, or throws if it is newer than the last migration in `catalogue`.
+    /// Returns the file's schema version, or throws if it is outside the range of `catalogue`.
     @discardableResult
     package static func requireKnown(_ connection: Connection, _ catalogue: [Migration]) throws(MigrationError) -> Int {
         let found: Int
         do { found = try version(of: connection) } catch { throw .sqlite(error) }
         let known = catalogue.last?.number ?? 0
         guard found <= known else { throw .newer(file: connection.path, found: found, known: known) }
+        guard found == 0 || found >= catalogue.first?.number ?? 0 else { throw .older(file: connection.path, found: found) }
         return found
     }
 
@@ -64,7 +63,6 @@ package enum Migrator {
                             number INTEGER PRIMARY KEY, title TEXT NOT NULL, applied TEXT NOT NULL) STRICT
                         """)
                     try connection.execute(migration.sql)
-                    try migration.backfill?(connection)
                     let record = try connection.prepare("INSERT INTO schema_migrations VALUES (?, ?, datetime('now'))")
                     try record.bind(1, Int64(migration.number))
                     try record.bind(2, text: migration.title)

@@ -35,6 +35,15 @@ extension DataDirectory {
         return (FileOperations.size(file + "-wal") ?? 0) == 0 ? .immutable : .reader
     }
 
+    /// Refuses the directory of a pre-release build without writing to it, so that that build can still open it.
+    ///
+    /// Reading a WAL would change its `-shm` file, so only the main files are read. Whatever is wrong with them otherwise is reported
+    /// when they are opened.
+    package func requireSupportedFormat() throws(StorageError) {
+        let number = PrereleaseBackup.schema(of: log) ?? PrereleaseBackup.schema(of: stateDatabase)
+        if let number, PrereleaseBackup.schemas.contains(number) { throw PrereleaseBackup.refusal(of: path) }
+    }
+
     /// Opens a file read-only, starts a read transaction, and verifies the schema.
     func openReadOnly(_ file: String, _ catalogue: [Migration]) throws(StorageError) -> Connection {
         if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
@@ -45,10 +54,6 @@ extension DataDirectory {
             try requireOwnLog()
         }
         try FileOperations.requireFile(file, followLinks: false)
-        guard !FileReplacement.isPending(file) else {
-            throw .rejected(
-                "\(file) was being replaced by a copy when the server crashed; start the server once to finish the replacement")
-        }
         let wal = file + "-wal"
         if FileOperations.kind(wal) != nil { try FileOperations.requireFile(wal, followLinks: false) }
         let connection: Connection

@@ -3,11 +3,7 @@ import SQLite
 
 /// The embedded migrations of the Raft log, the state database and log segments, in the form that `Migrator` takes.
 package enum Schema {
-    package static let log = Migrations.log.map { file in
-        Migration(
-            number: file.number, title: file.title, sql: file.sql,
-            backfill: file.number == RowChecksum.schema ? RowChecksum.backfill : nil)
-    }
+    package static let log = Migrations.log.map { Migration(number: $0.number, title: $0.title, sql: $0.sql) }
     package static let state = Migrations.tree.map { Migration(number: $0.number, title: $0.title, sql: $0.sql) }
     package static let history = Migrations.history.map { Migration(number: $0.number, title: $0.title, sql: $0.sql) }
 }

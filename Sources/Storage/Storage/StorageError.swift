@@ -33,7 +33,8 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     package init(_ error: Migrator.MigrationError) {
         switch error {
         case .sqlite(let error): self.init(error)
-        case .newer: self = .rejected(error.description)
+        case .older(let file, let found) where PrereleaseBackup.schemas.contains(found): self = PrereleaseBackup.refusal(of: file)
+        case .newer, .older: self = .rejected(error.description)
         }
     }
 

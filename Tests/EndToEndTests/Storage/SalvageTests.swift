@@ -230,7 +230,7 @@ struct SalvageTests {
             try #require(try client.call("auth/enable", [:]) != nil)
         }
         let file = testDir("data") + "/member/tree.db"
-        try damage(rootPages(file, "range_access"), of: file)
+        try damage(rootPages(file, "v3_auth"), of: file)
         let (report, _) = try salvage(testDir("data"), into: testDir("new"), expected)
         #expect(report.problems.contains { $0.contains("authentication is on") }, "\(report.problems)")
         let server = try Server(testDir("new"))
@@ -238,7 +238,7 @@ struct SalvageTests {
         #expect(try client.put("/a", "1") == nil)
         #expect(try client.call("auth/authenticate", ["name": "root", "password": "secret"]) != nil)
 
-        try damage(rootPages(file, "range_users"), of: file)
+        try damage(rootPages(file, "v3_users"), of: file)
         let refused = try Program.etcliteutl("salvage", testDir("data"), "--into", testDir("open"))
         #expect(refused.termination == .exit(1) && refused.text.contains("--without-auth") && !Files.exists(testDir("open")))
         let forced = try Program.etcliteutl("salvage", testDir("data"), "--into", testDir("open"), "--without-auth")

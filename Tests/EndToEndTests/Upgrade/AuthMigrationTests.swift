@@ -117,25 +117,6 @@ struct AuthMigrationTests {
         try Client(port: restored.port).verify()
     }
 
-    @Test("An export is refused while no root could log in to etcd, and names the other users who cannot")
-    func exportReportsPasswordsThatEtcdCannotVerify() throws {
-        let testDir = try TestDirectory()
-        let server = try Server(testDir("here"))
-        let (client, long) = (Client(port: server.port), String(repeating: "x", count: 73))
-        try client.require("user add root:\(long)", "user grant-role root root", "user add old:\(long)", "auth enable")
-        #expect(try client.run("user list", as: "root:\(long.dropLast())").text.contains("authentication failed"))
-        let refused = try Program.etcliteutl("export", testDir("here"), testDir("out.db"))
-        #expect(!refused.succeeded && refused.text.contains("user passwd") && !Files.exists(testDir("out.db")), "\(refused.text)")
-
-        try client.require("user add admin:a", "user grant-role admin root", as: "root:\(long)")
-        let run = try Program.etcliteutl("export", testDir("here"), testDir("out.db"))
-        #expect(run.succeeded && run.text.contains(#""old", "root""#), "\(run.text)")
-        // The hashes are in the snapshot, so etclite still accepts the passwords.
-        #expect(try Program.etcliteutl("restore", testDir("out.db"), "--data-dir", testDir("back")).succeeded)
-        let restored = try Server(testDir("back"))
-        try Client(port: restored.port).require("user list", as: "root:\(long)")
-    }
-
     @Test("The v2 users, roles and switch are imported")
     func v2UsersAreImported() throws {
         let testDir = try TestDirectory()

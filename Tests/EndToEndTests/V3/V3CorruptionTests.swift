@@ -106,7 +106,7 @@ struct V3CorruptionTests {
         "update newest set value = x'21' where sum is null", "update newest set lease = 2 where lease = 1",
         "delete from newest where lease = 0",
         "update revisions set value = x'21' where revision = 21", "update revisions set value = x'21' where revision = 8",
-        "delete from revisions where revision = 8", "delete from deleted", "update leases set seconds = seconds + 1",
+        "delete from revisions where revision = 8", "delete from deleted", "update leases set ttl = ttl + 1",
         "delete from leases where id = 1", "update state set compacted = 10",
     ]
 

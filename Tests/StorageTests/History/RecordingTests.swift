@@ -211,20 +211,4 @@ struct TimelineNumberTests {
         #expect(new != old && new > 1)
         #expect(SegmentCatalog(directory: temporary.file("history")).list().segments.map(\.header.timeline.number) == [old, new])
     }
-
-    @Test func memberThatAppliesTheLogOfAnOlderVersionAgreesWithUpgradedOnes() throws {
-        let member = Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])
-        let older = LogEntry(index: 1, term: 1, payload: MembershipCodec.encode(.add(member), time: 0, request: 0))
-        #expect(try timeline(of: temporary.file("older"), after: [older] + Logs.entries(2...4)) == 1)
-        #expect(try timeline(of: temporary.file("new"), after: LogStore.bootstrapEntries([member]) + Logs.entries(2...4)) > 1)
-    }
-
-    @Test func upgradedMembersAgreeWhereverTheyWereUpgraded() throws {
-        for upgradedAt in [3, 6] as [UInt64] {
-            let own = try TemporaryDirectory()
-            let older = try OlderDirectory(in: own, schema: 14, Logs.entries(1...upgradedAt))
-            #expect(try timeline(of: older.directory.stateDatabase, after: Logs.entries(upgradedAt + 1...8)) == 1)
-            withExtendedLifetime(own) {}
-        }
-    }
 }

@@ -154,15 +154,6 @@ struct StoreViewTests {
         #expect(throws: HistoryError.self) { try keys(at: 0) }
     }
 
-    @Test func directoryOfThePreviousVersionHasItsPresentKeys() throws {
-        let (temporary, model) = (try TemporaryDirectory(), HistoryModel(seed: 9, count: 30))
-        let entries = model.entries.map { LogEntry(index: $0.index, term: 1, payload: $0.payload) }
-        let view = try StoreView(OlderDirectory(in: temporary, schema: 14, entries).directory.path)
-        try expectStates(of: view, model, at: [view.index(at: nil, in: .v3)])
-        #expect(throws: HistoryError.self) { try view.index(at: .index(5), in: .v3) }
-        withExtendedLifetime(temporary) {}
-    }
-
     @Test(arguments: seeds)
     func listingIsDepthFirstAtAnyMoment(seed: UInt64) throws {
         let member = try makeMember(seed)

@@ -71,14 +71,14 @@ struct HardStateTests {
     }
 
     @Test(
-        "A cleared or changed vote, a changed term or a missing checksum is detected",
-        arguments: ["vote = ''", "vote = '1'", "term = 4661", "checksum = NULL"])
+        "A cleared or changed vote, a changed term or a cleared checksum is detected",
+        arguments: ["vote = ''", "vote = '1'", "term = 4661", "checksum = 0"])
     func modifiedHardStateFailsChecksum(assignment: String) throws {
         try edit("UPDATE hard_state SET \(assignment)", path)
         #expect(try corruption(path).location == "table hard_state, checksum")
     }
 
-    @Test("A modified compaction point is detected", arguments: ["term = 2", "checksum = checksum + 1", "row_checksum = NULL"])
+    @Test("A modified compaction point is detected", arguments: ["term = 2", "checksum = checksum + 1", "row_checksum = 0"])
     func modifiedCompactionPointFailsChecksum(assignment: String) throws {
         try edit("UPDATE snapshots SET \(assignment)", path)
         #expect(try corruption(path).location == "table snapshots, index 2")
@@ -92,55 +92,6 @@ struct HardStateTests {
         #expect(try corruption(path).location == "table hard_state, term")
         try edit("DELETE FROM log WHERE \"index\" > 2", path)
         #expect(try corruption(path).location == "table hard_state, commit")
-    }
-
-    @Test("A log that predates the checksums gets them at the first start and keeps its contents")
-    func olderLogGetsChecksumsAtFirstStart() throws {
-        let old = try oldCopy("")
-        let before = try LogContents(Connection(old, as: .reader))
-        #expect(before.hardState == state && before.compactionPoint.position.index == 2)
-        let store = try LogStore(old)
-        #expect(store.hardState == state && store.compactionPoint == before.compactionPoint)
-        #expect(try Logs.contents(of: store) == Logs.entries(3...10))
-        try store.write(HardState(term: 0x1235, vote: .none, commit: 4), [])
-        try store.close()
-        #expect(try LogStore(old).hardState == HardState(term: 0x1235, vote: .none, commit: 4))
-        try edit("UPDATE hard_state SET term = 4661 + 1", old)
-        #expect(try corruption(old).location == "table hard_state, checksum")
-    }
-
-    @Test("An older log with an unreadable vote is not migrated and stays unchanged")
-    func olderLogWithUnreadableVoteIsNotMigrated() throws {
-        let old = try oldCopy("UPDATE hard_state SET vote = 'zz'")
-        for _ in 0..<2 { #expect(try corruption(old).location == "table hard_state, vote") }
-        let connection = try Connection(old, as: .reader)
-        #expect(try Migrator.version(of: connection) == 3)
-        connection.close()
-    }
-
-    /// The same log with the schema before `0005_log_row_checksums`.
-    private func oldCopy(_ sql: String) throws -> String {
-        let source = directory.file("source.db")
-        try? FileOperations.remove(source)
-        try Logs.createSmall(source)
-        let store = try LogStore(source)
-        try store.write(state, Logs.entries(1...10))
-        _ = try store.compactStep(upTo: 2)
-        try store.close()
-        let old = directory.file("old.db")
-        let connection = try Connection(old, as: .durableWriter)
-        defer { connection.close() }
-        _ = try Migrator.migrate(connection, Schema.log.filter { $0.number < 5 })
-        try connection.execute(
-            """
-            ATTACH '\(source)' AS source;
-            INSERT INTO identity SELECT * FROM source.identity;
-            INSERT INTO hard_state SELECT only, term, vote, "commit" FROM source.hard_state;
-            INSERT INTO snapshots SELECT "index", term, checksum, created FROM source.snapshots;
-            INSERT INTO log SELECT * FROM source.log;
-            \(sql)
-            """)
-        return old
     }
 
     @Test(

@@ -78,7 +78,7 @@ struct LogReaderTests {
 
     @Test(
         "A modified compaction point is reported as corruption, not returned",
-        arguments: ["term = 7", "checksum = checksum / 2", "row_checksum = NULL"])
+        arguments: ["term = 7", "checksum = checksum / 2", "row_checksum = 0"])
     func modifiedCompactionPointIsCorruption(assignment: String) throws {
         let store = try LogStore(path)
         try store.write(nil, Logs.entries(1...20))

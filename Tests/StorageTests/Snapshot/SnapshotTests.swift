@@ -88,7 +88,7 @@ struct SnapshotTests {
         #expect(throws: StorageError.self) { try SnapshotFile.verify(file, cluster: Logs.identity.cluster) }
     }
 
-    @Test func keysOfASnapshotWithoutPageChecksumsAreVerified() throws {
+    @Test func snapshotWithoutPageChecksumsIsRejected() throws {
         let directory = DataDirectory(path: temporary.file("old"))
         try FileOperations.makeDirectories(directory.member)
         // The first write decides whether pages have room for checksums.
@@ -97,13 +97,11 @@ struct SnapshotTests {
         empty.close()
         let old = try MemberDatabases(directory.path)
         try old.write(1...100, applied: 90)
-        let manifest = try old.snapshot(to: file)
-        #expect(try SnapshotFile.verify(file, cluster: Logs.identity.cluster) == manifest)
-        let connection = try Connection(file, as: .scratch)
-        try connection.execute("UPDATE nodes SET value = 'x' WHERE name = '7'")
-        #expect(!connection.hasPageChecksums)
-        connection.close()
-        #expect(throws: StorageError.self) { try SnapshotFile.verify(file, cluster: Logs.identity.cluster, fullCheckBytes: 0) }
+        let error = #expect(throws: StorageError.self) {
+            _ = try old.snapshot(to: file)
+            _ = try SnapshotFile.verify(file, cluster: Logs.identity.cluster)
+        }
+        #expect(error?.description.contains("no page checksums") == true)
     }
 
     @Test("Another cluster's snapshot, a truncated one and a missing one are rejected", arguments: [0, 1, 2])
@@ -201,31 +199,6 @@ struct SnapshotTests {
                 try log.write(nil, [Logs.entry(21)])
             }
         }
-    }
-
-    @Test("A snapshot with an older schema is installed and migrated, and then accepts v3 keys")
-    func snapshotWithOlderSchemaIsInstalledAndMigrated() throws {
-        let older = try OlderDirectory(in: temporary, schema: 7, Logs.entries(1...90, term: 2))
-        _ = try SnapshotFile.make(
-            stateDatabase: older.directory.stateDatabase, log: sender.directory.log, cluster: Logs.identity.cluster, to: file)
-        let manifest = try SnapshotFile.verify(file, cluster: Logs.identity.cluster)
-        #expect(manifest.schema == 7 && manifest.stateHash == older.state.hash.hex)
-        let data = try MemberDatabases(temporary.file("receiver")).directory
-        let log = try LogStore(data.log)
-        try SnapshotInstall.stage(file, in: data)
-        try log.beginInstall(manifest)
-        #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.position)
-        let fixture = try StateFixture(data.stateDatabase)
-        // `state` ends with the timeline and the skipped revisions. The timeline is 1 in a file that is older than timelines.
-        let rows = older.rows.map { $0.hasPrefix("state: ") ? $0.replacing(/\d+,0,0$/, with: "1,0,0") : $0 }
-        #expect(try dump(data.stateDatabase) == rows)
-        let next = Logs.put(91, term: 2)
-        try log.write(nil, [next])
-        _ = try fixture.stateMachine.apply(next)
-        try fixture.flush()
-        let check = FullVerification(data)
-        #expect(check.findings == [])
-        #expect(check.keys == 1)
     }
 
     @Test("An installation resumes after a crash that left a hot journal beside the swapped file")

@@ -58,7 +58,7 @@ struct MembershipTests {
         #expect(fixture.stateMachine.members.map(\.id) == [MemberID(1), MemberID(2), three])
     }
 
-    @Test("Only the leader rejects an equivalent URL, so that older members agree, and the response gives the reason")
+    @Test("Only the leader rejects an equivalent URL, and the response gives the reason")
     func equivalentURLIsRejectedOnlyByLeader() throws {
         let local = Member(id: MemberID(3), peerURLs: ["http://[::1]:1"])
         #expect(try rejection(.add(local)) == nil)

@@ -90,21 +90,6 @@ struct SpaceTests {
         #expect(try fixture.store.truncateWAL())
     }
 
-    @Test("A file without incremental vacuum is converted on opening and keeps its contents")
-    func fileWithoutIncrementalVacuumIsConvertedOnOpen() throws {
-        let fixture = try makeMostlyFreeDatabase()
-        try fixture.close()
-        let content = try dump(path)
-        let old = try Connection(path, as: .stateWriter)
-        try old.execute("PRAGMA auto_vacuum=NONE; VACUUM")
-        try old.checkpoint(.truncate)
-        #expect(try old.integer("PRAGMA auto_vacuum") == 0)
-        old.close()
-        let store = try StateWriter(path, historyEvents: 1)
-        #expect(try store.connection.integer("PRAGMA auto_vacuum") == 2)
-        #expect(try dump(path) == content)
-    }
-
     @Test("The log returns compacted pages to the file system in place, and keeps its entries")
     func compactedLogShrinksInPlace() throws {
         let path = directory.file("log.db")

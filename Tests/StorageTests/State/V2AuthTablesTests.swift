@@ -65,9 +65,9 @@ struct V2AuthTablesTests {
     @Test(
         "A row modified outside the server fails the next start",
         arguments: [
-            "UPDATE access SET enabled = 0", "UPDATE users SET password = 'x' WHERE name = 'root'",
-            "DELETE FROM user_roles WHERE user = 'alice'",
-            "UPDATE role_patterns SET pattern = '/*' WHERE pattern = '/a'", "UPDATE roles SET has_write = 1 WHERE name = 'dev'",
+            "UPDATE v2_auth SET enabled = 0", "UPDATE v2_users SET password = 'x' WHERE name = 'root'",
+            "DELETE FROM v2_user_roles WHERE user = 'alice'",
+            "UPDATE v2_permissions SET pattern = '/*' WHERE pattern = '/a'", "UPDATE v2_roles SET has_write = 1 WHERE name = 'dev'",
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {
         do {

@@ -64,10 +64,10 @@ struct V3AuthTablesTests {
     @Test(
         "A row modified outside the server fails the next start",
         arguments: [
-            "UPDATE range_access SET enabled = 0", "UPDATE range_users SET password = 'x' WHERE name = 'cn'",
-            "INSERT INTO range_user_roles VALUES ('cn', 'root')",
-            "UPDATE range_grants SET range_end = x'00' WHERE key = CAST('/a' AS BLOB)",
-            "UPDATE range_grants SET act = 'readwrite'", "DELETE FROM range_roles WHERE name = 'none'",
+            "UPDATE v3_auth SET enabled = 0", "UPDATE v3_users SET password = 'x' WHERE name = 'cn'",
+            "INSERT INTO v3_user_roles VALUES ('cn', 'root')",
+            "UPDATE v3_permissions SET range_end = x'00' WHERE key = CAST('/a' AS BLOB)",
+            "UPDATE v3_permissions SET type = 'readwrite'", "DELETE FROM v3_roles WHERE name = 'none'",
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {
         try fill()

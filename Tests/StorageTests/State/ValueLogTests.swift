@@ -139,9 +139,9 @@ struct ValueLogTests {
         try fixture.flush()
         #expect(try problem() == nil)
         // The first event of "/d/a" has left the history, but the event that replaced it still refers to its value.
-        #expect(try count() == 5 && count("past_values") == 2)
+        #expect(try count() == 5 && count("event_only_values") == 2)
         try advanceHistory()
-        #expect(try count() == 2 && count("past_values") == 0 && problem() == nil)
+        #expect(try count() == 2 && count("event_only_values") == 0 && problem() == nil)
         #expect(try value("/d!/x") == long("1") && value("/d0") == long("1") && value("/d/a") == nil)
     }
 
@@ -180,7 +180,7 @@ struct ValueLogTests {
         try delete("/c")
         for path in ["/_h", "/a0", "/a!"] as [TreePath] { try delete(path) }
         try advanceHistory()
-        #expect(try count() == 0 && count("past_values") == 0, "seed \(seed)")
+        #expect(try count() == 0 && count("event_only_values") == 0, "seed \(seed)")
     }
 
     @Test(
@@ -214,7 +214,7 @@ struct ValueLogTests {
         arguments: [
             ("INSERT INTO change_values VALUES (77, 'x')", "1 orphaned rows in change_values"),
             ("DELETE FROM change_values WHERE \"index\" = 1", "1 values are missing"),
-            ("INSERT INTO past_values VALUES (77)", "1 orphaned rows in past_values"),
+            ("INSERT INTO event_only_values VALUES (77)", "1 orphaned rows in event_only_values"),
             ("UPDATE nodes SET value_index = 1 WHERE name = 'b'", "1 nodes refer to the wrong value or have two values"),
             ("UPDATE nodes SET value = 'x' WHERE name = 'a'", "1 nodes refer to the wrong value or have two values"),
             ("UPDATE events SET value_index = 1 WHERE value_index = 2", "1 events refer to the wrong value"),
@@ -226,50 +226,5 @@ struct ValueLogTests {
         let connection = try Connection(fixture.path, as: .stateWriter)
         try connection.execute(sql)
         #expect(try ValueLog.findProblem(StateReader(connection)) == expected)
-    }
-
-    @Test("A file of the previous schema is read as is, and its values move to the value log when they change")
-    func olderSchemaMovesValuesToValueLogOnChange() throws {
-        let path = directory.file("old.db")
-        let old = try Connection(path, as: .stateWriter)
-        _ = try Migrator.migrate(old, Schema.state.filter { $0.number < ValueLog.schema })
-        try old.execute(
-            "INSERT INTO nodes VALUES ('', 'a', 0, '\(long("1"))', 1, 1, NULL), ('', 'b', 0, '\(long("2"))', 2, 2, NULL)")
-        try old.execute("INSERT INTO events VALUES (2, 1, '/b', 0, '\(long("2"))', 2, NULL, 0, '\(long("0"))', 2, 1, NULL, 5, 0)")
-        let before = try StateReader(old)
-        #expect(try before.node(at: "/b")?.value.count == ValueLog.maxInlineBytes + 1)
-        #expect(try ValueLog.findProblem(before) == nil)
-        let summary = try StateSummary(before)
-        try old.execute(
-            """
-            INSERT INTO state(only, applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, history_events)
-            VALUES (1, 2, 1, 2, 2, '\(summary.hash.hex)', '', 5)
-            """)
-        old.close()
-
-        let store = try StateWriter(path, historyEvents: 5)
-        let reader = try store.reader()
-        #expect(try reader.node(at: "/a")?.value == Array(long("1").utf8))
-        #expect(try store.connection.integer("SELECT count(*) FROM change_values") == 0)
-        let stateMachine = try StateMachine(reader: reader, historyEvents: 5)
-        var command = Command(.set, "/a")
-        command.value = Array(long("3").utf8)
-        _ = try stateMachine.apply(
-            LogEntry(index: 3, term: 1, payload: CommandCodec.encode(command, time: 3, client: [], request: 1)))
-        try stateMachine.flush(to: store)
-        #expect(
-            try store.connection.integer("SELECT count(*) FROM change_values") == 2,
-            "includes the previous value, to which the event refers")
-        #expect(
-            try reader.node(at: "/a")?.value == Array(long("3").utf8) && reader.node(at: "/b")?.value == Array(long("2").utf8))
-        #expect(try StateSummary(reader).hash == store.state.hash && ValueLog.findProblem(reader) == nil)
-        var values: [String] = []
-        try reader.events(from: 0) { event in
-            values += [
-                String(decoding: event.node.value, as: UTF8.self), String(decoding: event.previous?.value ?? [], as: UTF8.self),
-            ]
-            return true
-        }
-        #expect(values == [long("2"), long("0"), long("3"), long("1")])
     }
 }

@@ -126,23 +126,4 @@ struct StateChecksumTests {
         try fixture.close()
         try StateWriter.verify(path)
     }
-
-    @Test("A file that predates the column is read as is, migrated, and checked from its next flush on")
-    func fileWithoutChecksumIsCheckedAfterNextFlush() throws {
-        let old = try Connection(path, as: .stateWriter)
-        _ = try Migrator.migrate(old, Schema.state.filter { $0.number < 4 })
-        let hash = StateMetadata().hash.hex
-        try old.execute(
-            "INSERT INTO state VALUES (1, 3, 1, 7, 0, '\(hash)', '', 1000); INSERT INTO members VALUES ('1', '', 'http://a:1', '', 0, 0)"
-        )
-        old.close()
-        #expect(try StateReader(path: path, as: .reader).state().applied.index == 3)
-        try StateWriter.verify(path)
-        let fixture = try StateFixture(path)
-        #expect(fixture.store.state.applied.index == 3)
-        try set(fixture)
-        try fixture.close()
-        try edit("UPDATE members SET learner = 1")
-        try requireCorruption("table state, checksum") { _ = try StateWriter(path, historyEvents: 1000) }
-    }
 }

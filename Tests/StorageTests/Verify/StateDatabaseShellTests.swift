@@ -104,7 +104,7 @@ struct StateDatabaseShellTests {
         for _ in 1...2 { expectCorruption { _ = try StateWriter(path, historyEvents: 1000) } }
     }
 
-    @Test func walOfEarlierVersionIsKeptAndFileIsSealed() throws {
+    @Test func walOfUnsealedFileIsKeptAndFileIsSealed() throws {
         try fixture.close()
         let old = directory.file("old.db")
         try Connection(fixture.path, as: .copier).copy(to: old)

@@ -1,28 +1,3 @@
-/// Protocol extensions that a member supports. The raw values are part of the wire format.
-package struct PeerFeatures: OptionSet, Sendable {
-    package let rawValue: UInt8
-
-    package init(rawValue: UInt8) { self.rawValue = rawValue }
-
-    /// Frames of kind `part`.
-    package static let parts = PeerFeatures(rawValue: 1)
-    /// Entries that change users and roles.
-    package static let auth = PeerFeatures(rawValue: 2)
-    /// Messages that query and report the results of requests.
-    package static let outcomes = PeerFeatures(rawValue: 4)
-    /// Entries of the MVCC store, and messages about its leases.
-    package static let mvcc = PeerFeatures(rawValue: 8)
-    /// Messages with digests of the sender's state.
-    package static let stateReports = PeerFeatures(rawValue: 16)
-    /// Entries with a lease checkpoint.
-    package static let leaseCheckpoints = PeerFeatures(rawValue: 64)
-    /// Entries that add a learner to a cluster that has one.
-    package static let severalLearners = PeerFeatures(rawValue: 128)
-    package static let supported: PeerFeatures = [
-        .parts, .auth, .outcomes, .mvcc, .stateReports, .leaseCheckpoints, .severalLearners,
-    ]
-}
-
 /// The reason one member rejects another's handshake.
 package struct HandshakeRejection: Equatable, Sendable {
     /// The raw values are part of the wire format; never renumber them.

@@ -45,8 +45,6 @@ package enum ChangeResult<Outcome: Sendable, Rejection: Error>: Sendable {
     case refused(Rejection)
     /// The caller had lost the permission by the time the entry was applied.
     case denied
-    /// The cluster may still contain a member that cannot apply the change. Carries a message for the user.
-    case notYet(String)
     case unavailable(Unavailable)
 }
 

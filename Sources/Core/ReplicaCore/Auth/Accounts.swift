@@ -68,7 +68,6 @@ package final class Accounts: ReplicaComponent {
     ) {
         if let reason = proposals.adminRejection { return completion(.unavailable(reason)) }
         let payload = payload(clock.now, proposals.newRequest())
-        if let reason = rejectionReason(of: payload) { return completion(.notYet(reason)) }
         let handleOutcome = { (result: ProposalTracker.AdminOutcome) in
             switch result {
             case .unavailable(let reason): completion(.unavailable(reason))
@@ -77,25 +76,6 @@ package final class Accounts: ReplicaComponent {
             }
         }
         proposals.propose(payload, .admin(handleOutcome))
-    }
-
-    /// Returns an error message if `payload` is the first auth entry of its API and some member might not be able to apply it.
-    ///
-    /// Such a member would stop. A member that joins later is either too old or finds the entry in the log. A disconnected member
-    /// may have been replaced by an older version.
-    private func rejectionReason(of payload: EntryPayload) -> String? {
-        let isV3 = payload.kind == EntryKind.rangeAccess.rawValue
-        guard isV3 ? store.v3.isUntouched : store.isUntouched else { return nil }
-        for member in membership.others {
-            let name = member.name.isEmpty ? "\(member.id)" : member.name
-            guard network.isConnected(member.id), let features = membership.features(of: member.id) else {
-                return "auth: member \(name) must be connected when users are set up for the first time"
-            }
-            guard features.contains(isV3 ? .mvcc : .auth) else {
-                return "auth: member \(name) runs a version that does not support authentication; upgrade it first"
-            }
-        }
-        return nil
     }
 
     // MARK: Applied entries

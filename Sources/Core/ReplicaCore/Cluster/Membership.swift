@@ -1,14 +1,11 @@
 import Codec
 import Raft
 
-/// This member's view of the others: keeps the connections in line with `ClusterMembership`, sends each peer only the messages
-/// that it supports, and ends the process when this member is removed.
+/// This member's view of the others: keeps the connections in line with `ClusterMembership`, and ends the process
+/// when this member is removed.
 package final class Membership: ReplicaComponent {
     let context: ReplicaContext
     var state: ClusterMembership
-    /// The features that each peer announced in its last handshake.
-    private var features: [MemberID: PeerFeatures] = [:]
-    private static let maxTrackedPeers = 64
 
     init(_ context: ReplicaContext, _ stored: StoredReplica) {
         self.context = context
@@ -20,35 +17,14 @@ package final class Membership: ReplicaComponent {
     /// All members, ordered by ID.
     package var records: [MemberRecord] { state.records(raftConfiguration: raft.configuration) }
     package var isLearner: Bool { state.isLearner }
-    /// The applied members other than this one.
-    var others: [Member] { state.active.filter { $0.id != context.id } }
 
     // MARK: Peers
 
-    /// Nil if the member has never connected.
-    func features(of member: MemberID) -> PeerFeatures? { features[member] }
-    func supports(_ feature: PeerFeatures, _ member: MemberID) -> Bool { features[member]?.contains(feature) ?? false }
-
-    /// Returns the reason to reject a peer's handshake, or records its version and features. Needs no update.
-    func checkHandshake(_ handshake: PeerIntroduction) -> HandshakeRejection? {
-        if let rejection = state.checkHandshake(of: handshake) { return rejection }
-        // Unknown peers must not exhaust memory.
-        if features.count >= Self.maxTrackedPeers { features = features.filter { id, _ in state.isKnown(id) } }
-        features[handshake.from] = handshake.features
-        updateLearnerLimit()
-        return nil
-    }
-
-    /// Earlier versions reject a second learner during apply, and would diverge. A member that has never started is taken to be
-    /// of this version.
-    private func updateLearnerLimit() {
-        let isSupported = others.allSatisfy { features[$0.id]?.contains(.severalLearners) ?? $0.clientURLs.isEmpty }
-        raft.maxLearners = min(context.configuration.maxLearners, isSupported ? .max : 1)
-    }
+    /// Returns the reason to reject a peer's handshake, or records its version. Needs no update.
+    func checkHandshake(_ handshake: PeerIntroduction) -> HandshakeRejection? { state.checkHandshake(of: handshake) }
 
     func send(_ messages: [PeerMessage]) {
         for message in messages {
-            if case .stateReport = message, !supports(.stateReports, message.to) { continue }
             if disk.isFull { subscribeToResults(of: message) }
             network.send(message)
         }
@@ -57,14 +33,13 @@ package final class Membership: ReplicaComponent {
     /// Asks the leader for the results of a forwarded batch, which a member with a full disk cannot apply itself. Must precede
     /// the batch.
     private func subscribeToResults(of message: PeerMessage) {
-        guard case .forward(let from, let to, let term, _, let payloads) = message, supports(.outcomes, to) else { return }
+        guard case .forward(let from, let to, let term, _, let payloads) = message else { return }
         let requests = payloads.map(\.request).filter { $0 != 0 }
         if !requests.isEmpty { network.send(.outcomeRequest(from: from, to: to, term: term, requests: requests)) }
     }
 
     /// Connects to the current members. Needs no update.
     func connect() {
-        updateLearnerLimit()
         updatePeers()
         // Delay the exit, because other members may still need to learn what was just applied.
         if state.isLocalRemovalApplied { exitAfterRemoval(after: 200_000_000) }

@@ -141,12 +141,10 @@ package struct PeerIntroduction {
     let serverVersion: String
     /// The lowest cluster version that the peer can work with.
     let minimumVersion: String
-    let features: PeerFeatures
 
-    package init(from: MemberID, serverVersion: String, minimumVersion: String, features: PeerFeatures) {
+    package init(from: MemberID, serverVersion: String, minimumVersion: String) {
         self.from = from
         self.serverVersion = serverVersion
         self.minimumVersion = minimumVersion
-        self.features = features
     }
 }

@@ -54,9 +54,7 @@ package final class Leases: ReplicaComponent {
         guard !disk.isStopping, let request = forwarder.pendingRequest(number) else { return }
         if raft.isLeading {
             serveRequest(request.lease, renews: request.renews) { [self] in handleResponse(number, $0) }
-        } else if raft.leader != .none, membership.supports(.mvcc, raft.leader),
-            network.isConnected(raft.leader)
-        {
+        } else if raft.leader != .none, network.isConnected(raft.leader) {
             let leader = raft.leader
             membership.send([
                 .leaseRequest(
@@ -222,13 +220,8 @@ package final class Leases: ReplicaComponent {
         }
     }
 
-    /// An older member would stop at a checkpoint entry, so the first one waits until every member has announced support for it.
     private var writesLeaseCheckpoints: Bool {
-        guard context.configuration.checkpointsLeases, !disk.isFull, !disk.isStopping, !disk.isQuarantined else {
-            return false
-        }
-        return lessor.applied.clock > 0
-            || membership.state.peers.list.allSatisfy { $0.0 == context.id || membership.supports(.leaseCheckpoints, $0.0) }
+        context.configuration.checkpointsLeases && !disk.isFull && !disk.isStopping && !disk.isQuarantined
     }
 
     /// Appends the checkpoint to this leader's log or drops it. It is never forwarded, because another leader has another lease

@@ -43,7 +43,7 @@ package final class Writes: ReplicaComponent {
         let request = proposals.newRequest()
         let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
         if let reason = (isStalledFollower ? .servedByOthers : disk.writeRejection())
-            ?? (proposals.hasCapacity(for: payload.size, addsData: command.addsData) ? nil : .overloaded) ?? oldMemberRejection
+            ?? (proposals.hasCapacity(for: payload.size, addsData: command.addsData) ? nil : .overloaded)
         {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
@@ -55,13 +55,6 @@ package final class Writes: ReplicaComponent {
 
     /// Whether another member is the leader, accepts this member's writes and relays their results.
     private var isServedByOthers: Bool {
-        raft.hasOtherLeader && membership.supports(.outcomes, raft.leader) && network.isConnected(raft.leader)
-    }
-
-    /// Rejects the first v3 write while a member is known not to support v3, because that member would stop. A member that has
-    /// never connected is assumed to support it; otherwise a new cluster would have to wait for its last member.
-    private var oldMemberRejection: Unavailable? {
-        guard v3Watches.revisions.current <= 1, !raft.isSingleVoter else { return nil }
-        return membership.others.allSatisfy { membership.features(of: $0.id)?.contains(.mvcc) ?? true } ? nil : .noLeader
+        raft.hasOtherLeader && network.isConnected(raft.leader)
     }
 }

@@ -3,10 +3,6 @@ import Raft
 /// Drives `ReplicaMachine`: passes it one event at a time, hands its effects to the `Replica` and runs its timer.
 package final class RaftNode {
     package private(set) var machine: ReplicaMachine
-    var maxLearners: Int {
-        get { machine.maxLearners }
-        set { machine.maxLearners = newValue }
-    }
     /// The position that the event loop has seen applied. It advances before the results of a batch are handled, and
     /// `machine.applied` afterwards.
     var applied: LogPosition
@@ -32,6 +28,7 @@ package final class RaftNode {
         disk: DiskState, metrics: NodeMetrics
     ) {
         self.machine = machine
+        self.machine.maxLearners = configuration.maxLearners
         self.timers = timers
         self.work = work
         self.disk = disk

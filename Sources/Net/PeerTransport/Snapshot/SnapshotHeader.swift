@@ -93,8 +93,7 @@ enum SnapshotReply {
         return writer.bytes
     }
 
-    /// Accepts a header, and names the offset from which the data is wanted. Earlier versions neither send nor read the offset, so
-    /// it also tells that the receiver answers pings and can resume.
+    /// Accepts a header, and names the offset from which the data is wanted.
     static func acceptance(from offset: UInt64) -> [UInt8] {
         var writer = ByteWriter()
         writer.write(offset)

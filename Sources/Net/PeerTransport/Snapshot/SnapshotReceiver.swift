@@ -34,7 +34,7 @@ final class SnapshotReceiver {
     private var unwrittenBytes = 0
     private var announcedBytes: UInt64 = 0
     private var receivedBytes: UInt64 = 0
-    /// Set by the first ping, which a sender of an earlier version does not send.
+    /// Set by the first ping, which shows that the sender has seen the acceptance. Before that, it would not try to resume.
     private var maySenderResume = false
     /// Set while the transfer has no connection.
     private var interruption: (reason: String, seconds: Int)?

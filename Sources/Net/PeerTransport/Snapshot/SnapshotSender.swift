@@ -49,7 +49,7 @@ final class SnapshotSender: DialedConnectionOwner {
     private var sent = Mark()
     /// The latest values of `sent`. The peer resumes at one of them.
     private var marks: Deque<Mark> = []
-    /// False until the peer has accepted the header, and for a peer of an earlier version.
+    /// Whether the peer has accepted the header once.
     private var canPeerResume = false
     /// Set from the first break of a connection until the peer has got further than it was then.
     private var interruption: (offset: UInt64, seconds: Int)?
@@ -99,15 +99,17 @@ final class SnapshotSender: DialedConnectionOwner {
         silentSeconds = 0
         if let rejection = reply.rejection { return end(.rejected(rejection)) }
         switch phase {
-        case .offering: stream(from: reply.offset, on: connection)
+        case .offering:
+            guard let offset = reply.offset else { return end(.failed("malformed snapshot reply from the peer")) }
+            stream(from: offset, on: connection)
         case .awaitingReply: end(.delivered)
         case .disconnected, .dialing, .streaming: end(.failed("the peer acknowledged the snapshot before it was complete"))
         case .finished: return
         }
     }
 
-    private func stream(from offset: UInt64?, on connection: DialedConnection) {
-        guard let mark = offset ?? 0 == 0 ? Mark() : marks.first(where: { $0.offset == offset }) else {
+    private func stream(from offset: UInt64, on connection: DialedConnection) {
+        guard let mark = offset == 0 ? Mark() : marks.first(where: { $0.offset == offset }) else {
             return end(.failed("the peer cannot resume the transfer"))
         }
         if canPeerResume {
@@ -116,13 +118,12 @@ final class SnapshotSender: DialedConnectionOwner {
             startedAt = .now()
         }
         marks.removeAll { $0.offset > mark.offset }
-        (phase, sent, canPeerResume) = (.streaming(connection), mark, offset != nil)
+        (phase, sent, canPeerResume) = (.streaming(connection), mark, true)
         ping(connection)
         pump()
     }
 
     private func ping(_ connection: DialedConnection) {
-        guard canPeerResume else { return }
         connection.write(Frame.wrap(.ping) { $0.write(UInt64(0)) })
         connection.flush()
     }
@@ -218,7 +219,6 @@ final class SnapshotSender: DialedConnectionOwner {
         seconds += 1
         silentSeconds += 1
         interruption?.seconds += 1
-        var timeoutSeconds = links.limits.transferIdleTimeoutSeconds
         switch phase {
         case .disconnected: return start()
         case .dialing, .finished: return
@@ -226,11 +226,9 @@ final class SnapshotSender: DialedConnectionOwner {
         case .streaming:
             guard seconds.isMultiple(of: Self.progressIntervalSeconds) else { break }
             links.logEvent(.snapshotProgress(member, header.position, sent: sent.offset, bytes: header.bytes))
-        case .awaitingReply(let connection):
-            if !canPeerResume { timeoutSeconds = links.limits.transferReplyTimeoutSeconds }
-            ping(connection)
+        case .awaitingReply(let connection): ping(connection)
         }
-        if silentSeconds > timeoutSeconds { interrupt("timed out waiting for the peer") }
+        if silentSeconds > links.limits.transferIdleTimeoutSeconds { interrupt("timed out waiting for the peer") }
     }
 
     private var connection: DialedConnection? {

@@ -81,10 +81,10 @@ final class CredentialCache {
     /// Hashes a password for storage. Calls `then` with nil if the hasher's queue is full.
     func hash(_ password: [UInt8], from address: [UInt8], then: @escaping ([UInt8]?) -> Void) {
         let box = HashBox()
-        let (format, allowsBcrypt) = (hasher.format, hasher.allowsBcrypt())
+        let format = hasher.format
         let isQueued = hasher.submit(from: address) {
             // Fails only when out of memory; the client is then asked to retry.
-            let hash = format.make(password, allowsBcrypt: allowsBcrypt)
+            let hash = format.make(password)
             box.hash.withLock { $0 = hash }
             return true
         } done: { _ in

@@ -6,19 +6,15 @@ import Synchronization
 /// One event loop's access to the thread that hashes passwords. Confined to that loop.
 final class PasswordHasher {
     let format: PasswordHash
-    /// Whether every member can verify bcrypt hashes.
-    let allowsBcrypt: () -> Bool
     let shared: SharedClientState
     private let loop: any EventLoop
 
     init(
-        loop: any EventLoop, shared: SharedClientState = SharedClientState(), format: PasswordHash = PasswordHash(),
-        allowsBcrypt: @escaping () -> Bool = { true }
+        loop: any EventLoop, shared: SharedClientState = SharedClientState(), format: PasswordHash = PasswordHash()
     ) {
         self.loop = loop
         self.shared = shared
         self.format = format
-        self.allowsBcrypt = allowsBcrypt
     }
 
     /// Runs `work` on the thread and passes its result to `done` on the event loop. Returns false, and calls neither, if the

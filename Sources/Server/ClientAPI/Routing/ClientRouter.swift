@@ -66,11 +66,7 @@ package final class ClientRouter: HTTPResponder {
         attach(replica)
         (health.isReady, health.isHealing) = (true, false)
         let store = replica as? any V3Replica
-        let hasher = PasswordHasher(loop: loop, shared: shared, format: PasswordHash(cost: configuration.bcryptCost)) {
-            [weak replica] in
-            // The members of a 3.5 cluster are etclite 0.1, which knows only scrypt. A cluster without a version is new.
-            ClusterVersion(replica?.status.clusterVersion ?? "") != ClusterVersion(major: 3, minor: 5)
-        }
+        let hasher = PasswordHasher(loop: loop, shared: shared, format: PasswordHash(cost: configuration.bcryptCost))
         let accessPolicy = configuration.accessPolicy
         let services = store.map {
             V3Services(ServiceContext($0, limits: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))

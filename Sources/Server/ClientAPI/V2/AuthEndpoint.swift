@@ -90,6 +90,7 @@ final class AuthEndpoint {
             }
         }
         guard !parsed.password.isEmpty else { return propose(nil) }
+        if let reason = PasswordHash.rejection(of: parsed.password) { return reject(.badRequest, reason, on: exchange) }
         authenticator.hash(parsed.password, from: request.remoteAddress) { [self] hash in
             guard exchange.isOpen else { return }
             guard let hash else { return rejectAsUnavailable(.overloaded, on: exchange) }
@@ -162,7 +163,6 @@ final class AuthEndpoint {
                 HTTPResponses.json(exchange, isNew ? .created : .ok, body, clusterID: clusterLine)
             case .refused(let error): reject(error, on: exchange)
             case .denied: HTTPResponses.insufficientCredentials(exchange)
-            case .notYet(let reason): reject(.serviceUnavailable, reason, on: exchange)
             case .unavailable(let reason): rejectAsUnavailable(reason, on: exchange)
             }
         }

@@ -25,8 +25,7 @@ final class PeerConnections: PeerNetwork {
             accept: { [weak replica] handshake in
                 replica?.peers.checkHandshake(
                     PeerIntroduction(
-                        from: handshake.from, serverVersion: handshake.serverVersion, minimumVersion: handshake.minimumVersion,
-                        features: handshake.features))
+                        from: handshake.from, serverVersion: handshake.serverVersion, minimumVersion: handshake.minimumVersion))
             },
             received: { [weak replica] messages, _ in replica?.peers.receive(messages) },
             event: { [weak replica] event in replica?.peers.handle(event) },

@@ -23,7 +23,6 @@ struct OpenedStores: @unchecked Sendable {
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) throws(StorageError) -> OpenedStores {
         if let archive = history.archiveDirectory { try ArchiveWorker.prepare(archive: archive) }
-        try FileReplacement.resumeLog(in: directory)
         let isNew = try !LogStore.hasIdentity(directory.log)
         let isForcing = configuration.forcesNewCluster && !isNew && !ForceMarker.exists(in: directory)
         if !configuration.forcesNewCluster { try ForceMarker.remove(in: directory) }
@@ -55,7 +54,6 @@ struct OpenedStores: @unchecked Sendable {
         directory.linkLog()
         let log = try LogStore(directory.log)
         if log.framesDropped > 0 { logEvent(.tornTail(file: directory.log + "-wal", frames: log.framesDropped)) }
-        try FileReplacement.resumeState(in: directory, log: log)
         _ = try SnapshotInstall.resume(in: directory, log: log)
         let hadStateDatabase = FileOperations.exists(directory.stateDatabase)
         guard hadStateDatabase || log.compactionPoint == .origin else {
@@ -66,9 +64,6 @@ struct OpenedStores: @unchecked Sendable {
             )
         }
         let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
-        if hadStateDatabase, directory.endedUncleanly, !wal.hasOnlyCommits {
-            try StateWriter.requireSealable(directory.stateDatabase)
-        }
         let stateWriter = try StateWriter(directory.stateDatabase, historyEvents: configuration.historyEvents, wal: wal) { _ in
             logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
         }

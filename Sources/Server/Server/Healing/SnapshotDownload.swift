@@ -13,10 +13,10 @@ final class SnapshotDownload: Sendable {
 
         var isBusy: Bool { status == Int(HealingSnapshotEndpoint.busy.code) }
         var isNotLeader: Bool { status == Int(HealingSnapshotEndpoint.notLeader.code) }
-        /// The peer runs an earlier version, or does not count this member as one of its cluster.
+        /// The peer is not an etclite member, or does not count this member as one of its cluster.
         var isFinal: Bool { status == 404 || status == 403 }
         var description: String {
-            status == 404 ? "its version cannot send a snapshot on request" : reason.isEmpty ? "status \(status)" : reason
+            reason.isEmpty ? "status \(status)" : reason
         }
     }
 

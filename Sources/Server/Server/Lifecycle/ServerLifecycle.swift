@@ -72,6 +72,7 @@ final class ServerLifecycle: @unchecked Sendable {
         lifecycleLog.starting(isInitialised: directory.isInitialised)
         if configuration.locksMemory { MemoryLock.lock() }
         do {
+            try directory.requireSupportedFormat()
             jwtProvider = try configuration.tokens.makeProvider()
             let certificates = try Certificates(configuration)
             self.certificates = certificates

@@ -43,7 +43,7 @@ extension BackupFile {
         throws(StorageError) -> StateMetadata
     {
         let reader = try StateReader(path: directory.stateDatabase, as: .immutable)
-        let (old, schema) = (try reader.state(), reader.schema)
+        let old = try reader.state()
         reader.close()
         let (keysIndex, isTooHigh) = old.keysIndex.addingReportingOverflow(options.indexesSkipped)
         // The index is stored in 63 bits and needs headroom to grow.
@@ -54,14 +54,13 @@ extension BackupFile {
             throw .rejected("\(source): revision \(old.revisions.current) is out of range; restore another backup")
         }
         // The data that the checksum covers changes here; the first flush recomputes it.
-        let checksum = schema < StateReader.checksumSchema ? "" : ", checksum = NULL"
         try mapErrors { () throws(SQLiteError) in
             let database = try Connection(directory.stateDatabase, as: .scratch)
             defer { database.close() }
             try database.transaction { () throws(SQLiteError) in
                 for table in ["events", "members"] { try database.execute("DELETE FROM \(table)") }
-                if schema >= ValueLog.schema { try ValueLog.deleteEventValues(database) }
-                try database.execute("UPDATE state SET keys_index = \(keysIndex)\(checksum)")
+                try ValueLog.deleteEventValues(database)
+                try database.execute("UPDATE state SET keys_index = \(keysIndex), checksum = NULL")
             }
         }
         try requireConsistentValues(in: directory.stateDatabase, from: source)

@@ -99,8 +99,7 @@ package enum BackupFile {
     package static func make(ofStateIn directory: DataDirectory, to path: String, progress: ProgressReport?) throws(StorageError)
         -> BackupManifest
     {
-        guard !FileOperations.exists(directory.stateDatabase + ".incoming"), !FileReplacement.isPending(directory.stateDatabase)
-        else {
+        guard !FileOperations.exists(directory.stateDatabase + ".incoming") else {
             throw .rejected(
                 "\(directory.stateDatabase) was being replaced when the server crashed and is out of date; start the server once to finish the replacement"
             )
@@ -222,10 +221,7 @@ package enum BackupFile {
         }
         manifest.keys = contents.summary.keys
         manifest.revision = contents.state.revisions.current
-        if contents.schema >= StateReader.checksumSchema {
-            let checksum = try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT checksum FROM state") }
-            manifest.stateChecksum = checksum ?? 0
-        }
+        manifest.stateChecksum = try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT checksum FROM state") } ?? 0
         return (manifest, contents.state.revisions.current)
     }
 

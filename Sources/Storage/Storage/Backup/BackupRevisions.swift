@@ -13,12 +13,9 @@ package struct BackupRevisions {
     package let hasV2Keys: Bool
     private let rows: MVCCReader
 
-    /// - Throws: `rejected` if the backup predates the MVCC store.
     package init(backup path: String) throws(StorageError) {
         let reader = try StateReader(path: path, as: .immutable)
-        guard let rows = reader.mvcc else {
-            throw .rejected("\(path) has no v3 keys: it was made by a version without the v3 API")
-        }
+        let rows = reader.mvcc
         self.rows = rows
         access = try reader.access()
         hasV2Keys = try mapErrors { () throws(SQLiteError) in

@@ -40,7 +40,7 @@ package struct StateSummary {
     }
 
     private mutating func addKeysByChecksum(_ reader: StateReader) throws(StorageError) {
-        guard let rows = reader.mvcc else { return }
+        let rows = reader.mvcc
         try mapErrors { () throws(SQLiteError) in
             let cursor = try rows.makeLiveKeyCursor(KeyRange([], .open), lease: nil)
             defer { cursor.stop() }
@@ -54,7 +54,7 @@ package struct StateSummary {
     }
 
     private mutating func addKeys(_ reader: StateReader, _ progress: ((Int) -> Void)?) throws(StorageError) {
-        guard let rows = reader.mvcc else { return }
+        let rows = reader.mvcc
         var (count, sum) = (0, StateHash())
         try mapErrors { () throws(SQLiteError) in
             let cursor = try rows.makeCursor(KeyRange([], .open), withValues: true, withDeleted: false)

@@ -75,8 +75,18 @@ package enum FileOperations {
         var status = stat()
         guard FileSystem.simulated == nil, stat(old, &status) == 0 else { return }
         // Change the owner first, because `chown` clears mode bits.
-        _ = chown(new, status.st_uid, status.st_gid) == 0 || chown(new, uid_t.max, status.st_gid) == 0
+        setOwner(of: new, like: status)
         _ = chmod(new, status.st_mode & 0o7777)
+    }
+
+    /// Gives a file the owner and group of another, or only the group, as far as that is permitted.
+    ///
+    /// Makes no call that would change nothing: a service's system call filter may end the process for a `chown`.
+    static func setOwner(of path: String, like model: stat) {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return }
+        if status.st_uid != model.st_uid, chown(path, model.st_uid, model.st_gid) == 0 { return }
+        if status.st_gid != model.st_gid { _ = chown(path, uid_t.max, model.st_gid) }
     }
 
     package static func names(in directory: String) -> [String] {

@@ -24,7 +24,6 @@ package final class StateRepair {
     package init(_ directory: DataDirectory) throws(StorageError) {
         self.directory = directory
         marker = DamageMarker(in: directory)
-        try FileReplacement.resumeLog(in: directory)
         log = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore(directory.log) }
         try log.startMarkingEnd()
         // A state that is ahead of the log shows that the log has lost entries, and may be their only copy.

@@ -172,7 +172,7 @@ final class SegmentWriter {
         if !change.isNew {
             let previous = try mapErrors { () throws(SQLiteError) -> KeyValue? in
                 if let buffered = buffer[change.previous] { return buffered.state }
-                return try stored.mvcc?.state(after: change.previous, key: change.key.bytes, withValue: true)
+                return try stored.mvcc.state(after: change.previous, key: change.key.bytes, withValue: true)
             }
             guard let previous else {
                 throw .corrupted(

@@ -35,9 +35,6 @@ package struct Timeline: Hashable, Sendable, CustomStringConvertible {
     /// The number between a fork and the first entry after it that has a time.
     package static let unassigned: UInt32 = 0
 
-    /// The number of a cluster that a version without timelines created or forced.
-    static let legacy: UInt32 = 1
-
     package init(cluster: MemberID, number: UInt32) { (self.cluster, self.number) = (cluster, number) }
 
     /// Parses `description`.
@@ -53,21 +50,17 @@ package struct Timeline: Hashable, Sendable, CustomStringConvertible {
     package var description: String { "\(cluster)-\(String(number, radix: 16))" }
 
     /// An entry of the bootstrap or of `--force-new-cluster`, which ends the timeline before it.
-    ///
-    /// Its request number tells it from those of versions without timelines, which have none.
     package static func fork(_ change: MembershipChange, index: Index, term: Term) -> LogEntry {
-        LogEntry(index: index, term: term, payload: MembershipCodec.encode(change, time: 0, request: ~index.value))
+        LogEntry(index: index, term: term, payload: MembershipCodec.encode(change, time: 0, request: 0))
     }
 
     /// The timeline number after `entry`.
     static func number(after entry: LogEntry, was current: UInt32) -> UInt32 {
         guard entry.payload.time != 0 else {
             // Only the bootstrap, in term 1, and --force-new-cluster write membership entries without a time.
-            guard entry.payload.kind == EntryKind.membership.rawValue else { return current }
-            // A member that applies an older version's log must get the number that the migration gave to the other members.
-            return entry.payload.request == 0 ? legacy : unassigned
+            return entry.payload.kind == EntryKind.membership.rawValue ? unassigned : current
         }
         // The checksum covers the time in nanoseconds.
-        return current == unassigned ? max(legacy + 1, entry.checksum(after: 0)) : current
+        return current == unassigned ? max(unassigned + 1, entry.checksum(after: 0)) : current
     }
 }

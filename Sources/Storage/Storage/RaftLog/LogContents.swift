@@ -27,10 +27,8 @@ package struct LogContents {
         }
         row.reset()
 
-        // A directory opened by an offline tool may predate the row checksums.
-        let hasChecksums = try mapErrors { () throws(SQLiteError) in try Migrator.version(of: connection) } >= RowChecksum.schema
-        hardState = try RowChecksum.readHardState(connection, isChecked: hasChecksums)
-        compactionPoint = try RowChecksum.readCompactionPoint(connection, isChecked: hasChecksums) ?? .origin
+        hardState = try RowChecksum.readHardState(connection)
+        compactionPoint = try RowChecksum.readCompactionPoint(connection) ?? .origin
     }
 
     /// The index of the last entry, or the compaction point if the log is empty.

@@ -6,7 +6,6 @@ import SQLite
 /// snapshot, and returns nil for an entry that is already compacted or not yet written. Confined to one thread.
 package final class LogReader {
     private let connection: Connection
-    private let hasRowChecksums: Bool
     private let selectCompactionPoint: Statement
     private let selectLink: Statement
     private let selectEntries: Statement
@@ -15,11 +14,9 @@ package final class LogReader {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
         do { try Migrator.requireKnown(connection, Schema.log) } catch { throw StorageError(error) }
         self.connection = connection
-        let isChecked = try mapErrors { () throws(SQLiteError) in try Migrator.version(of: connection) } >= RowChecksum.schema
-        hasRowChecksums = isChecked
         (selectCompactionPoint, selectLink, selectEntries) = try mapErrors { () throws(SQLiteError) in
             (
-                try connection.prepare(RowChecksum.compactionPointSQL(isChecked: isChecked)),
+                try connection.prepare(RowChecksum.compactionPointSQL),
                 try connection.prepare("SELECT \"index\", term, checksum FROM log WHERE \"index\" = ?"),
                 try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
             )
@@ -96,7 +93,7 @@ package final class LogReader {
     private func compactionPoint() throws(StorageError) -> ChainLink? {
         defer { selectCompactionPoint.reset() }
         guard try mapErrors({ () throws(SQLiteError) in try selectCompactionPoint.step() }) else { return nil }
-        return try RowChecksum.compactionPoint(selectCompactionPoint, isChecked: hasRowChecksums, file: connection.path)
+        return try RowChecksum.compactionPoint(selectCompactionPoint, file: connection.path)
     }
 }
 

@@ -80,7 +80,7 @@ package final class LogStore {
     /// `VACUUM` rebuilds the log in memory and delays commits meanwhile, so a larger log keeps its free pages.
     private static let maxVacuumBytes = 16 << 20
     private let checkpointBytes: Int
-    /// The size of a WAL frame. Older files have larger pages.
+    /// The size of a WAL frame.
     private let frameBytes: Int
 
     /// Whether the file exists and belongs to a member. A crash during creation leaves a file without an identity.

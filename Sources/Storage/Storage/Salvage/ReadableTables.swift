@@ -31,8 +31,7 @@ final class ReadableTables {
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
         for table in try ReadableTables.tables(in: connection).keys.sorted() where table != "schema_migrations" {
             guard let root = roots[table] else {
-                // A file of an earlier version lacks the later tables.
-                if !isSchemaComplete { gapsByTable[table] = [Gap(after: nil, before: nil)] }
+                gapsByTable[table] = [Gap(after: nil, before: nil)]
                 continue
             }
             try copy(table, root, walker) { progress?("reading pages", UInt64(walker.pagesRead), UInt64(file.pageCount)) }
@@ -76,16 +75,12 @@ final class ReadableTables {
 
     private func copy(_ table: String, _ root: UInt32, _ walker: BTreeWalker, onRow: () -> Void) throws(StorageError) {
         var columns: [String] = []
-        try forEachRow("PRAGMA table_info(\(table))") { columns.append("\"\($0.text(1))\"") }
-        // A row that is older than a column ends before it.
-        let inserts = (0...columns.count).map { count in
-            "INSERT INTO \(table)(\(columns.prefix(count).joined(separator: ","))) "
-                + "VALUES (\(Array(repeating: "?", count: count).joined(separator: ",")))"
-        }
+        try forEachRow("PRAGMA table_info(\(table))") { columns.append($0.text(1)) }
+        let sql = "INSERT INTO \(table) VALUES (\(columns.map { _ in "?" }.joined(separator: ",")))"
         var (gaps, last, isInGap): ([Gap], [StoredValue]?, Bool) = ([], nil, false)
         try walker.walk(root) { (row) throws(StorageError) in
             onRow()
-            guard let row, row.count <= columns.count, try insert(row, inserts[row.count]) else {
+            guard let row, row.count == columns.count, try insert(row, sql) else {
                 if !isInGap { gaps.append(Gap(after: last, before: nil)) }
                 isInGap = true
                 return
@@ -159,6 +154,7 @@ final class ReadableTables {
     private static func requireKnownSchema(_ walker: BTreeWalker, _ root: UInt32, _ path: String) throws(StorageError) {
         var version = 0
         try walker.walk(root) { version = max(version, Int($0?.first?.integer ?? 0)) }
+        if PrereleaseBackup.schemas.contains(version) { throw PrereleaseBackup.refusal(of: path) }
         let known = Schema.state.last?.number ?? 0
         guard version == 0 || Schema.state.contains(where: { $0.number == version }) else {
             throw .rejected(

@@ -21,16 +21,16 @@ struct SalvagedMetadata {
     /// - Parameter isVerified: Whether the readable rows match `StateChecksum`, so that the unreadable pages held none.
     init(_ tables: ReadableTables, _ reader: StateReader, isVerified: Bool) throws(StorageError) {
         (access, members) = (try reader.access(), try reader.members())
-        leases = try mapErrors { () throws(SQLiteError) in try reader.mvcc?.leases() ?? [:] }
+        leases = try mapErrors { () throws(SQLiteError) in try reader.mvcc.leases() }
         guard !isVerified else { return }
         (hasAllMembers, hasAllLeases) = (tables.isComplete("members"), tables.isComplete("leases"))
-        hasAllV2Access = tables.isComplete("access", "users", "user_roles", "roles", "role_patterns")
-        hasAllV3Access = tables.isComplete("range_access", "range_users", "range_user_roles", "range_roles", "range_grants")
+        hasAllV2Access = tables.isComplete("v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_permissions")
+        hasAllV3Access = tables.isComplete("v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_permissions")
         // Authentication cannot be enabled without a root user. If it can have been, and the switch is lost, it is on.
-        if !tables.isComplete("access"), !tables.isComplete("users") || access.user(BuiltIn.root) != nil {
+        if !tables.isComplete("v2_auth"), !tables.isComplete("v2_users") || access.user(BuiltIn.root) != nil {
             access = V2AuthStore(isEnabled: true, users: access.users, roles: access.roles, v3: access.v3)
         }
-        if !tables.isComplete("range_access"), !tables.isComplete("range_users") || access.v3.user(BuiltIn.root) != nil {
+        if !tables.isComplete("v3_auth"), !tables.isComplete("v3_users") || access.v3.user(BuiltIn.root) != nil {
             access.v3 = V3AuthStore(isEnabled: true, revision: 1, users: access.v3.users, roles: access.v3.roles)
         }
     }

@@ -162,8 +162,8 @@ extension StateWriter {
     /// Checkpoints, and freezes the main file at the last commit.
     ///
     /// - Parameter directory: Receives the pages that later checkpoints overwrite.
-    /// - Returns: Nil if a reader or a full disk prevents the checkpoint, or if the file is so old that it has no page checksums
-    ///   or no pointer map.
+    /// - Returns: Nil if a reader or a full disk prevents the checkpoint, or if the file lacks the page checksums or the
+    ///   pointer map on which `StateStream` relies.
     package func freeze(savingIn directory: String) throws(StorageError) -> FrozenState? {
         let hasPointerMap = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA auto_vacuum") != 0 }
         guard hasPointerMap, connection.hasPageChecksums, try reclaimSpace() else { return nil }

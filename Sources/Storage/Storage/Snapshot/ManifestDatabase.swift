@@ -29,6 +29,9 @@ enum ManifestDatabase {
             if let object = (difference.mismatched + difference.extra).first {
                 throw .corrupted(file: path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
             }
+            guard connection.hasPageChecksums else {
+                throw .corrupted(file: path, location: "the header", reason: "the file has no page checksums; use another copy")
+            }
             if checksIntegrity { try requireIntegrity(connection) }
             return connection
         } catch {

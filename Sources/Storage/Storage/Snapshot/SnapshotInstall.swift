@@ -161,12 +161,6 @@ extension LogStore {
 
 extension LogContents {
     func pendingInstallation() throws(StorageError) -> LogStore.Installation? {
-        // A log opened by an offline tool may predate the table.
-        guard
-            try mapErrors({ () throws(SQLiteError) in
-                try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'install'")
-            }) == 1
-        else { return nil }
         let row = try mapErrors { () throws(SQLiteError) in
             try connection.prepare("SELECT \"index\", term, state_hash FROM install")
         }

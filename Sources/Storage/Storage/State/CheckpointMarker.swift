@@ -15,7 +15,7 @@ import SQLite
 /// - a WAL of another generation was started after a complete checkpoint, and nothing has been copied from it;
 /// - without a WAL, the last checkpoint must have been completed, by this program or by a `sqlite3` shell.
 ///
-/// A marker that is missing, unreadable or from an earlier version proves nothing about a WAL.
+/// A marker that is missing or unreadable proves nothing about a WAL.
 struct CheckpointMarker {
     enum Finding {
         case consistent
@@ -25,7 +25,7 @@ struct CheckpointMarker {
     }
 
     private struct Record: Equatable {
-        /// No checkpoint has copied a frame after this position. Nil in the marker of an earlier version.
+        /// No checkpoint has copied a frame after this position. Nil if unknown.
         var end: WALPosition?
         /// The applied index that the file shows once it has all of that WAL: nil during a checkpoint, 0 after a complete one.
         var applied: UInt64?
@@ -39,7 +39,7 @@ struct CheckpointMarker {
 
         /// Anything invalid reads as a checkpoint in progress at an unknown position.
         init(_ text: String) {
-            self.init(end: nil, applied: UInt64(text))
+            self.init(end: nil, applied: nil)
             let fields = text.split(separator: " ")
             guard fields.count >= 3, let generation = UInt64(fields[0], radix: 16), let frames = Int(fields[1]) else { return }
             let record = Record(end: WALPosition(generation: generation, frames: frames), applied: UInt64(fields[2]))

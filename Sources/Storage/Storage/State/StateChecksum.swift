@@ -60,7 +60,6 @@ struct StateChecksum {
     /// - Parameter leases: `StoredLeases.checksum`.
     func value(_ state: StateMetadata, events: EventRange, leases: UInt64) -> UInt32 {
         var sum = CRC32C(seed: cachedPart)
-        // A directory whose MVCC store was never used keeps the checksum that it had before that store existed.
         if !state.revisions.isInitial || leases != 0 {
             for number in [state.revisions.current, state.revisions.compacted, state.revisions.change] {
                 StateChecksum.add("\(number)", to: &sum)

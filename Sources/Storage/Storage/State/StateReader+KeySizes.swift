@@ -20,8 +20,7 @@ extension StateReader {
     package func keySizes(of keys: KeySelection, after cursor: [UInt8]?, count: Int = 4096) throws(StorageError)
         -> (sizes: [KeySize], next: [UInt8]?)
     {
-        guard keys.space == .v2 || mvcc != nil else { return ([], nil) }
-        return try mapErrors { () throws(SQLiteError) in
+        try mapErrors { () throws(SQLiteError) in
             let rows = try keys.space == .v3 ? selectV3Sizes(keys.range, after: cursor) : selectV2Sizes(keys, after: cursor)
             defer { rows.reset() }
             var (sizes, scanned, keyBytes) = ([KeySize](), 0, 0)
@@ -60,8 +59,7 @@ extension StateReader {
             SQLiteLibrary.hasOctetLength ? "octet_length(\(text))" : "length(CAST(\(text) AS BLOB))"
         }
         let long = #"(SELECT \#(length("long.value")) FROM change_values AS long WHERE long."index" = value_index)"#
-        let size =
-            schema < ValueLog.schema ? length("value") : "CASE WHEN value_index IS NULL THEN \(length("value")) ELSE \(long) END"
+        let size = "CASE WHEN value_index IS NULL THEN \(length("value")) ELSE \(long) END"
         let select = "SELECT parent || '/' || name, \(size), dir FROM nodes WHERE"
         let root = keys.subtree ?? (keys.range.end == .single ? keys.range.start : [])
         func split(_ path: [UInt8]) -> (parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>) {

@@ -18,18 +18,16 @@ package final class StateReader {
     private let begin: Statement
     private let end: Statement
     private var isInTransaction = false
-    /// The number of the file's last migration. A backup, or a directory opened by an offline tool, may be older than this
-    /// program.
+    /// The number of the file's last migration.
     let schema: Int
     /// The columns that `node(_:_:)` decodes.
     let nodeColumns: String
-    /// The MVCC tables; nil if the file predates them.
-    let mvcc: MVCCReader?
+    let mvcc: MVCCReader
 
     package init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
         let schema = try mapErrors { () throws(SQLiteError) in try Migrator.version(of: connection) }
-        let nodeColumns = "dir, \(ValueLog.expression("value", schema: schema)), created, modified, expiration"
+        let nodeColumns = "dir, \(ValueLog.expression("value")), created, modified, expiration"
         (self.schema, self.nodeColumns) = (schema, nodeColumns)
         func prepare(_ sql: String) throws(StorageError) -> Statement {
             try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
@@ -45,12 +43,12 @@ package final class StateReader {
         selectNthDue = try prepare("SELECT expiration FROM nodes WHERE expiration >= ? ORDER BY expiration LIMIT 1 OFFSET ?")
         selectEventsFrom = try prepare(
             """
-            SELECT "index", action, path, dir, \(ValueLog.expression("value", schema: schema)), created, expiration,
-                   previous_dir, \(ValueLog.expression("previous_value", schema: schema)), previous_created,
+            SELECT "index", action, path, dir, \(ValueLog.expression("value")), created, expiration,
+                   previous_dir, \(ValueLog.expression("previous_value")), previous_created,
                    previous_modified, previous_expiration, time, refresh
             FROM events WHERE "index" >= ? ORDER BY "index"
             """)
-        mvcc = schema < MVCCReader.schema ? nil : try mapErrors { () throws(SQLiteError) in try MVCCReader(connection) }
+        mvcc = try mapErrors { () throws(SQLiteError) in try MVCCReader(connection) }
         begin = try prepare("BEGIN")
         end = try prepare("COMMIT")
     }
@@ -243,8 +241,8 @@ package final class StateReader {
         try mapErrors { () throws(SQLiteError) in
             let rows = try connection.prepare(
                 """
-                SELECT length(CAST(path AS BLOB)) + ifnull(length(CAST(\(ValueLog.expression("value", schema: schema)) AS BLOB)), 0)
-                    + ifnull(length(CAST(\(ValueLog.expression("previous_value", schema: schema)) AS BLOB)), 0)
+                SELECT length(CAST(path AS BLOB)) + ifnull(length(CAST(\(ValueLog.expression("value")) AS BLOB)), 0)
+                    + ifnull(length(CAST(\(ValueLog.expression("previous_value")) AS BLOB)), 0)
                 FROM events ORDER BY "index" DESC
                 """)
             defer { rows.reset() }
@@ -300,20 +298,18 @@ package final class StateReader {
     package func runningState() throws(StorageError) -> StateMetadata { try withStateRow { state, _ in state } }
 
     func leases() throws(StorageError) -> StoredLeases {
-        try mapErrors { () throws(SQLiteError) in try StoredLeases(connection, schema: schema) }
+        try mapErrors { () throws(SQLiteError) in try StoredLeases(connection) }
     }
 
     private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value) throws(StorageError)
         -> Value
     {
         let row = try mapErrors { () throws(SQLiteError) in
-            let checksum = schema < StateReader.checksumSchema ? "NULL" : "checksum"
-            let counters = mvcc == nil ? "1, 0, 0" : "revision, compacted, change"
-            let skipped = schema < StateReader.timelineSchema ? "0, 0" : "skipped_from, skipped_until"
-            return try connection.prepare(
+            try connection.prepare(
                 """
-                SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, \(checksum),
-                    ends.*, \(counters), \(skipped) FROM state, (\(StateReader.eventRangeSQL)) AS ends
+                SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, checksum,
+                    ends.*, revision, compacted, change, skipped_from, skipped_until
+                FROM state, (\(StateReader.eventRangeSQL)) AS ends
                 """)
         }
         guard try mapErrors({ () throws(SQLiteError) in try row.step() }), row.integer(0) >= 0, row.integer(1) >= 0,
@@ -345,27 +341,16 @@ package final class StateReader {
         }
     }
 
-    /// The number of the migration that adds `state.checksum`.
-    static let checksumSchema = 4
-
-    /// The number of the migration that adds `members.alarms`.
-    static let alarmSchema = 12
-
-    /// The number of the migration that adds the timeline and the skipped revisions.
-    private static let timelineSchema = 15
-
-    /// `Timeline.number`; 1 in a file that is older than timelines, as after its migration.
+    /// `Timeline.number`.
     package func timeline() throws(StorageError) -> UInt32 {
-        let column = schema >= StateReader.timelineSchema ? "timeline" : "applied_index > 0"
-        return UInt32(
-            clamping: try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT \(column) FROM state") } ?? 0)
+        UInt32(
+            clamping: try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT timeline FROM state") } ?? 0)
     }
 
     /// Ordered by id.
     package func members() throws(StorageError) -> [Member] {
         let rows = try mapErrors { () throws(SQLiteError) in
-            let alarms = schema >= StateReader.alarmSchema ? "alarms" : "''"
-            return try connection.prepare("SELECT id, name, peer_urls, client_urls, learner, removed, \(alarms) FROM members")
+            try connection.prepare("SELECT id, name, peer_urls, client_urls, learner, removed, alarms FROM members")
         }
         defer { rows.reset() }
         var members: [Member] = []
@@ -387,9 +372,8 @@ package final class StateReader {
     /// The v2 and v3 auth state.
     package func access() throws(StorageError) -> V2AuthStore {
         try mapErrors { () throws(SQLiteError) in
-            guard schema >= V2AuthTables.schema else { return V2AuthStore() }
             var access = try V2AuthTables.read(from: connection)
-            if schema >= V3AuthTables.schema { access.v3 = try V3AuthTables.read(from: connection) }
+            access.v3 = try V3AuthTables.read(from: connection)
             return access
         }
     }

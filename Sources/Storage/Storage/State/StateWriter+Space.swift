@@ -8,9 +8,6 @@ import SQLite
 /// For each page, SQLite searches the freelist from its start, so emptying a freelist takes time quadratic in its length: 0.5 ms a
 /// page were measured at 1 GiB. The freelist is therefore kept short (`maxSpareBytes`, `isCompactionAheadOfVacuum`).
 extension StateWriter {
-    /// A file created without incremental vacuum is rebuilt on opening, up to this size, which takes a few seconds.
-    static let maxConversionBytes = 1 << 30
-
     /// Under load, free pages are kept for reuse until they exceed both half of the file and this size.
     private static let spareBytesUnderLoad = 16 << 20
     /// When idle, the larger of a sixteenth of the file and this size may stay free.
@@ -24,22 +21,8 @@ extension StateWriter {
         min(maxSpareBytes, isIdle ? max(bytes / 16, Self.spareBytesWhenIdle) : max(bytes / 2, Self.spareBytesUnderLoad))
     }
 
-    static func enableIncrementalVacuum(_ connection: Connection) throws(SQLiteError) {
-        guard try connection.integer("PRAGMA auto_vacuum") != 2,
-            try connection.integer("PRAGMA page_count") ?? 0 <= maxConversionBytes / 4096
-        else { return }
-        do {
-            try connection.execute("PRAGMA auto_vacuum=INCREMENTAL")
-            // One transaction: a crash leaves the file unchanged, and the next start retries.
-            try connection.execute("VACUUM")
-        } catch {
-            // VACUUM temporarily needs twice the space. Without it, the file only cannot shrink.
-            guard error.isDiskFull else { throw error }
-        }
-    }
-
     /// Whether a compaction should wait for vacuum steps, or for writes, to take pages off the freelist. The file does not grow
-    /// meanwhile. Waiting gains nothing if the list is far too long already, as an earlier version may have left it.
+    /// meanwhile. Waiting gains nothing if the list is far too long already, as a large v2 deletion may have left it.
     package func isCompactionAheadOfVacuum() throws(StorageError) -> Bool {
         let free = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") }
         return (1...maxSpareBytes).contains(Int(free ?? 0) * 4096 - maxSpareBytes)

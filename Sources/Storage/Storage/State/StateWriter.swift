@@ -77,7 +77,6 @@ package final class StateWriter {
             _ = try Migrator.migrate(connection, Schema.state)
             // Check before reading any table: a malicious view substituted for it would run.
             try Schema.require(connection, Schema.state)
-            try StateWriter.enableIncrementalVacuum(connection)
             // Not only for a new file: a crash may have occurred between the migration and this insert.
             try connection.execute(
                 """

@@ -38,7 +38,7 @@ extension Schema {
         // With two rows of one name, the row that was compared need not be the one that SQLite uses.
         let byLabel = Dictionary(grouping: found, by: \.label)
         let repeated = byLabel.filter { $0.value.count > 1 }.keys
-        let changed = expected.filter { byLabel[$0.label]?.first != $0 }.map(\.label)
+        let changed = expected.filter { byLabel[$0.label]?.first?.isEquivalent(to: $0) != true }.map(\.label)
         let known = allowing.union(expected.map(\.label))
         let extra = found.filter { !known.contains($0.label) && !SchemaObject.statisticsTables.contains($0) }
         let ourTables = Set(expected.map(\.table))

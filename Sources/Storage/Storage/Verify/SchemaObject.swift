@@ -27,6 +27,38 @@ struct SchemaObject: Equatable, Sendable {
         }
     }
 
+    /// Whether both define the same object, apart from comments and the amount of white space.
+    func isEquivalent(to other: SchemaObject) -> Bool {
+        self == other || (type, name, table) == (other.type, other.name, other.table) && words == other.words
+    }
+
+    /// The SQL, split at white space and comments outside of quotes (sqlite.org/lang_comment.html).
+    private var words: [[UInt8]] {
+        // SQLite ends the statement at a zero byte, even within a comment.
+        guard !sql.contains(0) else { return [sql] }
+        var (words, rest): ([[UInt8]], ArraySlice<UInt8>) = ([[]], sql[...])
+        func take(opening: Int, through closing: [UInt8]) -> ArraySlice<UInt8> {
+            let end = rest.dropFirst(opening).firstRange(of: closing)?.upperBound ?? rest.endIndex
+            defer { rest = rest[end...] }
+            return rest[..<end]
+        }
+        while let byte = rest.first {
+            if rest.starts(with: "--".utf8) {
+                _ = take(opening: 2, through: Array("\n".utf8))
+            } else if rest.starts(with: "/*".utf8) {
+                _ = take(opening: 2, through: Array("*/".utf8))
+            } else if " \t\r\n".utf8.contains(byte) {
+                rest.removeFirst()
+            } else {
+                let closing = byte == UInt8(ascii: "[") ? UInt8(ascii: "]") : byte
+                words[words.count - 1] += "'\"`[".utf8.contains(byte) ? take(opening: 1, through: [closing]) : [rest.removeFirst()]
+                continue
+            }
+            if words.last != [] { words.append([]) }
+        }
+        return words.filter { !$0.isEmpty }
+    }
+
     /// The tables that `ANALYZE` creates, exactly as it creates them (sqlite.org/fileformat2.html#stat1tab).
     static let statisticsTables = [("sqlite_stat1", "tbl,idx,stat"), ("sqlite_stat4", "tbl,idx,neq,nlt,ndlt,sample")].map {
         SchemaObject(type: "table", name: $0.0, table: $0.0, sql: Array("CREATE TABLE \($0.0)(\($0.1))".utf8))

@@ -4,7 +4,6 @@ extension StateReader {
 
     /// Describes the first inconsistency among the MVCC tables; nil if there is none. The state hash covers the latest states.
     func findMVCCProblem(_ state: StateMetadata) throws(StorageError) -> String? {
-        guard mvcc != nil else { return nil }
         let row = try integers(
             """
             SELECT (SELECT count(*) FROM newest LEFT JOIN revisions AS row ON row.change = newest.change

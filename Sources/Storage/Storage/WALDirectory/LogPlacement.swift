@@ -169,7 +169,7 @@ extension DataDirectory {
     fileprivate func shareAsMember(_ file: String) {
         var status = stat()
         guard stat(member, &status) == 0 else { return }
-        _ = chown(file, status.st_uid, status.st_gid)
+        FileOperations.setOwner(of: file, like: status)
         chmod(file, status.st_mode & 0o044 | 0o600)
     }
 

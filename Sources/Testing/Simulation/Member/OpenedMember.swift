@@ -20,9 +20,7 @@ struct OpenedMember {
         self.directory = directory
         try FileOperations.makeDirectories(directory.transfer)
         for name in FileOperations.names(in: directory.transfer) { try FileOperations.remove(directory.transfer + "/" + name) }
-        try FileReplacement.resumeLog(in: directory)
         log = try LogStore(directory.log)
-        try FileReplacement.resumeState(in: directory, log: log)
         _ = try SnapshotInstall.resume(in: directory, log: log)
         guard FileOperations.exists(directory.stateDatabase) || log.compactionPoint == .origin else {
             throw .corrupted(

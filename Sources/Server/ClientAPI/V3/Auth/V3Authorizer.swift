@@ -204,7 +204,6 @@ final class V3Authorizer {
             case .done: completion(.success("\(secret).\(backend.appliedIndex)"))
             case .refused(let error): completion(.failure(V3Error(error)))
             case .denied: completion(.failure(.permissionDenied))
-            case .notYet(let reason): completion(.failure(V3Error(.unavailable, "etcdserver: \(reason)")))
             case .unavailable(let reason): completion(.failure(V3Error(reason)))
             }
         }

@@ -124,9 +124,6 @@ final class AuthService {
         guard authorizer.passwords.hasher.format.accepts(hash) else {
             throw V3Error(.invalidArgument, "etcdserver: bcrypt cost \(hash.cost) is too high; lower it, or raise --bcrypt-cost")
         }
-        guard authorizer.passwords.hasher.allowsBcrypt() else {
-            throw V3Error(.failedPrecondition, "etcdserver: some members cannot verify bcrypt hashes; upgrade all members first")
-        }
         return hash.text
     }
 
@@ -137,6 +134,7 @@ final class AuthService {
     ) {
         // An empty hash matches no password.
         if password.isEmpty { return change(command([]), caller, completion) }
+        if let reason = PasswordHash.rejection(of: Array(password.utf8)) { return completion(.failure(V3Error(.unknown, reason))) }
         authorizer.passwords.hash(Array(password.utf8), from: caller.address) { [self] hash in
             guard let hash else { return completion(.failure(.tooManyRequests)) }
             guard context.gate.stillAllows(caller, Self.accessRule) else { return completion(.failure(.permissionDenied)) }
@@ -244,7 +242,6 @@ final class AuthService {
             case .done: completion(.success(ByteBuffer(header: context.header)))
             case .refused(let error): completion(.failure(V3Error(error)))
             case .denied: completion(.failure(.permissionDenied))
-            case .notYet(let reason): completion(.failure(V3Error(.unavailable, "etcdserver: \(reason)")))
             case .unavailable(let reason): completion(.failure(V3Error(reason)))
             }
         }

@@ -127,8 +127,7 @@ private struct StoredRevisions: StoredChanges {
     }
 
     private func integer(_ sql: String) throws(StorageError) -> Int64? {
-        guard reader.mvcc != nil else { return nil }
-        return try mapErrors { () throws(SQLiteError) in
+        try mapErrors { () throws(SQLiteError) in
             let row = try reader.connection.prepare(sql)
             defer { row.reset() }
             return try row.step() ? row.optionalInteger(0) : nil
@@ -136,7 +135,7 @@ private struct StoredRevisions: StoredChanges {
     }
 
     private func change(upTo revision: Int64) throws(StorageError) -> Int64 {
-        try mapErrors { () throws(SQLiteError) in try reader.mvcc?.findLastChange(upTo: revision, from: 0, to: lastChange) ?? 0 }
+        try mapErrors { () throws(SQLiteError) in try reader.mvcc.findLastChange(upTo: revision, from: 0, to: lastChange) }
     }
 
     func firstRevision(laterThan time: Int64) throws(StorageError) -> Int64? {
@@ -200,11 +199,11 @@ private struct StoredRevisions: StoredChanges {
         }
         try row.bind(1, number)
         defer { row.reset() }
-        guard try row.step(), let mvcc = reader.mvcc else { throw missing() }
+        guard try row.step() else { throw missing() }
         let (key, revision, version) = (row.bytes(0), row.integer(1), row.integer(3))
         var before: KeyState?
         if version != 1 {
-            guard let previous = try mvcc.state(after: row.integer(6), key: key, withValue: true) else { throw missing() }
+            guard let previous = try reader.mvcc.state(after: row.integer(6), key: key, withValue: true) else { throw missing() }
             before = KeyState(previous)
         }
         let after = KeyState(

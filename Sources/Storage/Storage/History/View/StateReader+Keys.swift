@@ -37,9 +37,7 @@ extension StateReader {
                     if selection.contains(path), !page.add(path, KeyState(node), limit) { return }
                 }
             case .v3:
-                guard let cursor = try mvcc?.makeCursor(selection.range, withValues: withValues, withDeleted: false) else {
-                    return
-                }
+                let cursor = try mvcc.makeCursor(selection.range, withValues: withValues, withDeleted: false)
                 defer { cursor.stop() }
                 while let state = try cursor.next()?.known.state, page.add(state.key, KeyState(state), limit) {}
             }

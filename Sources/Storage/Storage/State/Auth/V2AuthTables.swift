@@ -4,16 +4,13 @@ import SQLite
 /// Stores the v2 users, roles and auth switch in the state database. The data is small, so it is read once and rewritten in full
 /// on each change.
 enum V2AuthTables {
-    /// The number of the migration that creates the tables.
-    static let schema = 7
-
     static func write(_ access: V2AuthStore, into connection: Connection) throws(SQLiteError) {
-        for table in ["access", "users", "user_roles", "roles", "role_patterns"] {
+        for table in ["v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_permissions"] {
             try connection.execute("DELETE FROM \(table)")
         }
-        try connection.execute("INSERT INTO access VALUES (1, \(access.isEnabled ? 1 : 0))")
-        let user = try connection.prepare("INSERT INTO users VALUES (?, ?, ?)")
-        let grant = try connection.prepare("INSERT INTO user_roles VALUES (?, ?, ?)")
+        try connection.execute("INSERT INTO v2_auth VALUES (1, \(access.isEnabled ? 1 : 0))")
+        let user = try connection.prepare("INSERT INTO v2_users VALUES (?, ?, ?)")
+        let grant = try connection.prepare("INSERT INTO v2_user_roles VALUES (?, ?, ?)")
         for item in access.users {
             try user.bind(1, text: item.name)
             try user.bind(2, text: item.password)
@@ -26,8 +23,8 @@ enum V2AuthTables {
                 try grant.run()
             }
         }
-        let role = try connection.prepare("INSERT INTO roles VALUES (?, ?, ?)")
-        let pattern = try connection.prepare("INSERT INTO role_patterns VALUES (?, ?, ?, ?)")
+        let role = try connection.prepare("INSERT INTO v2_roles VALUES (?, ?, ?)")
+        let pattern = try connection.prepare("INSERT INTO v2_permissions VALUES (?, ?, ?, ?)")
         for item in access.roles {
             try role.bind(1, text: item.name)
             try role.bind(2, item.permissions.read == nil ? 0 : 1)
@@ -46,24 +43,24 @@ enum V2AuthTables {
     }
 
     static func read(from connection: Connection) throws(SQLiteError) -> V2AuthStore {
-        let isEnabled = try connection.integer("SELECT enabled FROM access") == 1
+        let isEnabled = try connection.integer("SELECT enabled FROM v2_auth") == 1
         var granted: [AuthName: [AuthName]] = [:]
-        try connection.forEachRow("SELECT user, role FROM user_roles ORDER BY user, position") { row in
+        try connection.forEachRow("SELECT user, role FROM v2_user_roles ORDER BY user, position") { row in
             granted[row.bytes(0), default: []].append(row.bytes(1))
         }
         var users: [User] = []
-        try connection.forEachRow("SELECT name, password, has_roles FROM users") { row in
+        try connection.forEachRow("SELECT name, password, has_roles FROM v2_users") { row in
             let name = row.bytes(0)
             users.append(User(name: name, password: row.bytes(1), roles: row.integer(2) == 0 ? nil : granted[name] ?? []))
         }
         var patterns: [AuthName: Permissions] = [:]
-        try connection.forEachRow("SELECT role, act, pattern FROM role_patterns ORDER BY role, act, position") { row in
+        try connection.forEachRow("SELECT role, type, pattern FROM v2_permissions ORDER BY role, type, position") { row in
             var permissions = patterns[row.bytes(0)] ?? Permissions(read: [], write: [])
             if row.text(1) == "read" { permissions.read?.append(row.bytes(2)) } else { permissions.write?.append(row.bytes(2)) }
             patterns[row.bytes(0)] = permissions
         }
         var roles: [Role] = []
-        try connection.forEachRow("SELECT name, has_read, has_write FROM roles") { row in
+        try connection.forEachRow("SELECT name, has_read, has_write FROM v2_roles") { row in
             var permissions = patterns[row.bytes(0)] ?? Permissions(read: [], write: [])
             if row.integer(1) == 0 { permissions.read = nil }
             if row.integer(2) == 0 { permissions.write = nil }

@@ -4,21 +4,18 @@ import SQLite
 
 /// Stores the v3 users, roles and permissions in the state database; see `V2AuthTables`.
 enum V3AuthTables {
-    /// The number of the migration that creates the tables.
-    static let schema = 11
-
     private static let permissionNames: [(RangePermission.Kind, String)] = [
         (.read, "read"), (.write, "write"), (.readWrite, "readwrite"),
     ]
 
     static func write(_ access: V3AuthStore, into connection: Connection) throws(SQLiteError) {
-        for table in ["range_access", "range_users", "range_user_roles", "range_roles", "range_grants"] {
+        for table in ["v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_permissions"] {
             try connection.execute("DELETE FROM \(table)")
         }
         if access.isUntouched { return }
-        try connection.execute("INSERT INTO range_access VALUES (1, \(access.isEnabled ? 1 : 0), \(access.revision))")
-        let user = try connection.prepare("INSERT INTO range_users VALUES (?, ?)")
-        let userRole = try connection.prepare("INSERT INTO range_user_roles VALUES (?, ?)")
+        try connection.execute("INSERT INTO v3_auth VALUES (1, \(access.isEnabled ? 1 : 0), \(access.revision))")
+        let user = try connection.prepare("INSERT INTO v3_users VALUES (?, ?)")
+        let userRole = try connection.prepare("INSERT INTO v3_user_roles VALUES (?, ?)")
         for item in access.users {
             try user.bind(1, text: item.name)
             if let password = item.password { try user.bind(2, text: password) } else { try user.bindNull(2) }
@@ -29,8 +26,8 @@ enum V3AuthTables {
                 try userRole.run()
             }
         }
-        let role = try connection.prepare("INSERT INTO range_roles VALUES (?)")
-        let grant = try connection.prepare("INSERT INTO range_grants VALUES (?, ?, ?, ?, ?)")
+        let role = try connection.prepare("INSERT INTO v3_roles VALUES (?)")
+        let grant = try connection.prepare("INSERT INTO v3_permissions VALUES (?, ?, ?, ?, ?)")
         for item in access.roles {
             try role.bind(1, text: item.name)
             try role.run()
@@ -49,20 +46,20 @@ enum V3AuthTables {
 
     static func read(from connection: Connection) throws(SQLiteError) -> V3AuthStore {
         var (isEnabled, revision) = (false, UInt64(1))
-        try connection.forEachRow("SELECT enabled, revision FROM range_access") { row in
+        try connection.forEachRow("SELECT enabled, revision FROM v3_auth") { row in
             (isEnabled, revision) = (row.integer(0) == 1, UInt64(max(1, row.integer(1))))
         }
         var granted: [AuthName: [AuthName]] = [:]
-        try connection.forEachRow("SELECT user, role FROM range_user_roles ORDER BY user, role") { row in
+        try connection.forEachRow("SELECT user, role FROM v3_user_roles ORDER BY user, role") { row in
             granted[row.bytes(0), default: []].append(row.bytes(1))
         }
         var users: [V3User] = []
-        try connection.forEachRow("SELECT name, password FROM range_users") { row in
+        try connection.forEachRow("SELECT name, password FROM v3_users") { row in
             let name = row.bytes(0)
             users.append(V3User(name: name, password: row.optionalBytes(1), roles: granted[name] ?? []))
         }
         var grants: [AuthName: [RangePermission]] = [:]
-        try connection.forEachRow("SELECT role, act, key, range_end FROM range_grants ORDER BY role, position") {
+        try connection.forEachRow("SELECT role, type, key, range_end FROM v3_permissions ORDER BY role, position") {
             row in
             // Any other value is corruption, which the state checksum detects.
             let permissionType = permissionNames.first { $0.1 == row.text(1) }?.0 ?? .read
@@ -70,7 +67,7 @@ enum V3AuthTables {
                 RangePermission(permissionType, KeyRange(key: row.bytes(2), rangeEnd: row.bytes(3))))
         }
         var roles: [V3Role] = []
-        try connection.forEachRow("SELECT name FROM range_roles") { row in
+        try connection.forEachRow("SELECT name FROM v3_roles") { row in
             roles.append(V3Role(name: row.bytes(0), grants: grants[row.bytes(0)] ?? []))
         }
         return V3AuthStore(isEnabled: isEnabled, revision: revision, users: users, roles: roles)

@@ -46,7 +46,7 @@ extension BufferedMVCCTable {
         let subrange = KeyRange(
             max(bucket.start, start).bytes, [bucketEnd, end].compactMap { $0 }.min().map { .before($0.bytes) } ?? .open)
         if isPartial { return try storedCount(subrange, without: unflushed) + bufferedDelta(subrange, without: unflushed) }
-        let next = try mapErrors { () throws(SQLiteError) in try rows?.key(atOffset: countIndex.keysPerBucket, in: subrange) }
+        let next = try mapErrors { () throws(SQLiteError) in try rows.key(atOffset: countIndex.keysPerBucket, in: subrange) }
         let counted = next.map { KeyRange(subrange.start, .before($0)) } ?? subrange
         let stored = next != nil && unflushed.isEmpty ? countIndex.keysPerBucket : try storedCount(counted, without: unflushed)
         let keys = try stored + bufferedDelta(counted, without: unflushed)
@@ -63,7 +63,7 @@ extension BufferedMVCCTable {
         throws(StorageError) -> Int64
     {
         let revoked = Set(unflushed.compactMap(\.target.lease))
-        guard let rows, !(lease.map(revoked.contains) ?? false) else { return 0 }
+        guard !(lease.map(revoked.contains) ?? false) else { return 0 }
         return try mapErrors { () throws(SQLiteError) in
             var (scanned, hidden): (Int64, Int64) = (0, 0)
             for part in unflushed.remainder(of: range) {
@@ -81,7 +81,7 @@ extension BufferedMVCCTable {
         // The frozen buffer may be committed before this thread is notified.
         let isFrozenFlushed =
             try frozen.map { (frozen) throws(StorageError) in
-                try mapErrors { () throws(SQLiteError) in try rows?.lastChange() ?? 0 } >= frozen.end - 1
+                try mapErrors { () throws(SQLiteError) in try rows.lastChange() } >= frozen.end - 1
             } ?? true
         let (frozenKeys, activeKeys) = touchedKeys(ofLease: lease)
         let start = KeyBytes(range.start)

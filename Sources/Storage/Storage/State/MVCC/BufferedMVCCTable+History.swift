@@ -120,7 +120,7 @@ extension BufferedMVCCTable {
             let first = if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
             // The states that a flushed tombstone has deleted may be compacted, so its own rows are read.
             let buffers = try unflushedTombstones().count < tombstones.count ? [active] : [frozen, active].compactMap { $0 }
-            if first < buffers[0].first, let rows {
+            if first < buffers[0].first {
                 try mapErrors { () throws(SQLiteError) in try scan.read(rows, from: first, upTo: buffers[0].first - 1) }
             }
             for buffer in buffers {
@@ -167,6 +167,6 @@ extension BufferedMVCCTable {
 
     private func replacedState(_ change: Int64, _ key: KeyBytes) throws(StorageError) -> KeyValue? {
         if let change = bufferedChange(change) { return change.version == 0 ? nil : change.state }
-        return try mapErrors { () throws(SQLiteError) in try rows?.replacedState(change, key: key.bytes) }
+        return try mapErrors { () throws(SQLiteError) in try rows.replacedState(change, key: key.bytes) }
     }
 }

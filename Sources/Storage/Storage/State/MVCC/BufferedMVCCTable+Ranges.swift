@@ -34,7 +34,7 @@ extension BufferedMVCCTable {
             while stored == nil, let part = parts.popFirst() {
                 cursor?.stop()
                 cursor = try mapErrors { () throws(SQLiteError) in
-                    try table.rows?.makeCursor(part, withValues: withValues, withDeleted: withDeleted)
+                    try table.rows.makeCursor(part, withValues: withValues, withDeleted: withDeleted)
                 }
                 stored = try mapErrors { () throws(SQLiteError) in try cursor?.next() }
             }
@@ -114,7 +114,7 @@ extension BufferedMVCCTable {
         if let lastBound, lastBound.revision == revision { return lastBound.change }
         // The revision is no lower bound for the change number: a store imported from etcd has fewer changes than revisions.
         let change = try mapErrors { () throws(SQLiteError) in
-            try rows?.findLastChange(upTo: revision, from: 0, to: newest - 1) ?? 0
+            try rows.findLastChange(upTo: revision, from: 0, to: newest - 1)
         }
         lastBound = (revision, change)
         return change
@@ -131,7 +131,7 @@ extension BufferedMVCCTable {
         } else if let change = bufferedChange(change) {
             state = change.version == 0 ? nil : change.state
         } else if change > 0 {
-            state = try mapErrors { () throws(SQLiteError) in try rows?.state(after: change, key: key.bytes, withValue: withValue)
+            state = try mapErrors { () throws(SQLiteError) in try rows.state(after: change, key: key.bytes, withValue: withValue)
             }
         }
         guard var state, !tombstones.hide(state, writtenBy: change, upTo: bound) else { return nil }
@@ -148,17 +148,17 @@ extension BufferedMVCCTable {
         while change == MVCCChange.unknown || change > bound {
             if change == MVCCChange.unknown {
                 // Once the buffer is flushed, the change's row has the link, and the row in `deleted` is gone.
-                if creation != 0, let pointers = try mapErrors({ () throws(SQLiteError) in try rows?.pointers(of: creation) }) {
+                if creation != 0, let pointers = try mapErrors({ () throws(SQLiteError) in try rows.pointers(of: creation) }) {
                     change = pointers.previous
                 } else if let hidden = try lastChange(ofHidden: key, before: creation == 0 ? .max : creation) {
                     change = hidden
                 } else {
-                    change = try mapErrors { () throws(SQLiteError) in try rows?.deletion(of: key) ?? 0 }
+                    change = try mapErrors { () throws(SQLiteError) in try rows.deletion(of: key) }
                 }
             } else if let cached = bufferedChange(change) {
                 (creation, change) = (change, cached.previous)
             } else {
-                return try mapErrors { () throws(SQLiteError) in try rows?.change(from: change, upTo: bound) ?? 0 }
+                return try mapErrors { () throws(SQLiteError) in try rows.change(from: change, upTo: bound) }
             }
         }
         return change

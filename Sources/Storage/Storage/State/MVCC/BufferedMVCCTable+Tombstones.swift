@@ -14,7 +14,7 @@ extension BufferedMVCCTable {
     /// - Precondition: A read transaction is open, and the result is used only within it.
     func unflushedTombstones() throws(StorageError) -> [RangeTombstone] {
         guard hasTombstones else { return [] }
-        let stored = try mapErrors { () throws(SQLiteError) in try rows?.lastChange() ?? 0 }
+        let stored = try mapErrors { () throws(SQLiteError) in try rows.lastChange() }
         return tombstones.filter { $0.first > stored }
     }
 
@@ -97,7 +97,7 @@ extension BufferedMVCCTable {
     /// `LargeDeletion.range`.
     private func bounds(of target: LargeDeletion.Target, _ buffered: [KeyBytes: Int64]) throws(StorageError) -> KeyRange {
         guard let lease = target.lease else { return target.range }
-        let keys = try mapErrors { () throws(SQLiteError) in try rows?.outermostKeys(ofLease: lease) ?? [] } + buffered.keys
+        let keys = try mapErrors { () throws(SQLiteError) in try rows.outermostKeys(ofLease: lease) } + buffered.keys
         guard let first = keys.min(), let last = keys.max() else { return target.range }
         return KeyRange(first.bytes, .before(last.bytes + [0]))
     }
@@ -107,7 +107,7 @@ extension BufferedMVCCTable {
         let unflushed = try unflushedTombstones().filter { $0.first < number }
         if unflushed.isEmpty { return nil }
         for tombstone in unflushed.reversed() { if let change = tombstone.bufferedKeys[key] { return change } }
-        return try mapErrors { () throws(SQLiteError) in try rows?.newest(key)?.change }
+        return try mapErrors { () throws(SQLiteError) in try rows.newest(key)?.change }
     }
 
     // MARK: The keys of a lease
@@ -145,7 +145,7 @@ extension BufferedMVCCTable {
                 }
             }
             let unflushed = try unflushedTombstones()
-            guard let rows, !unflushed.contains(where: { $0.target == .lease(id) }) else { return }
+            guard !unflushed.contains(where: { $0.target == .lease(id) }) else { return }
             var parts = unflushed.remainder(of: KeyRange([], .open))
             while let part = parts.popLast() {
                 let keys = try mapErrors { () throws(SQLiteError) in try rows.selectKeys(ofLease: id, in: part) }

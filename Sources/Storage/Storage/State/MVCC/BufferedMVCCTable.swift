@@ -28,7 +28,7 @@ package final class BufferedMVCCTable: MVCCTable {
     var client: [UInt8] = []
 
     let reader: StateReader
-    let rows: MVCCReader?
+    let rows: MVCCReader
     var existenceFilter = KeyExistenceFilter(maxSegments: 7)
     private var cache = BufferCache<KeyCache>()
     /// The last lookup, even if it did not fit in the cache: usually that key is changed next.
@@ -92,7 +92,7 @@ package final class BufferedMVCCTable: MVCCTable {
 
     private func value(of change: Int64) throws(StorageError) -> [UInt8] {
         if let change = bufferedChange(change) { return change.value }
-        return try mapErrors { () throws(SQLiteError) in try rows?.value(of: change) ?? [] }
+        return try mapErrors { () throws(SQLiteError) in try rows.value(of: change) }
     }
 
     /// The latest state of a key, from the cache or the database. A long stored value is not loaded.
@@ -117,7 +117,6 @@ package final class BufferedMVCCTable: MVCCTable {
     }
 
     private func readStoredKey(_ key: KeyBytes) throws(StorageError) -> CachedKey? {
-        guard let rows else { return nil }
         if let cached = try mapErrors({ () throws(SQLiteError) in try rows.newest(key) }) {
             return cached.state.map { tombstones.hide($0, writtenBy: cached.change) } == true ? nil : cached
         }

@@ -3,9 +3,6 @@ import SQLite
 
 /// Writes the table `lease_checkpoints` and the column `state.lease_clock`.
 final class LeaseCheckpointRows {
-    /// The number of the migration that adds them.
-    static let schema = 14
-
     private let putDeadline: Statement
     private let deleteDeadline: Statement
     private let saveClock: Statement

@@ -4,9 +4,6 @@ import V2Store
 
 /// Reads the committed MVCC tables.
 final class MVCCReader {
-    /// The number of the migration that creates them.
-    static let schema = 9
-
     private let connection: Connection
     private let selectNewest: Statement
     private let selectKeysAfter: Statement
@@ -199,7 +196,7 @@ final class MVCCReader {
     }
 
     func leases() throws(SQLiteError) -> [Int64: Int64] {
-        let rows = try connection.prepare("SELECT id, seconds FROM leases")
+        let rows = try connection.prepare("SELECT id, ttl FROM leases")
         var leases: [Int64: Int64] = [:]
         while try rows.step() { leases[rows.integer(0)] = rows.integer(1) }
         return leases

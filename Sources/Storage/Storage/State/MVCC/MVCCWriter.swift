@@ -53,8 +53,8 @@ final class MVCCWriter {
         )
         deleteChange = try connection.prepare("DELETE FROM revisions WHERE change = ?")
         deleteCompactedTombstone = try connection.prepare("DELETE FROM deleted WHERE key = ? AND change = ?")
-        saveSwept = try connection.prepare("UPDATE state SET swept_revision = ?, swept_change = ?")
-        let row = try connection.prepare("SELECT swept_revision, swept_change FROM state")
+        saveSwept = try connection.prepare("UPDATE state SET purged_revision = ?, purged_change = ?")
+        let row = try connection.prepare("SELECT purged_revision, purged_change FROM state")
         swept =
             try row.step()
             ? SweepProgress(revision: row.integer(0), change: row.integer(1)) : SweepProgress(revision: 0, change: 0)

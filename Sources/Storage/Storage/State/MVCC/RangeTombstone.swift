@@ -84,10 +84,10 @@ extension MVCCWriteBuffer {
         }
         for part in earlier.remainder(of: tombstone.target.range) {
             let rows = try mapErrors { () throws(SQLiteError) in
-                try stored.mvcc?.makeLiveKeyCursor(part, lease: tombstone.target.lease)
+                try stored.mvcc.makeLiveKeyCursor(part, lease: tombstone.target.lease)
             }
-            defer { rows?.stop() }
-            while let cached = try mapErrors({ () throws(SQLiteError) in try rows?.next() }), let state = cached.state {
+            defer { rows.stop() }
+            while let cached = try mapErrors({ () throws(SQLiteError) in try rows.next() }), let state = cached.state {
                 let key = KeyBytes(state.key)
                 if hasChanged(key, before: tombstone) || earlier.hide(state, writtenBy: cached.change) { continue }
                 try visitBuffered(before: key)

@@ -9,30 +9,25 @@ package struct StoredLeases: Sendable {
     private(set) var grantsSum: UInt64 = 0
     private var deadlinesSum: UInt64 = 0
 
-    /// The leases' contribution to `StateChecksum`. The checkpoints add nothing while there are none, so files from before their
-    /// migration keep their checksum.
+    /// The leases' contribution to `StateChecksum`.
     var checksum: UInt64 { grantsSum &+ deadlinesSum &+ UInt64(bitPattern: table.clock) }
 
     init() {}
 
     /// Reads both tables once, in order. Call it within a read transaction.
-    init(_ connection: Connection, schema: Int) throws(SQLiteError) {
-        guard schema >= MVCCReader.schema else { return }
-        var deadlines: Statement?
-        if schema >= LeaseCheckpointRows.schema {
-            table = LeaseTable(clock: try connection.integer("SELECT lease_clock FROM state") ?? 0)
-            deadlines = try connection.prepare("SELECT lease, deadline FROM lease_checkpoints ORDER BY lease")
-        }
+    init(_ connection: Connection) throws(SQLiteError) {
+        table = LeaseTable(clock: try connection.integer("SELECT lease_clock FROM state") ?? 0)
+        let deadlines = try connection.prepare("SELECT lease, deadline FROM lease_checkpoints ORDER BY lease")
         var sum: UInt64 = 0
         // A row without a lease counts too, so that the checksum shows it.
         func nextDeadline() throws(SQLiteError) -> (id: Int64, deadline: Int64)? {
-            guard let deadlines, try deadlines.step() else { return nil }
+            guard try deadlines.step() else { return nil }
             let row = (deadlines.integer(0), deadlines.integer(1))
             sum &+= Self.sum(row.0, row.1) << 32
             return row
         }
         var next = try nextDeadline()
-        let rows = try connection.prepare("SELECT id, seconds FROM leases ORDER BY id")
+        let rows = try connection.prepare("SELECT id, ttl FROM leases ORDER BY id")
         while try rows.step() {
             let id = rows.integer(0)
             var lease = LeaseTable.Lease(seconds: rows.integer(1))

@@ -38,7 +38,7 @@ package final class RevisionReader {
     ///   - now: A monotonic clock in nanoseconds.
     ///   - isRetained: Whether the writer has so far deleted no row that a compacted revision needs.
     package init(_ reader: StateReader, now: @escaping () -> Int64, isRetained: @escaping (Int64) -> Bool) throws(StorageError) {
-        guard let rows = reader.mvcc else { throw .rejected("\(reader.connection.path) has no v3 tables") }
+        let rows = reader.mvcc
         (self.reader, self.rows, self.now, self.isRetained) = (reader, rows, now, isRetained)
     }
 

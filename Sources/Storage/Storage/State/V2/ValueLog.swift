@@ -13,14 +13,11 @@ import V2Store
 ///     the event that replaced it   until that event leaves the history, which is later
 ///
 /// So an overwritten or deleted value is released with the event that replaced it. A node that is deleted with its directory has
-/// no such event; its value is listed in `past_values` until its own event leaves the history.
+/// no such event; its value is listed in `event_only_values` until its own event leaves the history.
 ///
 /// An instance is the write side, confined to its connection's thread. Call its methods within a flush transaction, in the order
 /// in which they are declared.
 struct ValueLog {
-    /// The number of the migration that adds the tables.
-    static let schema = 8
-
     /// Longer values go to the value log. Short ones would take more space there, and cost listings an extra lookup each.
     static let maxInlineBytes = 128
 
@@ -48,15 +45,15 @@ struct ValueLog {
             SELECT value_index FROM nodes WHERE parent = ?1 AND value_index IS NOT NULL
             UNION ALL SELECT value_index FROM nodes WHERE parent >= ?2 AND parent < ?3 AND value_index IS NOT NULL
             """)
-        insertPast = try connection.prepare("INSERT OR IGNORE INTO past_values VALUES (?)")
+        insertPast = try connection.prepare("INSERT OR IGNORE INTO event_only_values VALUES (?)")
         deletePrevious = try connection.prepare(
             """
             DELETE FROM change_values WHERE "index" IN (
                 SELECT previous_value_index FROM events WHERE "index" < ? AND previous_value_index IS NOT NULL)
             """)
         deletePast = try connection.prepare(
-            "DELETE FROM change_values WHERE \"index\" IN (SELECT \"index\" FROM past_values WHERE \"index\" < ?)")
-        trimPast = try connection.prepare("DELETE FROM past_values WHERE \"index\" < ?")
+            "DELETE FROM change_values WHERE \"index\" IN (SELECT \"index\" FROM event_only_values WHERE \"index\" < ?)")
+        trimPast = try connection.prepare("DELETE FROM event_only_values WHERE \"index\" < ?")
         hasAny = try connection.integer("SELECT 1 FROM change_values LIMIT 1") != nil
     }
 
@@ -138,7 +135,7 @@ struct ValueLog {
         try connection.execute(
             """
             DELETE FROM change_values WHERE "index" NOT IN (SELECT value_index FROM nodes WHERE value_index IS NOT NULL);
-            DELETE FROM past_values
+            DELETE FROM event_only_values
             """)
     }
 
@@ -174,13 +171,11 @@ struct ValueLog {
 extension ValueLog {
     /// SQL for a value that is inline in `column`, or in the value log under `column_index`. It is NULL if the value log lacks
     /// the row.
-    static func expression(_ column: String, schema: Int) -> String {
-        schema < ValueLog.schema
-            ? column
-            : """
-            CASE WHEN \(column)_index IS NULL THEN \(column)
-            ELSE (SELECT long.value FROM change_values AS long WHERE long."index" = \(column)_index) END
-            """
+    static func expression(_ column: String) -> String {
+        """
+        CASE WHEN \(column)_index IS NULL THEN \(column)
+        ELSE (SELECT long.value FROM change_values AS long WHERE long."index" = \(column)_index) END
+        """
     }
 
     static func missingValueError(_ file: String) -> SQLiteError {
@@ -189,7 +184,6 @@ extension ValueLog {
 
     /// Describes the first mismatch between the value log and the references of nodes and events; nil if there is none.
     static func findProblem(_ reader: StateReader) throws(StorageError) -> String? {
-        guard reader.schema >= ValueLog.schema else { return nil }
         let row = try reader.integers(
             """
             WITH named AS (
@@ -198,14 +192,14 @@ extension ValueLog {
                 UNION SELECT previous_value_index FROM events WHERE previous_value_index IS NOT NULL)
             SELECT (SELECT count(*) FROM named WHERE "index" NOT IN (SELECT "index" FROM change_values)),
                 (SELECT count(*) FROM change_values WHERE "index" NOT IN (SELECT "index" FROM named)),
-                (SELECT count(*) FROM past_values WHERE "index" NOT IN (SELECT "index" FROM events WHERE value_index IS NOT NULL)),
+                (SELECT count(*) FROM event_only_values WHERE "index" NOT IN (SELECT "index" FROM events WHERE value_index IS NOT NULL)),
                 (SELECT count(*) FROM nodes WHERE value_index IS NOT NULL AND (value <> '' OR value_index <> modified)),
                 (SELECT count(*) FROM events WHERE value_index <> "index" OR previous_value_index <> previous_modified)
             """, columns: 5)
         guard row.count == 5 else { return "the consistency query returned no result" }
         if row[0] > 0 { return "\(row[0]) values are missing" }
         if row[1] > 0 { return "\(row[1]) orphaned rows in change_values" }
-        if row[2] > 0 { return "\(row[2]) orphaned rows in past_values" }
+        if row[2] > 0 { return "\(row[2]) orphaned rows in event_only_values" }
         if row[3] > 0 { return "\(row[3]) nodes refer to the wrong value or have two values" }
         return row[4] > 0 ? "\(row[4]) events refer to the wrong value" : nil
     }

@@ -57,7 +57,7 @@ CREATE TABLE changes(
     previous_value      BLOB
 ) STRICT;
 
--- For a plain shell. Keys and values are shown as text; `raw_history` has their bytes.
+-- Views for the sqlite3 shell. Keys and values are shown as text; `raw_history` has their bytes.
 CREATE VIEW raw_history AS
 SELECT changes."index",
        changes.revision,
