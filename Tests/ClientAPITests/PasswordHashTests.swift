@@ -53,7 +53,9 @@ struct PasswordHashTests {
     @Test func passwordThatBcryptWouldTruncateIsRejected() {
         let longest = [UInt8](repeating: 1, count: 72)
         #expect(PasswordHash.rejection(of: longest) == nil && format.make(longest)?.starts(with: "$2a$04$".utf8) == true)
-        for password in [longest + [1], [1, 0, 2]] { #expect(PasswordHash.rejection(of: password) != nil && format.make(password) == nil) }
+        for password in [longest + [1], [1, 0, 2]] {
+            #expect(PasswordHash.rejection(of: password) != nil && format.make(password) == nil)
+        }
     }
 
     @Test func invalidCostSelectsTheDefault() {

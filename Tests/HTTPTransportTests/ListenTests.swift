@@ -28,7 +28,7 @@ struct ListenTests {
         let v4 = try TestServer()
         #expect(try Self.isServed(v4, isIPv6: false))
         #expect(try !Self.isServed(v4, isIPv6: true))
-        guard Self.hasIPv6 else { return print("not tested: listening on ::1 (there is no IPv6 here)") }
+        guard Self.hasIPv6 else { try Test.cancel("needs IPv6") }
         let v6 = try TestServer(HTTPServerLimits(), host: "::1")
         #expect(try Self.isServed(v6, isIPv6: true))
         #expect(try !Self.isServed(v6, isIPv6: false))

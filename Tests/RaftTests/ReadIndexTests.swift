@@ -133,7 +133,10 @@ struct ReadIndexTests {
     @Test("A forwarded read fails when the leader dies, disconnects or is deposed, or on a timeout", arguments: 0...4)
     func forwardedReadFailsOnLeaderLossOrTimeout(failureCase: Int) {
         var harness = follower()
-        guard case .readIndex(let number)? = harness.step(.readRequested(context: 1)).send.first?.body else { return }
+        guard case .readIndex(let number)? = harness.step(.readRequested(context: 1)).send.first?.body else {
+            Issue.record("the read was not forwarded")
+            return
+        }
         let output =
             switch failureCase {
             case 0: harness.step(.memberDown(2))

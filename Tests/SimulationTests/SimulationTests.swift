@@ -39,7 +39,7 @@ struct SimulationTests {
 
     @Test(
         "With the leader's disk or all disks full, a majority with space serves clients and there is no election storm",
-        .enabled(if: Soak.isEnabled),
+        .enabled(if: Soak.isEnabled, "runs in tools/soak"),
         arguments: [
             (FaultKind.fullLeader, "full leaders that had detected it"), (.allFull, "periods with all disks full"),
         ])
@@ -103,7 +103,7 @@ struct SimulationTests {
 struct SimulatedProgressTests {
     @Test(
         "After a silent leader failure with healthy followers, the median failover takes less than half a second",
-        .enabled(if: Soak.isEnabled))
+        .enabled(if: Soak.isEnabled, "runs in tools/soak"))
     func silentLeaderFailureFailsOverQuickly() {
         var failoverTimes: [UInt64] = []
         for seed in UInt64(1)...6 where seed <= 3 || failoverTimes.count < 10 {
@@ -135,7 +135,7 @@ struct SimulatedProgressTests {
 
     @Test(
         "A member whose snapshots take longer than the log is retained catches up under load after a few of them",
-        .enabled(if: Soak.isEnabled))
+        .enabled(if: Soak.isEnabled, "runs in tools/soak"))
     func memberCatchesUpDespiteSlowSnapshots() {
         var settings = SimulationSettings(faults: [.crash])
         settings.snapshotTime = 10_000_000...10_000_000

@@ -2,7 +2,7 @@ import Glibc
 
 /// The switch between the normal test run and the long one of `tools/soak`, which sets `ETCLITE_SOAK=1`.
 ///
-/// A test that can only be slow has the trait `.enabled(if: Soak.isEnabled)`.
+/// A test that can only be slow has the trait `.enabled(if: Soak.isEnabled, "runs in tools/soak")`.
 package enum Soak {
     package static let isEnabled: Bool = getenv("ETCLITE_SOAK").map { String(cString: $0) } == "1"
 

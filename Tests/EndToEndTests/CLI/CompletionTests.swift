@@ -57,14 +57,14 @@ struct CompletionTests {
 
     @Test("The zsh and fish completion scripts are syntactically valid", arguments: ["zsh", "fish"])
     func zshAndFishScriptsAreValid(shell: String) throws {
+        try Program.skipUnlessInstalled(shell)
         let testDir = try TestDirectory()
         for (_, program) in Self.programs {
             let path = try Self.script(program, for: shell, in: testDir)
-            guard Program.isInstalled(shell) else { continue }
             let run = try Run("/usr/bin/env", [shell, "-n", path])
             #expect(run.succeeded, "\(program): \(run.text)")
         }
-        guard Program.isInstalled(shell), shell == "fish" else { return }
+        guard shell == "fish" else { return }
         let script = try Self.script(Program.client, for: "fish", in: testDir)
         let run = try Run(
             "/usr/bin/env",
@@ -83,7 +83,7 @@ struct CompletionTests {
             "etcliteutl": ["\\-\\-bump\\-index"],
         ]
         for word in words[name] ?? [] { #expect(text.contains(word), "\(word)") }
-        guard Program.isInstalled("man") else { return }
+        try Program.skipUnlessInstalled("man")
         let run = try Run(
             "/usr/bin/env", ["man", "--warnings", "-l", path],
             environment: ["MANPAGER": "cat", "LC_ALL": "C.UTF-8", "MANWIDTH": "200"])

@@ -8,10 +8,7 @@ struct ClusterDiskTests {
     @Test("With one full disk the cluster continues, and that member logs the cause and catches up when space is freed")
     func memberWithFullDiskCatchesUpWhenSpaceIsFreed() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 160) else {
-            print("not tested: a full disk in a cluster (mounting a small file system is not allowed here)")
-            return
-        }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 160)
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, directories: ["c": disk.path + "/data"])
         try cluster.start()
         let full = try cluster["c"]
@@ -61,13 +58,11 @@ struct ClusterDiskTests {
 
     @Test(
         "A member that rejected snapshots for lack of space receives one when space is freed, without waiting for the leader's backoff",
-        .enabled(if: Soak.isEnabled, "waits for half a minute of backoff")
+        .enabled(if: Soak.isEnabled, "runs in tools/soak")
     )
     func snapshotIsRetriedAsSoonAsSpaceIsFreed() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 160) else {
-            return print("not tested: a snapshot for a disk that was full")
-        }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 160)
         let cluster = try LocalCluster(
             ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20"], directories: ["c": disk.path + "/data"])
         try cluster.start()

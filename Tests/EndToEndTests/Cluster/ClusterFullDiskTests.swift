@@ -10,13 +10,10 @@ struct ClusterFullDiskTests {
     /// Starts a three-member cluster in which the members named in `small` each have a small file system.
     private func cluster(_ small: [String], megabytes: Int, in testDir: TestDirectory) throws -> (
         LocalCluster, [String: SmallDisk]
-    )? {
+    ) {
         var disks: [String: SmallDisk] = [:]
         for name in small {
-            guard let disk = try SmallDisk(testDir("disk-" + name), megabytes: megabytes) else {
-                print("not tested: full disks in a cluster (mounting a small file system is not allowed here)")
-                return nil
-            }
+            let disk = try SmallDisk.mount(testDir("disk-" + name), megabytes: megabytes)
             disks[name] = disk
         }
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, directories: disks.mapValues { $0.path + "/data" })
@@ -119,7 +116,7 @@ struct ClusterFullDiskTests {
     )
     func leaderWithFullDiskStepsDownAndRecovers() throws {
         let testDir = try TestDirectory()
-        guard let (cluster, disks) = try cluster(["c"], megabytes: 400, in: testDir) else { return }
+        let (cluster, disks) = try cluster(["c"], megabytes: 400, in: testDir)
         let full = try cluster["c"]
         let others = [try cluster["a"], try cluster["b"]]
         try makeLeader(full, of: cluster)
@@ -148,23 +145,23 @@ struct ClusterFullDiskTests {
         #expect(try eventually(within: 40) { try others[1].client().get("/short").status == 404 }, "the key did not expire")
 
         // The full member must not buffer the entries that it cannot store.
-        let memory = try #require(full.child).bytes(of: .resident)
-        let value = String(repeating: "v", count: 500_000)
-        for number in 0..<100 { #expect(try others[number % 2].client().putWithoutEcho("/large", value).isSuccess) }
-        let grown = try #require(full.child).bytes(of: .resident) - memory
-        #expect(grown < 50 << 20, "grew by \(grown) bytes from \(memory)")
+        try disk.whileFull("filler") {
+            let memory = try #require(full.child).bytes(of: .anonymous)
+            let (value, count) = (String(repeating: "v", count: 500_000), 100)
+            for number in 0..<count { #expect(try others[number % 2].client().putWithoutEcho("/large", value).isSuccess) }
+            let grown = try #require(full.child).bytes(of: .anonymous) - memory
+            #expect(grown < count * value.utf8.count / 2, "grew by \(grown) bytes from \(memory)")
+        }
         #expect(try !full.isLeader && term(others[0]) == termBefore, "leadership changed again")
         #expect(full.log.components(separatedBy: "leadership transfer").count <= 3, "too many log lines: \(full.log)")
         #expect(full.log.components(separatedBy: "\n").count < 200, "too many log lines: \(full.log)")
 
-        // After a kill, the member either starts on the full disk or logs why it cannot.
+        // After a kill, the member starts on the full disk, and the same process recovers.
         full.kill()
+        try disk.fill("filler")
         try full.spawn()
-        _ = eventually(within: 5) { !full.isRunning || full.log.contains("ready to serve client requests") }
-        print("restart on a disk that is still full: \(full.isRunning ? "running" : "failed to start")")
-        #expect(full.isRunning || full.log.contains("no space left"), "\(full.log.suffix(500))")
+        try full.awaitLog("restarting member", within: Server.startSeconds)
         Files.remove(disk.path + "/filler")
-        if !full.isRunning { try full.spawn() }
         #expect(
             eventually(within: 60) { (try? full.client(timeoutSeconds: 5).put("/room", "1").isSuccess) == true },
             "\(full.log.suffix(500))")
@@ -178,7 +175,7 @@ struct ClusterFullDiskTests {
     )
     func clusterWithAllDisksFullServesReadsAndRecovers() throws {
         let testDir = try TestDirectory()
-        guard let (cluster, disks) = try cluster(["a", "b", "c"], megabytes: 160, in: testDir) else { return }
+        let (cluster, disks) = try cluster(["a", "b", "c"], megabytes: 160, in: testDir)
         let members = cluster.members
         let ledger = Ledger()
         let load = Load(

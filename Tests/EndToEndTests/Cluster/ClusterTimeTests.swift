@@ -62,10 +62,7 @@ struct ClusterTimeTests {
 
     @Test("TTLs are unaffected when one member's wall clock is stepped by an hour", arguments: [3600, -3600])
     func wallClockStepDoesNotAffectTTLs(seconds: Int) throws {
-        guard Program.isInstalled("clang") else {
-            print("not tested: a stepped clock (clang is not installed)")
-            return
-        }
+        try Program.skipUnlessInstalled("clang")
         let testDir = try TestDirectory()
         try Files.write(Array(Self.shim.utf8), to: testDir("shim.c"))
         let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("shim.so"), testDir("shim.c"), "-ldl"])

@@ -7,7 +7,7 @@ extension FaultScenario {
             let leader = try harness.cluster.leader()
             for member in [leader] + harness.cluster.followers(of: leader) {
                 guard let disk = harness.disk(of: member) else {
-                    return print("not tested: full disks (mounting is not allowed here)")
+                    throw Failure("\(member.name) has no disk of its own")
                 }
                 harness.exempt([member])
                 try fill([(member, disk)])
@@ -52,7 +52,6 @@ extension FaultScenario {
             guard elections <= 10 else { throw Failure("\(elections) elections while all disks were full") }
         },
         FaultScenario("readers that hold transactions on log.db and tree.db", .members) { harness, _ in
-            guard Program.isInstalled("sqlite3") else { return print("not tested: readers (sqlite3 is not installed)") }
             var readers: [Child] = []
             var markers: [String] = []
             for member in harness.cluster.members {

@@ -41,19 +41,18 @@ final class FaultHarness: @unchecked Sendable {
     static let maxDescriptors = 1200
 
     init(scale: Scale = Scale(), seed: UInt64) throws {
+        try Program.skipUnlessInstalled("curl", "prlimit", "sqlite3")
         self.scale = scale
         testDir = try TestDirectory()
         var disks: [String: SmallDisk] = [:]
         let names = ["a", "b", "c"]
-        for name in names { disks[name] = try SmallDisk(testDir("disk-\(name)"), megabytes: Self.diskMegabytes) }
+        for name in names { disks[name] = try SmallDisk.mount(testDir("disk-\(name)"), megabytes: Self.diskMegabytes) }
         self.disks = disks
         let directories = disks.mapValues { $0.path + "/data" }
         cluster = try LocalCluster(
             names, in: testDir, flags: ["--snapshot-count", "5000"], usesFaultNetwork: true, directories: directories)
-        if Program.isInstalled("prlimit") {
-            let limit = Self.maxDescriptors
-            for member in cluster.members { member.launcher = ["prlimit", "--nofile=\(limit):\(limit)"] }
-        }
+        let limit = Self.maxDescriptors
+        for member in cluster.members { member.launcher = ["prlimit", "--nofile=\(limit):\(limit)"] }
         guard let network = cluster.network else { throw Failure("the cluster has no fault network") }
         self.network = network
         ports = cluster.ports

@@ -28,7 +28,7 @@ struct FaultTests {
     }
 
     /// Run by `tools/soak`.
-    @Test("Random faults, singly or combined, for a given time", .enabled(if: minutes != nil))
+    @Test("Random faults, singly or combined, for a given time", .enabled(if: minutes != nil, "runs in tools/soak"))
     func soak() throws {
         raiseDescriptorLimit()
         let harness = try FaultHarness(scale: .init(seconds: 8, keys: 60_000, maxGapSeconds: 20), seed: Self.seed)

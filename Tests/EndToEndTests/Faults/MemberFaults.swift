@@ -69,7 +69,6 @@ extension FaultScenario {
             try harness.restart(member)
         },
         FaultScenario("a member restarts while clients hold all descriptors of the others", .members) { harness, _ in
-            guard Program.isInstalled("prlimit") else { return print("not tested: descriptors (prlimit is not installed)") }
             let leader = try harness.cluster.leader()
             let followers = harness.cluster.followers(of: leader)
             var sockets: [Socket] = []

@@ -35,7 +35,6 @@ extension FaultScenario {
             }
         },
         FaultScenario("curl killed while it streams", .clients) { harness, _ in
-            guard Program.isInstalled("curl") else { return print("not tested: streams of curl (curl is not installed)") }
             try harness.forEachMemberConcurrently { port in
                 for number in 0..<Soak.count(8, soak: 30) {
                     let streams = try (0..<2).map { stream in

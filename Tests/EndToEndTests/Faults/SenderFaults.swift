@@ -95,7 +95,6 @@ extension FaultScenario {
             }
         },
         FaultScenario("clients that exhaust all descriptors", .clients) { harness, _ in
-            guard Program.isInstalled("prlimit") else { return print("not tested: all descriptors (prlimit is not installed)") }
             try harness.forEachMemberConcurrently { port in
                 var sockets: [Socket] = []
                 // The accept backlog may fill up first, in which case no more connections can be opened.

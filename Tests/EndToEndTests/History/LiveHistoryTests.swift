@@ -171,7 +171,7 @@ struct LiveHistoryTests {
 
     @Test func aFullDiskStillAnswersDuAndSerializableQueries() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 40) else { return print("not tested: a small disk") }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 40)
         let server = try Server(disk.path + "/data")
         let client = V3JSONClient(port: server.port)
         _ = try client.put("/app/a", "1")

@@ -76,7 +76,7 @@ struct RetentionTests {
     @Test("The history gives up its space when the disk fills, and no write fails")
     func historyGivesWayOnSmallDisk() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 64) else { return print("not tested: a small disk") }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 64)
         let server = try Server(disk.path + "/data", flags: ["--history-events", "1"])
         let (client, history) = (server.client(), HistoryFiles(of: server))
         for _ in 0..<20 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
@@ -100,7 +100,7 @@ struct RetentionTests {
     @Test("The history gives up the space that a backup needs")
     func historyMakesRoomForBackup() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 200) else { return print("not tested: a small disk") }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 200)
         let server = try Server(disk.path + "/data", flags: ["--history-events", "1", "--history-max-bytes", "5000000"])
         let history = HistoryFiles(of: server)
         for number in 0..<30 {

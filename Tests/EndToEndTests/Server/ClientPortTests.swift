@@ -129,7 +129,7 @@ struct ClientPortTests {
             })
         #expect(try HTTPClient(port: port).put("/a", "1").isSuccess)
         guard (try? String(contentsOfFile: "/proc/net/if_inet6", encoding: .utf8))?.contains(" lo\n") == true else {
-            return print("not tested: IPv6 (not available on this host)")
+            try Test.cancel("needs IPv6")
         }
         let client = try RawClient(port: Int(port), isIPv6: true)
         client.send("GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")

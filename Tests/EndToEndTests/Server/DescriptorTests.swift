@@ -7,10 +7,7 @@ import Testing
 struct DescriptorTests {
     @Test("Existing connections are served, and new ones wait without busy-looping until descriptors are free")
     func newConnectionsWaitWithoutSpinningWhenDescriptorsRunOut() throws {
-        guard Program.isInstalled("prlimit") else {
-            print("not tested: file descriptors that run out (prlimit is not installed)")
-            return
-        }
+        try Program.skipUnlessInstalled("prlimit")
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let client = server.client()
@@ -44,9 +41,7 @@ struct DescriptorTests {
 
     @Test("A flood of clients leaves enough descriptors for peers: a restarted member reconnects and writes continue")
     func clientFloodLeavesDescriptorsForPeers() throws {
-        guard Program.isInstalled("prlimit") else {
-            return print("not tested: a low file descriptor limit (prlimit is not installed)")
-        }
+        try Program.skipUnlessInstalled("prlimit")
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         for member in cluster.members { member.launcher = ["prlimit", "--nofile=190:190"] }

@@ -1,8 +1,7 @@
 import Foundation
 import Testing
 
-/// Connections are assigned to the loops in turn, so four consecutive ones reach all of them. `tools/test --threads` runs the other
-/// suites this way too.
+/// Connections are assigned to the loops in turn, so four consecutive ones reach all of them.
 @Suite("Four connection loops", .blocking)
 struct IOThreadsTests {
     private let testDir: TestDirectory

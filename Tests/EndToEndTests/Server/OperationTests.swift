@@ -176,7 +176,7 @@ struct OperationTests {
         .enabled(if: geteuid() == 0 && Program.isInstalled("unshare"), "needs root and unshare"))
     func serverAsPID1ExitsWithZeroOnSIGTERM() throws {
         let testDir = try TestDirectory()
-        guard try Run("unshare", ["--pid", "--fork", "true"]).succeeded else { return }
+        guard try Run("unshare", ["--pid", "--fork", "true"]).succeeded else { try Test.cancel("needs PID namespaces") }
         let port = try Ports.free()
         let peer = try Ports.free()
         let url = "http://127.0.0.1:\(port)"

@@ -8,7 +8,7 @@ struct ProcessStartTests {
     /// debug build captures the arguments before a preloaded library runs.
     @Test("Arguments survive a preloaded library that reallocates the environment before main")
     func argumentsSurvivePreloadedLibraryThatMovesEnvironment() throws {
-        guard Program.isInstalled("cc") else { return print("not tested: a preloaded library (cc is not installed)") }
+        try Program.skipUnlessInstalled("cc")
         let testDir = try TestDirectory()
         let source = """
             #include <stdlib.h>

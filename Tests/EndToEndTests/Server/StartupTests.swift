@@ -130,7 +130,7 @@ struct StartupTests {
         try FileManager.default.createDirectory(atPath: testDir("ro"), withIntermediateDirectories: true)
         guard geteuid() != 0 else {
             let mount = try Run("mount", ["-t", "tmpfs", "-o", "ro,size=1m", "tmpfs", testDir("ro")])
-            guard mount.succeeded else { return print("not tested: a read-only file system (mounting is not allowed here)") }
+            guard mount.succeeded else { try Test.cancel("needs permission to mount") }
             defer { _ = try? Run("umount", ["-l", testDir("ro")]) }
             let message = try startupError(testDir("ro"))
             #expect(message.contains(testDir("ro")) && message.contains("read-only file system"), "\(message)")

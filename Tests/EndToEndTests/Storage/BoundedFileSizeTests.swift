@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Log compaction and checkpoints keep file sizes bounded under continuous load, with external readers present.
-@Suite("Bounded files", .blocking, .enabled(if: Program.isInstalled("sqlite3")))
+@Suite("Bounded files", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct BoundedFileSizeTests {
     @Test("The log and the WAL files stay bounded while shells read continuously, and the server restarts from the compacted log")
     func filesStayBoundedUnderLoadWithReaders() throws {

@@ -8,10 +8,7 @@ struct DiskTests {
     func fullDiskRejectsWritesUntilSpaceIsFreed() throws {
         let testDir = try TestDirectory()
         // The WAL of `log.db` is preallocated to its full size at start-up.
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 44) else {
-            print("not tested: a full disk (mounting a small file system is not allowed here)")
-            return
-        }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 44)
         let ledger = Ledger()
         let server = try Server(disk.path + "/data")
         let pid = server.child.pid
@@ -83,9 +80,7 @@ struct DiskTests {
     @Test("A full disk aborts a backup in progress and frees its saved pages, and does not make a defragmentation hang")
     func fullDiskEndsBackupAndDefragmentation() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 400) else {
-            return print("not tested: a backup on a full disk (mounting a small file system is not allowed here)")
-        }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 400)
         let server = try Server(disk.path + "/data", flags: ["--history-events", "1", "--history-retention", "0"])
         let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
         let savedPages = { Files.names(server.directory + "/member/transfer") }
@@ -115,22 +110,28 @@ struct DiskTests {
 
     @Test("A large listing is served although the flush that it waits for fails on a full disk")
     func listingIsServedWhenItsFlushFails() throws {
+        try Program.skipUnlessInstalled("clang", "sqlite3")
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 200) else {
-            return print("not tested: a listing on a full disk (mounting a small file system is not allowed here)")
+        let disk = try FillingDisk(at: "tree.db-wal", in: testDir)
+        let server = try Server(testDir("data"), environment: disk.environment)
+        func flushedKeys() throws -> String {
+            try Program.sqlite3(testDir("data/member/tree.db"), "SELECT path FROM keys WHERE NOT dir").text
         }
-        let server = try Server(disk.path + "/data")
-        try disk.whileFull("filler") {
-            // The value fits into the preallocated WAL of the log, unless the server has already truncated that.
-            let isWritten = try server.client().put("/dir/large", String(repeating: "v", count: 1_500_000)).isSuccess
-            let listing = try server.client().get("/dir", "recursive=true")
-            #expect(listing.isSuccess || !isWritten, "\(listing.text.prefix(300))")
-        }
+        // With nothing left to flush, the disk fills up only after the next write is in the log.
+        try #require(server.client().put("/dir/small", "1").isSuccess)
+        try #require(eventually { try flushedKeys() == "/dir/small\n" })
+        try disk.arm()
+        let value = String(repeating: "v", count: 1_500_000)
+        try #require(server.client().putWithoutEcho("/dir/large", value).isSuccess)
+        let listing = try server.client().get("/dir", "recursive=true")
+        try #require(listing.status == 200, "\(listing.text.prefix(300))")
+        #expect(try listing.decodeBody().node?.files["/dir/large"]?.value?.utf8.count == value.utf8.count)
+        #expect(try disk.isFull && flushedKeys() == "/dir/small\n")
     }
 
     @Test(
         "A disk that fills up during a checkpoint of log.db loses nothing, and writes resume when space is freed",
-        .enabled(if: Program.isInstalled("clang")), arguments: [false, true])
+        .enabled(if: Program.isInstalled("clang"), "needs clang"), arguments: [false, true])
     func diskFullDuringLogCheckpointLosesNothing(isKilled: Bool) throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
@@ -191,10 +192,7 @@ struct DiskTests {
             ("/tree.db", EDQUOT),
         ])
     func failedFsyncIsFatalAndNeverRetried(file: String, code: Int32) throws {
-        guard Program.isInstalled("clang") else {
-            print("not tested: a failing fsync (clang is not installed)")
-            return
-        }
+        try Program.skipUnlessInstalled("clang")
         let testDir = try TestDirectory()
         try Files.write(Array(Self.shim.utf8), to: testDir("shim.c"))
         let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("shim.so"), testDir("shim.c"), "-ldl"])

@@ -39,7 +39,7 @@ final class OpenReader {
     }
 }
 
-@Suite("Long-running external readers", .blocking, .enabled(if: Program.isInstalled("sqlite3")))
+@Suite("Long-running external readers", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct ExternalReaderTests {
     struct ReadTarget: Sendable, CustomTestStringConvertible {
         let name: String
@@ -99,9 +99,7 @@ struct ExternalReaderTests {
     @Test("When a pinned WAL fills the disk, writes are rejected until the reader ends", arguments: targets)
     func pinnedWALFillsDiskUntilReaderEnds(target: ReadTarget) throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 48) else {
-            return print("not tested: a reader on a small disk")
-        }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 48)
         let server = try Server(disk.path + "/data", flags: ["--history-events", "10"])
         let reader = try OpenReader(server.directory + "/member/" + target.name, target.query, in: testDir)
         let ledger = Ledger()

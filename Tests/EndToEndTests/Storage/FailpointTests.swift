@@ -93,7 +93,7 @@ struct FailpointTests {
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
         let server = try Server(directory, environment: ["ETCLITE_FAILPOINT": name])
         // A backup is made on disk only while something holds back the checkpoint.
-        guard Program.isInstalled("sqlite3") else { return }
+        try Program.skipUnlessInstalled("sqlite3")
         let reader = try OpenReader(directory + "/member/tree.db", "select count(*) from nodes;", in: testDir)
         #expect(try server.client().put("/after/reader", "1").isSuccess)
         _ = try? server.client().request("GET", "/etclite/backup")

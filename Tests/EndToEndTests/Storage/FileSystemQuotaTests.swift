@@ -36,11 +36,8 @@ struct FileSystemQuotaTests {
         ssize_t pwrite(int fd, const void *bytes, size_t count, off_t offset) { return pwrite64(fd, bytes, count, offset); }
         """
 
-    private func environment(_ file: String, _ code: Int32, in testDir: TestDirectory) throws -> [String: String]? {
-        guard Program.isInstalled("clang") else {
-            print("not tested: writes that fail (clang is not installed)")
-            return nil
-        }
+    private func environment(_ file: String, _ code: Int32, in testDir: TestDirectory) throws -> [String: String] {
+        try Program.skipUnlessInstalled("clang")
         try Files.write(Array(Self.shim.utf8), to: testDir("shim.c"))
         let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("shim.so"), testDir("shim.c"), "-ldl"])
         try #require(compiled.succeeded, "\(compiled.text)")
@@ -55,7 +52,7 @@ struct FileSystemQuotaTests {
         arguments: ["log.db-wal", "tree.db-wal"])
     func exceededQuotaIsTreatedAsFullDisk(file: String) throws {
         let testDir = try TestDirectory()
-        guard let environment = try environment(file, EDQUOT, in: testDir) else { return }
+        let environment = try environment(file, EDQUOT, in: testDir)
         let server = try Server(testDir("data"), environment: environment)
         #expect(try server.client().put("/before", "1").isSuccess)
         try Files.write([], to: testDir("trigger"))
@@ -73,7 +70,7 @@ struct FileSystemQuotaTests {
     @Test("A file system that becomes read-only makes the member exit with the reason")
     func readOnlyFileSystemIsFatal() throws {
         let testDir = try TestDirectory()
-        guard let environment = try environment("log.db-wal", EROFS, in: testDir) else { return }
+        let environment = try environment("log.db-wal", EROFS, in: testDir)
         let server = try Server(testDir("data"), environment: environment)
         #expect(try server.client().put("/before", "1").isSuccess)
         try Files.write([], to: testDir("trigger"))
@@ -89,7 +86,7 @@ struct FileSystemQuotaTests {
     @Test("A start that cannot write the lock file does not make the previous crash look like a clean shutdown")
     func failedLockWritePreservesCrashMarker() throws {
         let testDir = try TestDirectory()
-        guard let environment = try environment("lock", ENOSPC, in: testDir) else { return }
+        let environment = try environment("lock", ENOSPC, in: testDir)
         let server = try Server(testDir("data"), environment: environment)
         #expect(try server.client().put("/before", "1").isSuccess)
         server.kill()

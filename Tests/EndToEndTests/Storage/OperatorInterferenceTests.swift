@@ -12,7 +12,7 @@ struct OperatorInterferenceTests {
 
     @Test(
         "A shell that tries to write or vacuum gets a lock error, and the member keeps running",
-        .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db", "tree.db"])
+        .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"), arguments: ["log.db", "tree.db"])
     func shellCannotWriteWhileServerRuns(name: String) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -35,7 +35,7 @@ struct OperatorInterferenceTests {
 
     @Test(
         "At start-up, the member names a shell that holds a write transaction and waits for it",
-        .enabled(if: Program.isInstalled("sqlite3")), arguments: ["log.db"])
+        .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"), arguments: ["log.db"])
     func startupReportsAndWaitsForExternalWriteTransaction(name: String) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))

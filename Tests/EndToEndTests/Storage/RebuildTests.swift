@@ -2,7 +2,7 @@ import Foundation
 import Testing
 
 /// Apply is deterministic: the same log produces the same state, byte for byte, in any process.
-@Suite("Rebuilding the state database from the log", .blocking, .enabled(if: Program.isInstalled("sqlite3")))
+@Suite("Rebuilding the state database from the log", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct RebuildTests {
     /// Dumps the rows of `tree.db` as SQL literals. `withState: false` omits the `state` columns that a server start changes.
     private func rows(_ directory: String, withState: Bool = true) throws -> String {

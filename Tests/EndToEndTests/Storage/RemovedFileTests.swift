@@ -61,7 +61,7 @@ struct RemovedFileTests {
 
     @Test(
         "No sqlite3 command that leaves the rows of the log alone makes a start fail",
-        .enabled(if: Program.isInstalled("sqlite3")),
+        .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"),
         arguments: ["select * from log", "pragma wal_checkpoint(truncate)", "vacuum", "analyze", "pragma journal_mode=delete"])
     func shellCommandOnLogIsHarmless(command: String) throws {
         let testDir = try TestDirectory()

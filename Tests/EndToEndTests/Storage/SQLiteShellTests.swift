@@ -2,7 +2,7 @@ import Foundation
 import Testing
 
 /// The stock `sqlite3` shell can read the data directory at any time without harming it.
-@Suite("Access with the sqlite3 shell", .blocking, .enabled(if: Program.isInstalled("sqlite3")))
+@Suite("Access with the sqlite3 shell", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct SQLiteShellTests {
     private func keys(_ directory: String) throws -> Set<String> {
         let run = try Program.sqlite3(directory + "/member/tree.db", "select path, value, dir, created, modified, ttl from keys")

@@ -8,7 +8,7 @@ struct SmallDiskTests {
     @Test("Overwriting one key never fills the disk, also after another program took most of it")
     func overwritesNeverFillSmallDisk() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 40) else { return print("not tested: a small disk") }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 40)
         let server = try Server(disk.path + "/data", flags: ["--history-events", "10"])
         let client = server.client()
         for number in 0..<600 {
@@ -21,7 +21,7 @@ struct SmallDiskTests {
     @Test("A range delete that would not fit on the disk is refused, and smaller ones make space", arguments: [0, 2])
     func deletionThatDoesNotFitIsRefused(ioThreads: Int) throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 26) else { return print("not tested: a small disk") }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 26)
         let server = try Server(disk.path + "/data", flags: ["--history-retention", "0", "--io-threads", "\(ioThreads)"])
         let client = V3JSONClient(port: server.port)
         func key(_ number: Int) -> String { V3JSONClient.base64("/k/\(100_000 + number)" + String(repeating: "k", count: 140)) }
@@ -47,7 +47,7 @@ struct SmallDiskTests {
     @Test("A scratch directory that is too small is not reported as a damaged backup")
     func verifyDoesNotBlameBackupForFullScratchDisk() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 1) else { return print("not tested: a small disk") }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 1)
         let server = try Server(testDir("data"))
         for number in 0..<20 { #expect(try server.client().putWithoutEcho("/\(number)", value).isSuccess) }
         let endpoint = "http://127.0.0.1:\(server.port)"
@@ -64,9 +64,7 @@ struct SmallDiskTests {
         let testDir = try TestDirectory()
         var disks: [String: SmallDisk] = [:]
         for name in ["a", "b", "c"] {
-            guard let disk = try SmallDisk(testDir("disk-" + name), megabytes: 64) else {
-                return print("not tested: small disks")
-            }
+            let disk = try SmallDisk.mount(testDir("disk-" + name), megabytes: 64)
             disks[name] = disk
         }
         let cluster = try LocalCluster(

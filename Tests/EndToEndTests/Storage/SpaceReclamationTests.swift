@@ -80,10 +80,7 @@ struct SpaceReclamationTests {
         "Space is reclaimed without data loss even if another process immediately takes the freed space", arguments: [10, 1000])
     func vacuumCompletesOnDiskThatStaysFull(historyEvents: Int) throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("disk"), megabytes: 180) else {
-            print("not tested: space reclamation on a full disk (mounting a small file system is not allowed here)")
-            return
-        }
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 180)
         let server = try Server(disk.path + "/data", flags: ["--history-events", "\(historyEvents)"])
         let client = server.client()
         #expect(try client.put("/kept", "1").isSuccess)

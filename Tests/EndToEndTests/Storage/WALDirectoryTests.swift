@@ -171,7 +171,7 @@ struct WALDirectoryTests {
 
     @Test("A member restarts on a full log disk, and takes writes when there is space again")
     func fullLogDiskIsSurvived() throws {
-        guard let disk = try SmallDisk(wal, megabytes: 24) else { return }
+        let disk = try SmallDisk.mount(wal, megabytes: 24)
         try run(data, wal, writing: "/a")
         let server = try Server(data, flags: flags(wal))
         try server.stop()

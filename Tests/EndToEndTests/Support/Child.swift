@@ -1,5 +1,6 @@
 import Foundation
 import Synchronization
+import Testing
 
 /// A child process whose standard output and standard error go to one file. The process is killed on deinit.
 final class Child: Sendable {
@@ -60,9 +61,10 @@ final class Child: Sendable {
         }
         // Few end-to-end tests depend on the cost of a password hash.
         variables["ETCLITE_BCRYPT_COST"] = "4"
+        // Most hosts have enough cores for connection loops, so the tests use them on any host.
         // The server rejects a setting that is both a flag and a variable.
         if !arguments.contains(where: { $0.hasPrefix("--io-threads") }) {
-            variables["ETCD_IO_THREADS"] = ProcessInfo.processInfo.environment["ETCLITE_TEST_IO_THREADS"]
+            variables["ETCD_IO_THREADS"] = ProcessInfo.processInfo.environment["ETCLITE_TEST_IO_THREADS"] ?? "2"
         }
         variables.merge(environment) { $1 }
         let argv = ([program] + arguments).map { strdup($0) } + [nil]
@@ -152,6 +154,10 @@ enum Program {
     /// Runs the stock `sqlite3` shell, without etclite's VFS.
     static func sqlite3(_ file: String, _ sql: String, mode: String = "-list") throws -> Run {
         try Run("sqlite3", ["-batch", mode, file, sql])
+    }
+
+    static func skipUnlessInstalled(_ names: String...) throws {
+        for name in names where !isInstalled(name) { try Test.cancel("needs \(name)") }
     }
 
     static func isInstalled(_ name: String) -> Bool {

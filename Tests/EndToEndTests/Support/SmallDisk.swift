@@ -1,5 +1,6 @@
 import Foundation
 import Synchronization
+import Testing
 
 /// A small tmpfs file system, unmounted on deinit.
 final class SmallDisk: Sendable {
@@ -12,6 +13,12 @@ final class SmallDisk: Sendable {
         guard geteuid() == 0, Program.isInstalled("mount") else { return nil }
         let mount = try Run("mount", ["-t", "tmpfs", "-o", "size=\(megabytes)m", "tmpfs", path])
         guard mount.succeeded else { return nil }
+    }
+
+    /// Skips the test if it is not allowed to mount file systems.
+    static func mount(_ path: String, megabytes: Int) throws -> SmallDisk {
+        guard let disk = try SmallDisk(path, megabytes: megabytes) else { try Test.cancel("needs permission to mount") }
+        return disk
     }
 
     deinit { _ = try? Run("umount", ["-l", path]) }

@@ -145,10 +145,10 @@ struct ImportEtcdTests {
         #expect(try node.keys() == keys && Files.exists(testDir("wal/log.db")))
     }
 
-    @Test("A mount point is imported, but not while it has too little space", .enabled(if: geteuid() == 0))
+    @Test("A mount point is imported, but not while it has too little space", .enabled(if: geteuid() == 0, "needs root"))
     func mountPointNeedsEnoughSpace() throws {
         let testDir = try TestDirectory()
-        guard let disk = try SmallDisk(testDir("a"), megabytes: 200) else { return }
+        let disk = try SmallDisk.mount(testDir("a"), megabytes: 200)
         let node = try Self.etcd(["a"], in: testDir)[0]
         let keys = try node.keys()
         try node.stop()

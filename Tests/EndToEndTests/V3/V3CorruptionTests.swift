@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// The v3 counterpart of `FileCorruptionTests`.
-@Suite("Corrupt v3 keys, history and leases", .blocking, .enabled(if: Program.isInstalled("sqlite3")))
+@Suite("Corrupt v3 keys, history and leases", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct V3CorruptionTests {
     /// The prefix of every value.
     private static let valuePrefix = "value-"

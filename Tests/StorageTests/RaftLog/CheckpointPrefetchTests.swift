@@ -49,7 +49,7 @@ struct CheckpointPrefetchTests {
         posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED)
         var (before, byte) = (bytesRead, UInt8(0))
         try #require(pread(file, &byte, 1, off_t(Files.size(path) - 1)) == 1 && close(file) == 0)
-        guard bytesRead > before else { return print("not tested: prefetching (this file system has no disk)") }
+        guard bytesRead > before else { try Test.cancel("needs a file system that counts disk reads") }
 
         store = try LogStore(path)
         store.startPrefetching()

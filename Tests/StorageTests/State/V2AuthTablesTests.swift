@@ -67,7 +67,8 @@ struct V2AuthTablesTests {
         arguments: [
             "UPDATE v2_auth SET enabled = 0", "UPDATE v2_users SET password = 'x' WHERE name = 'root'",
             "DELETE FROM v2_user_roles WHERE user = 'alice'",
-            "UPDATE v2_permissions SET pattern = '/*' WHERE pattern = '/a'", "UPDATE v2_roles SET has_write = 1 WHERE name = 'dev'",
+            "UPDATE v2_permissions SET pattern = '/*' WHERE pattern = '/a'",
+            "UPDATE v2_roles SET has_write = 1 WHERE name = 'dev'",
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {
         do {

@@ -221,7 +221,8 @@ package enum BackupFile {
         }
         manifest.keys = contents.summary.keys
         manifest.revision = contents.state.revisions.current
-        manifest.stateChecksum = try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT checksum FROM state") } ?? 0
+        manifest.stateChecksum =
+            try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT checksum FROM state") } ?? 0
         return (manifest, contents.state.revisions.current)
     }
 

@@ -29,7 +29,8 @@ package enum PrereleaseBackup {
     static func refusal(of path: String) -> StorageError {
         .rejected(
             "\(path) has the format of a pre-release build, and was left unchanged. This version reads only a backup that the "
-                + "last such build has made with `etcliteutl backup`. With that backup, run: etcliteutl restore BACKUP --data-dir NEW")
+                + "last such build has made with `etcliteutl backup`. With that backup, run: etcliteutl restore BACKUP --data-dir NEW"
+        )
     }
 
     /// The last migration in a database, ignoring its WAL; nil if there is none, or the file is unreadable.
@@ -38,7 +39,9 @@ package enum PrereleaseBackup {
             let file = try? Connection(path, as: .immutable)
         else { return nil }
         defer { file.close() }
-        guard (try? columns(of: "schema_migrations", in: file)) != nil, let number = try? Migrator.version(of: file) else { return nil }
+        guard (try? columns(of: "schema_migrations", in: file)) != nil, let number = try? Migrator.version(of: file) else {
+            return nil
+        }
         return number == 0 ? nil : number
     }
 
@@ -102,7 +105,9 @@ package enum PrereleaseBackup {
     /// Throws for a view, a virtual table or a generated column, any of which would run the file's own SQL.
     private static func columns(of table: String, in file: Connection) throws(StorageError) -> [String] {
         let objects = try SchemaObject.all(in: file).filter { $0.name.lowercased() == table }
-        guard objects.count == 1, objects[0].sql.starts(with: "CREATE TABLE \(table)(".utf8) else { throw malformed(table, in: file) }
+        guard objects.count == 1, objects[0].sql.starts(with: "CREATE TABLE \(table)(".utf8) else {
+            throw malformed(table, in: file)
+        }
         var columns: [(name: String, isStored: Bool)] = []
         try mapErrors { () throws(SQLiteError) in
             try file.forEachRow("PRAGMA table_xinfo(\(table))") { columns.append(($0.text(1), $0.integer(6) == 0)) }
@@ -118,13 +123,17 @@ package enum PrereleaseBackup {
     /// Names the users with scrypt hashes, which match no password. Throws if that locks out every root of an API.
     private static func passwordNotices(_ auth: V2AuthStore) throws(StorageError) -> [String] {
         typealias Login = (name: AuthName, hash: [UInt8], isRoot: Bool)
-        let v2: [Login] = auth.users.map { ($0.name, $0.password, $0.name == BuiltIn.root || $0.roles?.contains(BuiltIn.root) == true) }
+        let v2: [Login] = auth.users.map {
+            ($0.name, $0.password, $0.name == BuiltIn.root || $0.roles?.contains(BuiltIn.root) == true)
+        }
         let v3: [Login] = auth.v3.users.map { ($0.name, $0.password ?? [], auth.v3.isRoot($0.name)) }
         func isLost(_ login: Login) -> Bool { login.hash.starts(with: "$scrypt$".utf8) }
         var notices: [String] = []
-        for (api, isEnabled, logins) in [("v2", auth.isEnabled, v2), ("v3", auth.v3.isEnabled, v3)] where logins.contains(where: isLost) {
+        for (api, isEnabled, logins) in [("v2", auth.isEnabled, v2), ("v3", auth.v3.isEnabled, v3)]
+        where logins.contains(where: isLost) {
             let names = logins.filter(isLost).map { String(decoding: $0.name, as: UTF8.self).debugDescription }
-            let problem = "the \(api) passwords of \(names.joined(separator: ", ")) have scrypt hashes, which this version cannot verify"
+            let problem =
+                "the \(api) passwords of \(names.joined(separator: ", ")) have scrypt hashes, which this version cannot verify"
             let roots = logins.filter { $0.isRoot && !$0.hash.isEmpty }
             guard !isEnabled || roots.isEmpty || !roots.allSatisfy(isLost) else {
                 throw .rejected(

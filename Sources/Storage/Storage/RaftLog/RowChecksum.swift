@@ -54,7 +54,8 @@ enum RowChecksum {
     }
 
     /// Selects the latest compaction point: index, term, chain checksum and row checksum.
-    static let compactionPointSQL = "SELECT \"index\", term, checksum, row_checksum FROM snapshots ORDER BY \"index\" DESC LIMIT 1"
+    static let compactionPointSQL =
+        "SELECT \"index\", term, checksum, row_checksum FROM snapshots ORDER BY \"index\" DESC LIMIT 1"
 
     static func compactionPoint(_ row: Statement, file: String) throws(StorageError) -> ChainLink {
         guard row.integer(0) >= 0, row.integer(1) >= 0, let checksum = UInt32(exactly: row.integer(2)) else {

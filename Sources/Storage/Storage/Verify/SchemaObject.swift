@@ -51,7 +51,8 @@ struct SchemaObject: Equatable, Sendable {
                 rest.removeFirst()
             } else {
                 let closing = byte == UInt8(ascii: "[") ? UInt8(ascii: "]") : byte
-                words[words.count - 1] += "'\"`[".utf8.contains(byte) ? take(opening: 1, through: [closing]) : [rest.removeFirst()]
+                words[words.count - 1] +=
+                    "'\"`[".utf8.contains(byte) ? take(opening: 1, through: [closing]) : [rest.removeFirst()]
                 continue
             }
             if words.last != [] { words.append([]) }

@@ -134,7 +134,9 @@ final class AuthService {
     ) {
         // An empty hash matches no password.
         if password.isEmpty { return change(command([]), caller, completion) }
-        if let reason = PasswordHash.rejection(of: Array(password.utf8)) { return completion(.failure(V3Error(.unknown, reason))) }
+        if let reason = PasswordHash.rejection(of: Array(password.utf8)) {
+            return completion(.failure(V3Error(.unknown, reason)))
+        }
         authorizer.passwords.hash(Array(password.utf8), from: caller.address) { [self] hash in
             guard let hash else { return completion(.failure(.tooManyRequests)) }
             guard context.gate.stillAllows(caller, Self.accessRule) else { return completion(.failure(.permissionDenied)) }

@@ -153,7 +153,7 @@ extension BufferedMVCCTable {
                 } else if let hidden = try lastChange(ofHidden: key, before: creation == 0 ? .max : creation) {
                     change = hidden
                 } else {
-                    change = try mapErrors { () throws(SQLiteError) in try rows.deletion(of: key) }
+                    change = try mapErrors { () throws(SQLiteError) in try rows.deletion(of: key) ?? 0 }
                 }
             } else if let cached = bufferedChange(change) {
                 (creation, change) = (change, cached.previous)
