@@ -51,6 +51,16 @@ struct V3InvalidResponseTests {
         #expect(try await run(["lock", "l"], responses: responses) == Outcome(err: "Error: session expired\n", status: 1))
     }
 
+    @Test(arguments: [512, 544])
+    func snapshotWithoutValidDigestKeepsTheOldFile(bytes: Int) async throws {
+        let file = FileManager.default.temporaryDirectory.appending(path: "etclite-snapshot-\(UUID().uuidString)")
+        try Data([1]).write(to: file)
+        defer { try? FileManager.default.removeItem(at: file) }
+        let frame = #"{"result":{"blob":"\#(Data(count: bytes).base64EncodedString())"}}"#
+        #expect(try await run(["snapshot", "save", file.path], responses: [frame]).err.contains("sha256"))
+        #expect(try Data(contentsOf: file) == Data([1]))
+    }
+
     @Test(arguments: [0, 32])
     func snapshotWithoutDataIsRejected(bytes: Int) async throws {
         let path = FileManager.default.temporaryDirectory.path + "/etclite-snapshot-\(UUID().uuidString)"

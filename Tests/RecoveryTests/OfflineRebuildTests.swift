@@ -206,6 +206,7 @@ struct OfflineRebuildTests {
         let sample = try SampleDirectory(scratch("d"))
         let files = FileManager.default
         try files.createDirectory(atPath: scratch("n.partial/member"), withIntermediateDirectories: true)
+        try files.createDirectory(atPath: scratch("n.partial/scratch"), withIntermediateDirectories: true)
         _ = files.createFile(atPath: scratch("n.partial/member/tree.db"), contents: Data("half".utf8))
         _ = try Compaction.run(sample.path, into: scratch("n"))
         #expect(!files.fileExists(atPath: scratch("n.partial")))
@@ -261,7 +262,7 @@ struct OfflineRebuildTests {
         bytes[20_000] ^= 4
         #expect(FileManager.default.createFile(atPath: wal, contents: Data(bytes)))
         let error = #expect(throws: RecoveryError.self) { try Backup.make(of: sample.path, to: scratch("b")) }
-        #expect(error?.description.contains("backup --tree-only") == true, "\(error?.description ?? "")")
+        #expect(error?.description.contains("etcliteutl salvage") == true, "\(error?.description ?? "")")
         let manifest = try Backup.make(ofStateIn: sample.path, to: scratch("b"))
         #expect(manifest.applied.index == 260 && manifest.member == SampleDirectory.member)
         try FileManager.default.removeItem(atPath: wal)

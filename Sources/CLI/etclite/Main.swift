@@ -10,6 +10,8 @@ import Utl
 enum Main {
     static func main() async {
         StandardDescriptors.open()
+        // An ignored SIGCHLD is inherited, and makes the kernel discard the exit status of every child.
+        signal(SIGCHLD, SIG_DFL)
         guard let arguments = ProcessArguments.all else {
             StandardDescriptors.writeError("etclite: " + ProcessArguments.unavailableMessage)
             exit(1)

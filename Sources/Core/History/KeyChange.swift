@@ -47,7 +47,7 @@ package struct KeySelection: Equatable, Sendable {
 }
 
 /// An existing key of either store.
-package struct KeyState: Equatable, Sendable {
+package struct KeyState: Hashable, Sendable {
     package var value: [UInt8]
     /// v3 revisions or v2 indexes.
     package var created: Int64
@@ -97,7 +97,7 @@ package enum ChangeAction: UInt8, Sendable, CaseIterable {
 }
 
 /// The outcome of one log entry for one key.
-package struct KeyChange: Equatable, Sendable {
+package struct KeyChange: Hashable, Sendable {
     package var space: KeySpace
     package var key: [UInt8]
     /// The log index of the entry; 0 if it is unknown, as in the output for a backup.

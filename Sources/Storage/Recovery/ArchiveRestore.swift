@@ -17,6 +17,7 @@ package struct ArchiveRestore {
     /// Added to the revision and the v2 index.
     package let bump: UInt64
     private let history: HistoryDirectory
+    private let unreadableTimelines: [String]
 
     /// The bump that etcd's documentation recommends for Kubernetes.
     private static let bumpStep: UInt64 = 1_000_000_000
@@ -34,7 +35,14 @@ package struct ArchiveRestore {
         }
         let target = try history.position(at: moment ?? .time(.max), in: space)
         (self.history, self.timeline, self.target, self.newest) = (history, timeline, target, newest)
-        self.bump = bump ?? ArchiveRestore.defaultBump(from: target, past: archive.ends(besides: history) + [newest])
+        // Clients may have seen the revisions of the other timelines too.
+        let others = archive.directories.filter { $0 != history.path }.map {
+            (path: $0, end: try? HistoryDirectory(archived: $0).windows.last?.end)
+        }
+        unreadableTimelines = others.filter { $0.end == nil }.map(\.path)
+        // Each of those may have begun with a bump of its own.
+        let allowance = UInt64(unreadableTimelines.count) * Self.bumpStep
+        self.bump = bump ?? Self.defaultBump(from: target, past: others.compactMap(\.end) + [newest]) + allowance
     }
 
     /// A round number, so that members get the same one from copies of the archive that end at different entries.
@@ -49,6 +57,7 @@ package struct ArchiveRestore {
     package var notices: [String] {
         history.unreadable.map { "not used: \($0.error)" } + history.gaps.map { "the archive has a gap: \($0.text)" }
             + history.ignoredFileNotices
+            + unreadableTimelines.map { "\($0) is unreadable; it may be newer, and have revisions beyond the bump" }
     }
 
     /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
@@ -68,13 +77,6 @@ package struct ArchiveRestore {
                 _ = try BackupFile.startCluster(in: directory, from: history.path, as: options)
                 return Report(directory: path, identity: options.identity, replay: replayed)
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
-    }
-}
-
-extension Archive {
-    /// The last states of the other timelines. Clients may have seen their revisions too.
-    fileprivate func ends(besides chosen: HistoryDirectory) -> [HistoryPosition] {
-        directories.filter { $0 != chosen.path }.compactMap { try? HistoryDirectory(archived: $0).windows.last?.end }
     }
 }
 

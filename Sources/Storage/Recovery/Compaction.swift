@@ -2,7 +2,7 @@ import Raft
 import Storage
 import V2Store
 
-/// Offline compaction: copies a data directory with the same identity and state, but without the applied log entries.
+/// Offline compaction: copies a data directory with the same identity, state and history, but without the applied log entries.
 package enum Compaction {
     package struct Report: Sendable {
         package let directory: String
@@ -49,6 +49,7 @@ package enum Compaction {
                     to: target.log, origin: source.log.identity.origin, progress: progress)
                 progress?("syncing \(new)", 0, nil)
                 try LogCopy.shrink(target.log)
+                try HistoryDirectory(of: directory, cluster: source.log.identity.cluster).copy(to: target.history)
                 try DivergenceMarker.carryOver(from: directory, to: target)
                 try ForceMarker.carryOver(from: directory, to: target)
                 return state

@@ -34,7 +34,7 @@ package final class DirectoryBuilder {
         do throws(StorageError) {
             try FileOperations.makeDurableDirectory(partial.path)
             try claimWorkDirectory()
-            for directory in [partial.member, scratch] { try FileOperations.makeDirectories(directory) }
+            for directory in [scratch, partial.member] { try FileOperations.makeDirectories(directory) }
         } catch {
             throw RecoveryError(error)
         }
@@ -64,7 +64,8 @@ package final class DirectoryBuilder {
                     + "or choose another path")
         }
         let ignored = [path + "/lost+found", directory.partialMember]
-        guard FileOperations.names(in: path).allSatisfy({ ignored.contains(path + "/" + $0) }) else {
+        let names = try mappingStorageErrors { () throws(StorageError) in try FileOperations.list(path) }
+        guard names.allSatisfy({ ignored.contains(path + "/" + $0) }) else {
             throw .rejected("\(path) exists and is not empty; move its contents aside, or choose another directory")
         }
     }
@@ -75,12 +76,13 @@ package final class DirectoryBuilder {
     ) throws(RecoveryError) -> Value {
         do throws(StorageError) {
             let value = try body(partial)
-            try FileOperations.removeTree(scratch)
+            for name in try FileOperations.list(scratch) { try FileOperations.removeTree(scratch + "/" + name) }
             try verify()
             try adoptOwnerOfDirectory()
             for entry in entries(from: "member") { try FileOperations.synchronize(partial.path + "/" + entry) }
             try FileOperations.synchronize(partial.path)
             try beforeRename()
+            rmdir(scratch)
             if isInPlace {
                 try FileOperations.renameWithoutReplacing(partial.member, to: DataDirectory(path: path).member)
                 rmdir(partial.path)
@@ -112,10 +114,11 @@ package final class DirectoryBuilder {
             throw .rejected("another command is creating \(path); wait until it has finished")
         }
         let names = FileOperations.names(in: partial.path)
-        // A lock file means that a server has used this directory.
-        guard names.allSatisfy(["member", "scratch"].contains), !FileOperations.exists(partial.lockFile) else {
+        // A lock file means that a server has used this directory. Without `scratch`, it is a finished one of that name.
+        let isUnfinished = isInPlace || names.isEmpty || names.contains("scratch")
+        guard isUnfinished, names.allSatisfy(["member", "scratch"].contains), !FileOperations.exists(partial.lockFile) else {
             close(opened)
-            throw .rejected("\(partial.path) exists and contains unrelated files; remove it and retry")
+            throw .rejected("\(partial.path) exists and contains unrelated files; move it away and retry")
         }
         descriptor = opened
         var status = stat()

@@ -23,6 +23,7 @@ package enum ReadOnlyOpen {
             guard Archive(path) == nil else {
                 throw .rejected("\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
             }
+            try mappingStorageErrors { () throws(StorageError) in try directory.requireNoRemains() }
             let hint = FileOperations.exists(directory.member + "/wal") ? ": it belongs to etcd" : ": it has no member/log.db"
             throw .rejected("\(path) is not an etclite data directory\(hint)")
         }
@@ -64,7 +65,7 @@ package enum ReadOnlyOpen {
     ///
     /// The copy would lack the votes and acknowledgements that the member sends after the directory was read.
     static func requireStopped(_ directory: DataDirectory) throws(StorageError) {
-        guard case .process = directory.lockHolder else { return }
+        guard directory.mayBeInUse else { return }
         throw .rejected(
             "a server is running on \(directory.path), and a copy with the same identity would lack the writes it acknowledges meanwhile; "
                 + "stop the server first, or make a backup instead")

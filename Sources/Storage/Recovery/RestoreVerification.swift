@@ -71,6 +71,9 @@ package struct RestoreVerification: Sendable {
         checkFiles(of: history, progress)
         var replay = HistoryReplay(history: history, progress: progress)
         replay.startsAtOldest = true
+        let audit = ChangeAudit(of: history, scratch: scratch + "/changes")
+        replay.audit = audit
+        defer { for error in audit.findings { report(error) } }
         for window in history.windows {
             guard let restorable = history.restorable.first(where: { $0.end == window.end }) else {
                 problems.append(
@@ -88,7 +91,9 @@ package struct RestoreVerification: Sendable {
                 result.replays.append(replayed)
             } catch .diskFull(let text) { throw .diskFull(text) } catch { report(error) }
         }
-        if history.windows.isEmpty { problems.append("\(history.path) has nothing that can be restored") }
+        if history.windows.isEmpty {
+            problems.append("\(history.path) has nothing that can be restored; unpack or fetch its files, or remove it")
+        }
     }
 
     /// Reads every page of every file, including the copies that a replay does not need.

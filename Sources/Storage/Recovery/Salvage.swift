@@ -69,7 +69,7 @@ private struct Source {
             return
         }
         let directory = try ReadOnlyOpen.directory(path)
-        if case .process = directory.lockHolder {
+        if directory.mayBeInUse {
             throw .rejected("a server is running on \(path), so its files keep changing; stop it, and run this command again")
         }
         let marker = DamageMarker(in: directory)

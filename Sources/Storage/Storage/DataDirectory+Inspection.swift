@@ -15,7 +15,7 @@ extension DataDirectory {
     package var lockHolder: LockHolder {
         let path = member + "/lock"
         var status = stat()
-        guard stat(path, &status) == 0 else { return .unlocked }
+        guard stat(path, &status) == 0 else { return FileOperations.isAbsent(path) ? .unlocked : .unknown }
         guard let list = FileOperations.readSystemFile("/proc/locks") else { return .unknown }
         // `3: FLOCK  ADVISORY  WRITE 4409 fe:00:16220347 0 EOF`. The device is ignored, because overlay file systems report a
         // different one.
@@ -25,6 +25,17 @@ extension DataDirectory {
         }
         guard isHeld else { return .unlocked }
         return .process(FileOperations.readSystemFile(path).flatMap { Int($0.prefix { $0.isNumber }) })
+    }
+
+    /// Whether a server may be running. For commands that need it stopped, and may therefore try the lock: `/proc/locks` can be
+    /// unreadable, and omits the locks of other containers and hosts.
+    package var mayBeInUse: Bool {
+        let descriptor = open(lockFile, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        guard descriptor >= 0 else { return lockHolder != .unlocked }
+        defer { close(descriptor) }
+        guard flock(descriptor, LOCK_SH | LOCK_NB) == 0 else { return errno == EWOULDBLOCK || lockHolder != .unlocked }
+        flock(descriptor, LOCK_UN)
+        return false
     }
 
     /// The profile for opening a file of this directory read-only.

@@ -97,11 +97,35 @@ package final class DataDirectory {
         }
         try lock()
         placement = try LogPlacement(self, in: walDirectory)
+        for directory in [member, logDirectory] { try FileOperations.synchronize(directory, isStrict: true) }
         try FileOperations.makeDirectories(transfer)
         for name in FileOperations.names(in: transfer) { try FileOperations.remove(transfer + "/" + name) }
         return FileOperations.names(in: path).filter {
             !["member", "proxy", "fixtures", "lost+found", "etcd-original"].contains($0)
         }
+    }
+
+    /// Throws if a directory without a log has other files of a member. They may be the last copy of the keys, and an empty
+    /// member would tell its clients that all keys were deleted.
+    package func requireNoRemains() throws(StorageError) {
+        let marker = DamageMarker(in: self)
+        let hasHistory = try FileOperations.list(history).contains { $0.contains(".db") }
+        let remains =
+            [stateDatabase] + (hasHistory ? [history] : [])
+            + [stateDatabase + "-wal", incomingStateDatabase, marker.path, marker.keptPath, LogEndMarker.path(of: log)]
+        guard let found = remains.first(where: { !FileOperations.isAbsent($0) }) else { return }
+        let quote = WALDirectory.quote
+        let step =
+            switch found {
+            case stateDatabase: "To save its keys, run: etcliteutl salvage \(quote(path)) --into \(quote(path + ".salvaged"))"
+            case history:
+                "To get its keys from the history, run: "
+                    + "etcliteutl restore --archive \(quote(history)) --data-dir \(quote(path + ".restored"))"
+            default: "To see what is left, run: ls -lR \(quote(member))"
+            }
+        throw .rejected(
+            "\(found) exists but \(log) is missing or empty, and the member cannot start without its log. Put the files back, "
+                + "restore a backup, or move \(member) away to start as a new member. \(step)")
     }
 
     /// Moves the log of a stopped member to a WAL directory.

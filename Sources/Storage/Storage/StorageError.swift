@@ -55,7 +55,7 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
         "restore a backup, rebuild it with etcliteutl replay, or remove this member from its cluster and add it again"
 
     /// The remedy for a corrupt log or log WAL.
-    static let corruptLogRemedy = "etcliteutl backup --tree-only saves the keys without the log, but may miss the latest changes"
+    static let corruptLogRemedy = "etcliteutl salvage saves the keys, and reports whether writes may be missing"
 
     package var description: String {
         switch self {

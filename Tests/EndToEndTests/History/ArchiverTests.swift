@@ -88,7 +88,7 @@ struct ArchiverTests {
         let history = HistoryFiles(of: server)
         #expect(eventually { (history.open + history.closed + history.bases).isEmpty })
 
-        Files.remove(testDir("archive"))
+        for timeline in HistoryFiles.timelines(in: testDir("archive")) { Files.remove(timeline.path) }
         try #require(try server.client().put("/last", "3").isSuccess)
         try server.client().awaitArchived()
         #expect(eventually { server.log.contains("has disappeared") })
@@ -172,7 +172,7 @@ struct ArchiverTests {
         #expect(try restored.files().files["/key"]?.value == "archived at shutdown")
     }
 
-    @Test("An unusable archive directory fails the start")
+    @Test("An unusable archive directory fails the start of a new member")
     func unusableDirectoryFailsStart() throws {
         let testDir = try TestDirectory()
         try Files.write([], to: testDir("archive"))

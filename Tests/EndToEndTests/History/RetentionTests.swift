@@ -73,19 +73,21 @@ struct RetentionTests {
         #expect(eventually { history.bases.count == 1 })
     }
 
-    @Test("The history gives up its space when the disk fills, and no write fails")
+    @Test("The history gives up its space when the disk stays nearly full, and no write fails")
     func historyGivesWayOnSmallDisk() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 64)
-        let server = try Server(disk.path + "/data", flags: ["--history-events", "1"])
+        let server = try Server(
+            disk.path + "/data", flags: ["--history-events", "1", "--history-max-bytes", "10000000"],
+            environment: ["ETCLITE_LOW_DISK_SECONDS": "1"])
         let (client, history) = (server.client(), HistoryFiles(of: server))
-        for _ in 0..<20 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
-        try #require(eventually { history.bytes > 1 << 20 })
+        for _ in 0..<50 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
+        try #require(eventually { history.bytes > 4 << 20 })
         var status = statvfs()
         statvfs(disk.path, &status)
         try Files.write(
             [UInt8](repeating: 1, count: Int(status.f_bavail * status.f_frsize) - (8 << 20)), to: disk.path + "/filler")
-        #expect(eventually { history.bytes == 0 })
+        #expect(eventually { history.bytes <= 4 << 20 })
         try #require(try client.put("/key", "unrecorded").isSuccess)
         #expect(try eventually { try client.metric("etclite_history_gaps_total") == 1 })
         Files.remove(disk.path + "/filler")
@@ -121,23 +123,26 @@ struct RetentionTests {
         #expect(backup.succeeded, "\(backup.text)")
     }
 
-    @Test("Files that are damaged, or left from replaced databases, are set aside")
+    @Test("Files that are damaged, or left from replaced databases, are set aside and outlive the retention")
     func staleAndDamagedFilesAreSetAside() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let history = HistoryFiles(of: server)
-        try #require(try server.client().put("/old", "from the first cluster").isSuccess)
         try server.stop()
-        let stale = try #require(history.closed.first)
-        for name in Files.names(server.directory + "/member") where name != "history" {
-            Files.remove(server.directory + "/member/" + name)
-        }
+        try Files.copy(server.directory, to: testDir("old"))
+        try server.restart()
+        try #require(try server.client().put("/lost", "only in the history").isSuccess)
+        try server.stop()
+        let stale = try #require(history.closed.last)
+        try Files.copy(history.path + "/" + stale, to: testDir("old/member/history/" + stale))
+        Files.remove(server.directory)
+        try Files.copy(testDir("old"), to: server.directory)
         try Files.write([UInt8](repeating: 7, count: 8192), to: history.path + "/log-0000000000000001-open1-1.db")
-        try server.restart(moreFlags: ["--archive-dir", testDir("archive")])
+        try server.restart(moreFlags: ["--archive-dir", testDir("archive"), "--history-retention", "0"])
         try server.stop()
         #expect(Files.names(history.path).filter { $0.hasSuffix(".rejected") }.count == 2, "\(server.log)")
         #expect(eventually { server.log.contains("\(stale).rejected aside: it is ahead of the Raft log") })
         let timelines = HistoryFiles.timelines(in: testDir("archive"))
-        #expect(timelines.count == 1 && !timelines[0].contains("from the first cluster"))
+        #expect(timelines.count == 1 && !timelines[0].contains("only in the history"))
     }
 }

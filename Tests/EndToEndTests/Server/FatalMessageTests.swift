@@ -30,8 +30,10 @@ struct FatalMessageTests {
         let (directory, _) = try Sample.short().copy(to: testDir("it's data"))
         try ExternalEdit.run("update hard_state set term = term + 1", on: directory + "/member/log.db")
         let next = try command(directory)
-        try #require(next.hasPrefix("etcliteutl backup --tree-only "))
+        try #require(next.hasPrefix("etcliteutl salvage "))
         let run = try Run("/bin/sh", ["-c", Program.offlineTool + next.dropFirst("etcliteutl".count)])
-        #expect(run.succeeded && Files.exists(directory + ".saved.db"), "\(run.text)")
+        #expect(
+            run.text.contains("the last writes may be missing") && Files.exists(directory + ".salvaged/member/tree.db"),
+            "\(run.text)")
     }
 }

@@ -75,6 +75,7 @@ struct ArchiverStepTests {
         let archive = stepped.archive
         try stepped.write(upTo: 20)
         try FileOperations.rename(archive, to: archive + ".unmounted")
+        try FileOperations.makeDirectories(archive)
         try stepped.write(upTo: 40)
         try FileOperations.rename(archive, to: archive + ".hidden")
         try FileOperations.rename(archive + ".unmounted", to: archive)

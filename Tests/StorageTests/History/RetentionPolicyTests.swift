@@ -89,6 +89,7 @@ struct RetentionPolicyTests {
         #expect(removals(log) == [])
         #expect(removals(log + [base(15)]) == ["log 0-10"])
         #expect(removals(log + [base(15), base(30)]) == ["log 0-10", "log 10-20", "base 15", "log 20-30"])
+        #expect(removals([base(15)]) == [] && removals([base(15), base(30)]) == ["base 15"], "after a gap")
         #expect(removals(log, budget(20)) == ["log 0-10"])
         #expect(removals([segment(0, 10), segment(20, 30)]) == ["log 0-10", "log 20-30"], "the state cannot be rebuilt anyway")
     }
@@ -120,7 +121,25 @@ struct RetentionPolicyTests {
         #expect(removals(history, now: 1000, shipping: .overdue) == [])
         #expect(removals(history, budget(15), shipping: .due) == [])
         #expect(removals(history, budget(15), shipping: .overdue) == ["log 0-10"])
-        #expect(removals(history, budget(free: 0), shipping: .due) == ["log 0-10", "log 10-20"])
+        let large = contents([segment(0, 10, bytes: 5 * megabyte), segment(10, 20)], state: 20)
+        #expect(removals(large, budget(free: 0), shipping: .due) == ["log 0-10"], "removing the small one would not help")
+    }
+
+    @Test func historyGivesWayToOtherProgramsAfterADelayAndToItsMemberAtOnce() {
+        var space = RecentSpace()
+        func kept(free: Int, own: Int = 0, at seconds: Int64) -> Int {
+            let (free, history) = (free * megabyte, 100 * megabyte)
+            let taken = space.record(
+                freeBytes: free, historyBytes: history, otherOwnBytes: own * megabyte, at: seconds * HistorySettings.second)
+            return HistoryBudget(maxBytes: .max, freeBytes: free, historyBytes: history, recentlyTakenBytes: taken).keptBytes
+                / megabyte
+        }
+        #expect(kept(free: 0, at: 0) >= 100, "a start on a full disk")
+        #expect(kept(free: 900, at: 10) == 250)
+        #expect(kept(free: 0, at: 39) == 250)
+        #expect(kept(free: 0, at: 40) == 25)
+        #expect(kept(free: 900, at: 50) == 250)
+        #expect(kept(free: 100, own: 800, at: 51) == 50)
     }
 
     @Test("A file time in the future counts as now")

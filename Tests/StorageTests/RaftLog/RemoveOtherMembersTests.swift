@@ -42,9 +42,9 @@ struct RemoveOtherMembersTests {
         #expect(try changes(in: store, after: 5) == [.remove(MemberID(0xc)), .remove(MemberID(0xd))])
         #expect(store.hardState == HardState(term: 8, vote: localID, commit: 7))
         #expect(try store.entries(after: 5, limit: 2).allSatisfy { $0.term == 8 })
-        // No member is left to remove.
+        // No member is left to remove, but the timeline must change.
         #expect(try !store.removeOtherMembers(members: [], applied: 0, peerURLs: []))
-        #expect(store.tail.position.index == 7)
+        #expect(try changes(in: store, after: 7) == [.update(localID, peerURLs: member(0xa).peerURLs)])
     }
 
     @Test("Applied members count, and void entries do not")

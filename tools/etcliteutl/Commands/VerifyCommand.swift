@@ -7,8 +7,8 @@ struct VerifyCommand: ParsableCommand {
         commandName: "verify", abstract: "Prove that an archive or a backup can be restored.",
         discussion: """
             A backup is restored into a scratch directory. In an archive, every page of every file is read, and each timeline is \
-            replayed from its oldest base snapshot and compared with all recorded state hashes. Damaged and foreign files and \
-            gaps are problems, and make the exit code 1. For a data directory, use check.
+            replayed from its oldest base snapshot and compared with all recorded state hashes and changes. Unreadable and \
+            foreign files and gaps are problems, and make the exit code 1. For a data directory, use check.
             """)
 
     @Argument(

@@ -32,9 +32,10 @@ struct Remedy {
             text = "start the member with its usual flags, so that it fetches the state from the leader:"
             commands = ["etclite --data-dir \(directory)"]
         case .log:
-            let backup = SafeText.shellQuoted(path + ".db")
-            text = "replace this member if the others have a majority; otherwise save its keys, possibly without the last writes:"
-            commands = ["etcliteutl backup --tree-only \(directory) \(backup)", "etcliteutl restore \(backup) --data-dir \(new)"]
+            text =
+                "a member discards damaged entries that it has applied. If it does not start, replace it if the others have a "
+                + "majority; otherwise save what is readable:"
+            commands = ["etcliteutl salvage \(directory) --into \(new)"]
         case .state(canReplay: true):
             text = "\(heal) rebuild its state database without a loss:"
             commands = ["etcliteutl replay \(directory) --into \(new)"]

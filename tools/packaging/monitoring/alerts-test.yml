@@ -155,6 +155,14 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'etclite_archive_failures_total{job="bad"}', values: 0+2x60}
+      - {series: 'etclite_archive_failures_total{job="good"}', values: 3x60}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteArchiveFailing",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'etclite_archive_restorable{job="bad"}', values: 0x60}
       - {series: 'etclite_archive_restorable{job="good"}', values: 1x60}
     promql_expr_test:

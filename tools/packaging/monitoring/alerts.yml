@@ -108,6 +108,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No member has archived the writes of the last three intervals. The log says why.
+      - alert: EtcliteArchiveFailing
+        expr: increase(etclite_archive_failures_total[5m]) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The member's archive is absent, read-only, hanging or was emptied, or its command fails. The log says which.
       - alert: EtcliteArchiveNotRestorable
         expr: max by (job, destination) (etclite_archive_restorable) == 0
         for: 30m

@@ -94,6 +94,7 @@ package final class Inspection {
 
     private func history(_ listing: SegmentCatalog.Listing?, _ current: HistoryPosition) throws(HistoryError) -> RecordedHistory {
         do throws(StorageError) {
+            if let failure = listing?.failure { throw failure }
             let history = try RecordedHistory(listing?.segments ?? [], current: listing == nil ? nil : current)
             history.isCancelled = { [cancellation] in cancellation.isCancelled }
             return history

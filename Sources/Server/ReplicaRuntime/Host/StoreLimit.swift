@@ -1,6 +1,6 @@
 import Storage
 
-/// The size limit of the state database: the quota or, without one, what fits on its disk.
+/// The size limit of the state database: the quota or, without one, what fits on its disk, if that is known.
 struct StoreLimit: Sendable {
     /// 0 if there is none.
     let quotaBytes: UInt64
@@ -10,6 +10,6 @@ struct StoreLimit: Sendable {
 
     /// - Parameter bytes: The current size.
     func maxBytes(now bytes: UInt64) -> UInt64 {
-        quotaBytes > 0 ? quotaBytes : bytes + (freeDiskBytes ?? 0)
+        quotaBytes > 0 ? quotaBytes : freeDiskBytes.map { bytes + $0 } ?? UInt64(Int64.max)
     }
 }

@@ -22,16 +22,11 @@ struct OpenedStores: @unchecked Sendable {
         _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings, fileLock: StateFileLock,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) throws(StorageError) -> OpenedStores {
-        if let archive = history.archiveDirectory { try ArchiveWorker.prepare(archive: archive) }
         let isNew = try !LogStore.hasIdentity(directory.log)
         let isForcing = configuration.forcesNewCluster && !isNew && !ForceMarker.exists(in: directory)
         if !configuration.forcesNewCluster { try ForceMarker.remove(in: directory) }
         if isNew {
-            guard !FileOperations.exists(directory.stateDatabase) else {
-                throw .rejected(
-                    "\(directory.stateDatabase) exists but \(directory.log) is missing, and the member cannot start without its log; restore a backup with etcliteutl, "
-                        + "or move \(directory.member) away to start an empty cluster")
-            }
+            try directory.requireNoRemains()
             // The flag has nothing to act on now, and must not split the cluster at the next start.
             if configuration.forcesNewCluster { try ForceMarker.create(in: directory) }
             try directory.prepareNewLog()
@@ -95,7 +90,7 @@ struct OpenedStores: @unchecked Sendable {
             if isForced, let uncommitted { logEvent(.assumedCommitted(uncommitted.description)) }
             // The operator has chosen this member's state as the cluster's.
             try DivergenceMarker.remove(in: directory)
-            // After a crash before this, forcing again changes nothing.
+            // After a crash before this, forcing again removes no member.
             try ForceMarker.create(in: directory)
         } else if configuration.forcesNewCluster, !isNew {
             logEvent(.forceIgnored(marker: ForceMarker.path(in: directory)))

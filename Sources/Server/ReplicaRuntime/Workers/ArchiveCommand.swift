@@ -1,5 +1,6 @@
 import Glibc
 import Storage
+import Synchronization
 
 /// Runs `--archive-command` with `/bin/sh`.
 package struct ArchiveCommand: Sendable {
@@ -10,13 +11,25 @@ package struct ArchiveCommand: Sendable {
     /// The end of the output is quoted in the log.
     private static let maxOutputBytes = 512
 
+    /// Held while a command runs, so that `reapOrphans` cannot take its exit status.
+    private static let children = Mutex(())
+
+    /// Reaps what commands have left running. In a container the server is process 1, and inherits those processes.
+    static func reapOrphans() {
+        guard getpid() == 1 else { return }
+        children.withLockIfAvailable { _ in while waitpid(-1, nil, WNOHANG) > 0 {} }
+    }
+
     package init(_ template: String) { self.template = template }
 
     /// Replaces `%p`, `%f` and `%%` as PostgreSQL does. Any other `%` stays, so `date +%s` needs no escaping.
+    ///
+    /// The path becomes one word for the shell, whether or not the template has quotes around `%p`.
     package func text(path: String, name: String) -> String {
-        var (text, rest) = ("", template[...])
+        var (text, rest, quoting) = ("", template[...], ShellQuoting())
         while let character = rest.popFirst() {
-            if character == "%", let replacement = rest.first.flatMap({ ["p": path, "f": name, "%": "%"][$0] }) {
+            quoting.advance(over: character)
+            if character == "%", let replacement = rest.first.flatMap({ ["p": quoting.escape(path), "f": name, "%": "%"][$0] }) {
                 text += replacement
                 rest.removeFirst()
             } else {
@@ -29,6 +42,10 @@ package struct ArchiveCommand: Sendable {
     /// Blocks until the command has ended, and throws unless its status is 0. The error omits the command, which may contain a
     /// password.
     package func run(path: String, name: String, _ cancellation: CancellationToken) throws(StorageError) {
+        try Self.children.withLock { (_) throws(StorageError) in try runAlone(path: path, name: name, cancellation) }
+    }
+
+    private func runAlone(path: String, name: String, _ cancellation: CancellationToken) throws(StorageError) {
         let seconds = Self.minSeconds + (FileOperations.size(path) ?? 0) >> 18
         var ends: [Int32] = [-1, -1]
         guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
@@ -96,5 +113,33 @@ package struct ArchiveCommand: Sendable {
         let result = posix_spawn(&pid, "/bin/sh", &actions, &attributes, arguments + [nil], environ)
         guard result == 0 else { throw .failed("cannot start /bin/sh: \(FileOperations.errorText(result))") }
         return pid
+    }
+}
+
+/// The quotes and command substitutions that are open at one point of a shell command.
+private struct ShellQuoting {
+    /// The characters that will close them, innermost last.
+    private var closers: [Character] = []
+    /// Nil after a character that was escaped or in single quotes.
+    private var previous: Character?
+
+    mutating func advance(over character: Character) {
+        let (last, inner) = (previous.take(), closers.last)
+        if last == "\\" { return }
+        if character == inner {
+            closers.removeLast()
+        } else if inner != "'" {
+            previous = character
+            if character == "\"" || character == "`" || character == "'" && inner != "\"" { closers.append(character) }
+            if character == "(", last == "$" || inner != "\"" { closers.append(")") }
+        }
+    }
+
+    /// Returns the text that stands for `word` at this point.
+    func escape(_ word: String) -> String {
+        if word.allSatisfy({ $0.isLetter || $0.isNumber || "/._-+:@=,".contains($0) }) { return word }
+        if closers.last == "\"" { return word.map { "\"\\$`".contains($0) ? "\\\($0)" : "\($0)" }.joined() }
+        let escaped = word.replacing("'", with: "'\\''")
+        return closers.last == "'" ? escaped : "'\(escaped)'"
     }
 }

@@ -78,7 +78,7 @@ final class ArchiveWorker: @unchecked Sendable {
         guard FileOperations.isDirectory(path) else { return }
         WorkerThread(name: "history") {
             do throws(StorageError) {
-                for name in FileOperations.names(in: path) { try FileOperations.remove(path + "/" + name) }
+                for name in try FileOperations.list(path) { try FileOperations.remove(path + "/" + name) }
                 rmdir(path)
                 logEvent(.history("the history is turned off; removed \(path)", isWarning: false))
             } catch { logEvent(.history("the history is turned off, but \(error); remove \(path) by hand", isWarning: true)) }
@@ -129,6 +129,7 @@ final class ArchiveWorker: @unchecked Sendable {
         let requests = items.compactMap {
             if case .makeRoom(let bytes, let done) = $0 { (bytes: bytes, done: done) } else { nil }
         }
+        ArchiveCommand.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.step(at: time, neededBytes: requests.map(\.bytes).max() ?? 0)
         published.withLock { $0 = archiver.status }

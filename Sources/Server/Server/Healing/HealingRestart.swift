@@ -43,6 +43,10 @@ final class HealingRestart: Sendable {
     func fail(_ error: StorageError) -> Never {
         lock.withLock { _ in
             let directory = DataDirectory(path: configuration.dataDirectory)
+            if LogRepair(directory).request(after: error) {
+                let obstacle = restart(because: error.description)
+                Logger(label: "healing").error("this member does not repair its log now: \(obstacle)")
+            }
             guard error.isDamage(toStateOf: directory) else { ServerLifecycle.die(NextStep.describe(error, in: directory)) }
             let obstacle: String
             do throws(StorageError) {

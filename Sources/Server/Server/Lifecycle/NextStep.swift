@@ -56,7 +56,7 @@ struct NextStep {
         case .corrupted(let file, _, _) where file.hasPrefix(directory.log):
             return NextStep(
                 "Replace this member if the others have a majority. Otherwise, to save its keys",
-                run: "etcliteutl backup --tree-only \(path) \(quoted(directory.path + ".saved.db"))")
+                run: salvage(directory).command)
         case .corrupted: return findRemedy(directory)
         case .diskFull:
             let paths = directory.isLogOnStateDisk ? path : "\(path) \(quoted(directory.logDirectory))"

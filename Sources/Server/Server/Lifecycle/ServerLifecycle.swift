@@ -61,7 +61,7 @@ final class ServerLifecycle: @unchecked Sendable {
         directory = DataDirectory(path: configuration.dataDirectory)
         restart = HealingRestart(configuration, arguments: arguments, environment: environment)
         scrubber = Scrubber(directory, interval: configuration.scrubIntervalNanoseconds) {
-            Logger(label: "storage").error("\($0); this member stops if it needs that entry before the log is compacted")
+            Logger(label: "storage").error("\($0); this member stops only if it has yet to apply that entry. Check its disk")
         }
     }
 
@@ -92,7 +92,10 @@ final class ServerLifecycle: @unchecked Sendable {
                     return try becomeProxy(handlers, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
                 }
             }
-            if let archive = configuration.history.archiveDirectory, !archive.hasPrefix(configuration.dataDirectory + "/") {
+            // Only a new member is refused, to catch a wrong flag. For an existing one, the archiver reports the failure.
+            if !directory.isInitialised, imported == nil, let archive = configuration.history.archiveDirectory,
+                !archive.hasPrefix(configuration.dataDirectory + "/")
+            {
                 try ReplicaService.prepareArchive(at: archive)
             }
             for stray in try directory.openForServing(walDirectory: configuration.walDirectory) {
@@ -295,6 +298,8 @@ final class ServerLifecycle: @unchecked Sendable {
             try LogStore.hasIdentity(directory.log)
         }
         if !isMember {
+            // Before the cluster is asked to add this member.
+            try directory.requireNoRemains()
             let bootstrap = try resolveBootstrapCluster(handlers)
             settings.member = MemberID(bootstrap.localID)
             settings.cluster = MemberID(bootstrap.clusterID)
@@ -318,10 +323,16 @@ final class ServerLifecycle: @unchecked Sendable {
                     onDiverged: { self.restart.handleDivergence() }, onPublished: { self.serve(handlers.value.clients) })
             }
         }
+        func openRepairingLog() throws(StorageError) -> ReplicaService {
+            guard configuration.healsAutomatically else { return try open() }
+            return try LogRepair(directory).repairing(open, historyEvents: settings.historyEvents) {
+                Logger(label: "healing").warning("\($0)")
+            }
+        }
         let healer = Healer(directory: directory, configuration: configuration, replica: settings, client: peerClient) {
             try self.loop.submit { self.beginHealing(handlers.value) }.wait()
         }
-        let service = try isMember ? healer.healing(open) : open()
+        let service = try isMember ? healer.healing(openRepairingLog) : open()
         // Serve peers from here on. Clients are served once the member is published.
         try loop.submit {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol

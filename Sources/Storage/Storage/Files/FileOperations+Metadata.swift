@@ -12,7 +12,7 @@ extension FileOperations {
     static func volumeBytes(_ path: String) -> Int? {
         var status = statvfs()
         guard FileSystem.simulated == nil, statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
-        return Int(clamping: UInt64(status.f_blocks) &* UInt64(status.f_frsize))
+        return Int(min(Double(status.f_blocks) * Double(status.f_frsize), 0x1p60))
     }
 
     /// Creates a directory and its missing parents with mode 0700, so that they survive a power loss.

@@ -8,6 +8,13 @@ package enum FileOperations {
         return access(path, F_OK) == 0
     }
 
+    /// Whether the path is known not to exist. Unlike `!exists`, this is false after an I/O error or a lack of permission.
+    package static func isAbsent(_ path: String) -> Bool {
+        if let files = FileSystem.simulated { return files.stat(path) == nil }
+        var status = stat()
+        return lstat(path, &status) != 0 && (errno == ENOENT || errno == ENOTDIR)
+    }
+
     /// The size in bytes; nil if `stat` fails.
     package static func size(_ path: String) -> Int? {
         if let files = FileSystem.simulated { return files.stat(path)?.size }
@@ -30,7 +37,8 @@ package enum FileOperations {
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
         while bytes.count < 1 << 22 {
             let count = read(descriptor, &buffer, buffer.count)
-            guard count > 0 else { break }
+            guard count >= 0 else { return nil }
+            if count == 0 { break }
             bytes += buffer[..<count]
         }
         return String(decoding: bytes, as: UTF8.self)
@@ -59,8 +67,9 @@ package enum FileOperations {
     package static func freeBytes(_ path: String) -> Int? {
         if let files = FileSystem.simulated { return files.freeBytes(path) }
         var status = statvfs()
-        guard statvfs(path, &status) == 0 else { return nil }
-        return Int(clamping: UInt64(status.f_bavail) * UInt64(status.f_frsize))
+        // Some FUSE and network file systems report 0 for every size, and others the largest number.
+        guard statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
+        return Int(min(Double(status.f_bavail) * Double(status.f_frsize), 0x1p60))
     }
 
     /// False if checkpointing the WAL might use up the remaining space, which is needed more urgently to create the `-shm` file
@@ -89,17 +98,31 @@ package enum FileOperations {
         if status.st_gid != model.st_gid { _ = chown(path, uid_t.max, model.st_gid) }
     }
 
-    package static func names(in directory: String) -> [String] {
+    /// Like `list`, but empty after an error. Only for callers that conclude nothing from a missing name.
+    package static func names(in directory: String) -> [String] { (try? list(directory)) ?? [] }
+
+    /// The sorted names in a directory; empty only if it has none or does not exist.
+    package static func list(_ directory: String) throws(StorageError) -> [String] {
         if let files = FileSystem.simulated { return files.names(directory) }
-        guard let handle = opendir(directory) else { return [] }
+        func failure(_ code: Int32) -> StorageError {
+            .failed("cannot list \(directory): \(errorText(code)); check its permissions and its volume")
+        }
+        guard let handle = opendir(directory) else {
+            let code = errno
+            guard isAbsent(directory) else { throw failure(code) }
+            return []
+        }
         defer { closedir(handle) }
         var names: [String] = []
-        while let entry = readdir(handle) {
+        while true {
+            errno = 0
+            guard let entry = readdir(handle) else { break }
             let name = withUnsafePointer(to: &entry.pointee.d_name) {
                 $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
             }
             if name != ".", name != ".." { names.append(name) }
         }
+        guard errno == 0 else { throw failure(errno) }
         return names.sorted()
     }
 
@@ -121,7 +144,10 @@ package enum FileOperations {
     }
 
     /// Calls fsync on a file or directory. A failure is never retried.
-    package static func synchronize(_ path: String) throws(StorageError) {
+    ///
+    /// - Parameter isStrict: Also fails on a file system that cannot sync any directory, such as some SMB shares. That is
+    ///   acceptable for backups and archives, but not for a member's files.
+    package static func synchronize(_ path: String, isStrict: Bool = false) throws(StorageError) {
         if let files = FileSystem.simulated {
             guard files.synchronize(path) else { throw .failed("fsync of \(path)") }
             return
@@ -129,7 +155,10 @@ package enum FileOperations {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw .failed("cannot open \(path): \(errorText(errno))") }
         defer { close(descriptor) }
-        guard fsync(descriptor) == 0 else { throw .failed("fsync of \(path): \(errorText(errno))") }
+        if fsync(descriptor) == 0 { return }
+        let code = errno
+        if !isStrict, [EINVAL, ENOTSUP, ENOSYS].contains(code), isDirectory(path) { return }
+        throw .failed("fsync of \(path): \(errorText(code))")
     }
 
     /// Maps an errno to an error. Only a lack of space is transient.

@@ -2,8 +2,8 @@
 /// `--archive-command` names them, or one directory of segments and base snapshots.
 package struct Archive: Sendable {
     package let path: String
-    /// The directories that have segments or base snapshots, and the pattern `PATH/TIMELINE.*` for each timeline whose files are
-    /// in `path` itself; never empty.
+    /// The directories of the timelines, and the pattern `PATH/TIMELINE.*` for each timeline whose files are
+    /// in `path` itself; never empty. A timeline counts even if nothing of it is readable, because it may be the newest.
     package let directories: [String]
 
     /// Returns nil if the path is none of these. Opens no file.
@@ -11,10 +11,17 @@ package struct Archive: Sendable {
         let path = DataDirectory(path: path).path
         let names = FileOperations.names(in: path)
         let timelines = names.filter { Timeline($0) != nil }.map { path + "/" + $0 }
-        let patterns = Set(names.compactMap { HistoryFile(name: $0)?.prefix }).map { "\(path)/\($0).*" }.sorted()
-        directories = ([path] + timelines).filter { !HistoryFile.all(in: $0).isEmpty } + patterns
+        let files = names.compactMap { HistoryFile(name: $0) ?? HistoryFile(extendedName: $0) }
+        let packed = names.compactMap(Self.timeline(packedIn:)).filter { !names.contains($0.description) }
+        let patterns = Set(files.compactMap(\.prefix) + packed).map { "\(path)/\($0).*" }.sorted()
+        directories = (files.contains { $0.prefix == nil } ? [path] : []) + timelines + patterns
         guard !directories.isEmpty else { return nil }
         self.path = path
+    }
+
+    /// Recognizes a name such as `TIMELINE.tar.gz`. A date parses as a timeline too, but is shorter than a cluster ID.
+    private static func timeline(packedIn name: String) -> Timeline? {
+        Timeline(String(name.prefix { $0 != "." })).flatMap { $0.cluster.value > UInt32.max ? $0 : nil }
     }
 
     /// The timeline after which an element of `directories` is named, if any.

@@ -39,7 +39,7 @@ package final class HistoryDirectory {
             try self.init(of: owner, cluster: nil)
             return
         }
-        let listing = Listing(path)
+        let listing = try Listing(path)
         let found = listing.timelines.map(\.timeline)
         if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned }) ?? found.first {
             try listing.requireAll(belongTo: "timeline \(expected)") {
@@ -57,7 +57,7 @@ package final class HistoryDirectory {
     package convenience init(of directory: DataDirectory, cluster: MemberID?, current: HistoryPosition? = nil)
         throws(StorageError)
     {
-        let listing = Listing(directory.history)
+        let listing = try Listing(directory.history)
         if let cluster = cluster ?? listing.timelines.first?.timeline.cluster {
             try listing.requireAll(belongTo: "cluster \(cluster)") { $0.cluster == cluster }
         }
@@ -109,16 +109,26 @@ private struct Listing {
     private(set) var bases: [BaseSnapshot] = []
     private(set) var unreadable: [HistoryDirectory.UnreadableFile] = []
 
-    init(_ location: String) {
+    init(_ location: String) throws(StorageError) {
         self.path = location
         let (path, prefix) = Archive.locate(location)
-        for file in HistoryFile.all(in: path, prefix: prefix) where file.isBase {
+        let names = try FileOperations.list(path)
+        let present = Set(names)
+        for name in names {
+            guard let file = HistoryFile(extendedName: name), file.prefix == prefix, !present.contains(file.name) else {
+                continue
+            }
+            let error = StorageError.rejected("\(path)/\(name) cannot be read; decompress or decrypt it to \(file.name)")
+            unreadable.append(.init(file: file, error: error))
+        }
+        for file in HistoryFile.all(named: names, prefix: prefix) where file.isBase {
             do { bases.append(try BaseSnapshot(file, in: path)) } catch {
                 // Retention may have removed it meanwhile.
-                if FileOperations.kind(path + "/" + file.name) != nil { unreadable.append(.init(file: file, error: error)) }
+                if !FileOperations.isAbsent(path + "/" + file.name) { unreadable.append(.init(file: file, error: error)) }
             }
         }
         let listed = SegmentCatalog(directory: path, prefix: prefix).list()
+        if let failure = listed.failure { throw failure }
         segments = listed.segments
         for (file, error) in listed.unreadable {
             guard file.isOpen, FileSystem.simulated == nil, FileOperations.size("\(path)/\(file.name)-journal") ?? 0 > 0 else {

@@ -45,6 +45,29 @@ package struct HistoryFile: Hashable, Sendable {
         guard self.name == name else { return nil }
     }
 
+    /// Recognizes a file that is still compressed or encrypted, such as `log-….db.gz`. Returns nil for unfinished copies and for
+    /// files that were set aside.
+    init?(extendedName name: String) {
+        guard let suffix = name.firstRange(of: ".db."),
+            ![".partial", ".rejected", ".damaged", "-journal"].contains(where: name.hasSuffix)
+        else { return nil }
+        self.init(name: name[..<suffix.lowerBound] + ".db")
+    }
+
+    /// Gives the file and its journal an unused name that readers ignore, and returns the new path.
+    @discardableResult
+    func setAside(in directory: String) throws(StorageError) -> String {
+        let old = directory + "/" + name
+        var (new, number) = (old + ".rejected", 1)
+        while FileOperations.exists(new) {
+            number += 1
+            new = "\(old).\(number).rejected"
+        }
+        try FileOperations.rename(old, to: new)
+        if FileOperations.exists(old + "-journal") { try FileOperations.rename(old + "-journal", to: new + "-journal") }
+        return new
+    }
+
     package var name: String {
         func padded(_ index: UInt64) -> String { String(repeating: "0", count: max(0, 16 - "\(index)".count)) + "\(index)" }
         let prefix = prefix.map { "\($0)." } ?? ""
@@ -73,7 +96,7 @@ package struct HistoryFile: Hashable, Sendable {
     package var isBase: Bool { if case .base = kind { true } else { false } }
     package var isOpen: Bool { if case .openSegment = kind { true } else { false } }
 
-    /// The files of a directory, ordered by `start`; empty if it does not exist.
+    /// The files of a directory, ordered by `start`; empty if it cannot be listed.
     package static func all(in directory: String, prefix: Timeline? = nil) -> [HistoryFile] {
         all(named: FileOperations.names(in: directory), prefix: prefix)
     }

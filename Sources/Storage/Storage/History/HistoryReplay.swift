@@ -58,6 +58,8 @@ package struct HistoryReplay {
     package var startsAtOldest = false
     /// Records the entries that come from the log after the end of the history, so that a copy of the history has no gap there.
     package var recorder: HistoryWriter?
+    /// Checks the recorded changes of the replayed entries.
+    package var audit: ChangeAudit?
     package var cancellation = CancellationToken()
 
     package init(history: HistoryDirectory?, log: LogContents? = nil, progress: ProgressReport? = nil) {

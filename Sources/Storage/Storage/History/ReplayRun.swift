@@ -44,6 +44,7 @@ final class ReplayRun {
         for base in replay.history?.bases ?? [] where base.mark.index > start {
             expected[base.mark.index, default: []].append((base.mark, base.path))
         }
+        if let audit = replay.audit { (machine.isRecording, store.history) = (true, audit.recorder) }
         try reader.beginRead()
     }
 
@@ -198,6 +199,7 @@ final class ReplayRun {
 
     private func flush() throws(StorageError) {
         try machine.flush(to: store)
+        try replay.audit?.compareFlush()
         Failpoint.hit("replay.flushed")
         try reader.endRead()
         while try store.compactStep(maxChanges: 50_000) {}

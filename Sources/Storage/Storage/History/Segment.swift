@@ -276,6 +276,29 @@ package final class Segment {
         return number
     }
 
+    /// A digest of the changes of each entry after `start` and up to `end`, as queries show them. It ignores their order, in which
+    /// members may differ, and is comparable only within one process.
+    func changeDigests(after start: UInt64, upTo end: UInt64) throws(StorageError) -> [Int] {
+        var (lastChanges, digests) = ([Int64](), [Int]())
+        try mapErrors { () throws(SQLiteError) in
+            try connection.forEachRow(
+                "SELECT last_change FROM log WHERE \"index\" > \(start) AND \"index\" <= \(end) ORDER BY \"index\""
+            ) { lastChanges.append($0.integer(0)) }
+        }
+        var number = try lastChange(upTo: start)
+        for last in lastChanges {
+            var digest = Int(last &- number)
+            while number < last {
+                number += 1
+                var change = try change(number)
+                change.ordinal = 0
+                digest &+= change.hashValue
+            }
+            digests.append(digest)
+        }
+        return digests
+    }
+
     private static let selectChangeSQL =
         """
         SELECT "index", api, key, action, changes.revision, created, modified, changes.version, expiry, previous_created,

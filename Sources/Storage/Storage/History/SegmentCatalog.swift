@@ -47,6 +47,8 @@ package final class SegmentCatalog {
         /// Ordered by their first index.
         package var segments: [Item] = []
         package var unreadable: [(file: HistoryFile, error: StorageError)] = []
+        /// Set if the directory itself could not be read.
+        package var failure: StorageError?
     }
 
     package let directory: String
@@ -57,7 +59,8 @@ package final class SegmentCatalog {
 
     /// Safe while a server writes, closes and removes segments.
     package func list() -> Listing {
-        var names = FileOperations.names(in: directory)
+        var names: [String]
+        do { names = try FileOperations.list(directory) } catch { return Listing(failure: error) }
         var listing = list(names)
         // A file that is renamed meanwhile may be missed under both names.
         for _ in 1...5 {
@@ -79,7 +82,7 @@ package final class SegmentCatalog {
                 if !file.isOpen { stillClosed[file] = header }
                 listing.segments.append(Item(directory: directory, header: header))
             } catch {
-                let isPresent = FileOperations.kind(directory + "/" + file.name) != nil
+                let isPresent = !FileOperations.isAbsent(directory + "/" + file.name)
                 if isPresent { listing.unreadable.append((file, error)) }
             }
         }

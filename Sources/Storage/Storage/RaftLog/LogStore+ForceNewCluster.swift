@@ -28,7 +28,9 @@ extension LogStore {
             changes.append(.add(voter))
         }
         changes += members.filter { $0.id != identity.member && !$0.isRemoved }.map { .remove($0.id) }
-        guard !changes.isEmpty else { return false }
+        let isChanged = !changes.isEmpty
+        // The directory may be an old copy, so a sole member needs an entry that starts a new timeline too.
+        if !isChanged { changes = [.update(identity.member, peerURLs: localMember?.peerURLs ?? peerURLs)] }
         let term = Term(max(hardState.term, tail.position.term).value + 1)
         var next = tail.position.index
         let entries = changes.map { change in
@@ -38,7 +40,7 @@ extension LogStore {
         Failpoint.hit("force.begin")
         try write(HardState(term: term, vote: identity.member, commit: next), entries)
         Failpoint.hit("force.logged")
-        return true
+        return isChanged
     }
 
     /// The membership after applying the whole log.

@@ -100,7 +100,7 @@ package struct WALDirectory {
 
     private var quoted: String { Self.quote(path) }
 
-    private static func quote(_ word: String) -> String {
+    static func quote(_ word: String) -> String {
         if word.allSatisfy({ $0.isLetter || $0.isNumber || "/._-".contains($0) }) { return word }
         return "'" + word.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\\''") + "'"
     }

@@ -1,4 +1,5 @@
 import Discovery
+import EtcdFormats
 import EtcdProto
 import GoCompat
 import Recovery
@@ -107,6 +108,14 @@ extension V3 {
                 CommandError(v3: "\(text) (\(String(cString: strerror(code)).lowercased()))", status: CommandError.interrupted)
             }
 
+            /// The download is about to replace what may be the last good snapshot.
+            private func verifyDigest(of file: Int32) throws {
+                var problem: String? = lseek(file, 0, SEEK_END) % 512 == 0 ? "sha256 checksum not found" : nil
+                do { try SnapshotDigest.verify(path + ".part") } catch { problem = "\(error)" }
+                guard let problem else { return }
+                throw CommandError(v3: "\(problem); \(path) is unchanged, so try again", status: CommandError.interrupted)
+            }
+
             func finish() throws {
                 // An etclite backup has its own checksums. An etcd snapshot needs the digest to be restored.
                 if let backup {
@@ -114,6 +123,7 @@ extension V3 {
                 } else if let file {
                     try store(buffered)
                     guard fsync(file) == 0 else { throw systemError(errno, "could not sync \(path).part") }
+                    try verifyDigest(of: file)
                     guard rename(path + ".part", path) == 0 else {
                         throw systemError(errno, "could not rename \(path).part to \(path)")
                     }

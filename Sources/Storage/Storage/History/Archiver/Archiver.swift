@@ -12,6 +12,7 @@ package final class Archiver {
     private let settings: HistorySettings
     private let maxBytes: Int
     private let volume: String
+    private let transfer: String
     private let logEnd: UInt64
     private let writer: HistoryWriter
     private let host: ArchiverHost
@@ -20,6 +21,7 @@ package final class Archiver {
     /// The directory comes first, because the command is run on the copy there.
     private var shippers: [Shipper] = []
     private var budget: HistoryBudget
+    private var recentSpace = RecentSpace()
     private var isLoaded = false
     private var isStopping = false
     private var hasReportedMissingBase = false
@@ -36,6 +38,7 @@ package final class Archiver {
         host: ArchiverHost
     ) {
         (self.settings, self.writer, self.logEnd, self.host, volume) = (settings, writer, logEnd.value, host, directory.member)
+        transfer = directory.transfer
         maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
         budget = HistoryBudget(maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: 0)
         inventory = HistoryInventory(writer, cluster: writer.identity.cluster, logEnd: logEnd.value, report: host.report)
@@ -52,7 +55,7 @@ package final class Archiver {
         if !isLoaded {
             isLoaded = true
             baseMaker.removeLeftovers()
-            for shipper in shippers { shipper.load(logEnd: logEnd) }
+            for shipper in shippers { shipper.load(logEnd: logEnd, at: now) }
         }
         collectResults(at: time)
         if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
@@ -86,7 +89,7 @@ package final class Archiver {
                 if item == baseMaker.staged {
                     baseMaker.discardStaged()
                 } else {
-                    inventory.reject(item.file, because: error.description, at: time)
+                    inventory.reject(item.file, because: error.description)
                 }
             }
         }
@@ -108,14 +111,19 @@ package final class Archiver {
     }
 
     private func applyRetention(_ progress: HistoryWriter.Progress, at now: Int64, neededBytes: Int) {
+        let free = FileOperations.freeBytes(volume)
+        let taken = free.map {
+            recentSpace.record(freeBytes: $0, historyBytes: inventory.bytes, otherOwnBytes: otherOwnBytes, at: now)
+        }
         budget = HistoryBudget(
-            maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: inventory.bytes,
-            neededBytes: neededBytes)
+            maxBytes: maxBytes, freeBytes: free, historyBytes: inventory.bytes, neededBytes: neededBytes,
+            recentlyTakenBytes: taken ?? 0)
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
         baseMaker.enforce(budget, at: now)
         let patience = max(settings.archiveInterval, 10 * HistorySettings.second)
         let removed = inventory.applyRetention(
-            budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention, awaitsBase: baseFits(progress),
+            budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention,
+            awaitsBase: baseFits(progress, in: budget.keptBytes),
             now: now
         ) { [shippers] item in
             let waiting = shippers.filter { $0.progress.lacks(item) }
@@ -124,9 +132,16 @@ package final class Archiver {
         for item in removed { for shipper in shippers { shipper.handleRemoval(of: item) } }
     }
 
-    private func baseFits(_ progress: HistoryWriter.Progress) -> Bool {
+    /// The size of the member's databases and incoming snapshots. The history gives way to their growth without a delay.
+    private var otherOwnBytes: Int {
+        [volume, transfer].flatMap { directory in
+            FileOperations.names(in: directory).compactMap { FileOperations.size(directory + "/" + $0) }
+        }.reduce(0, +)
+    }
+
+    private func baseFits(_ progress: HistoryWriter.Progress, in allowedBytes: Int) -> Bool {
         let bytes = baseMaker.expectedBytes(inUse: progress.stateBytes)
-        return settings.retention > 0 && HistoryBudget.bytesNeeded(forBase: bytes) <= budget.allowedBytes
+        return settings.retention > 0 && HistoryBudget.bytesNeeded(forBase: bytes) <= allowedBytes
     }
 
     private func startBaseIfDue(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
@@ -134,7 +149,7 @@ package final class Archiver {
         guard baseMaker.mayStart(at: now) else { return }
         let bytes = baseMaker.expectedBytes(inUse: progress.stateBytes)
         let needed = HistoryBudget.bytesNeeded(forBase: bytes)
-        let fits = baseFits(progress)
+        let fits = baseFits(progress, in: budget.allowedBytes)
         let isDue =
             settings.retention > 0 && contents.needsBase(of: bytes, budget, retention: settings.retention, now: now)
         // A base that does not fit seems due early, but is missed only when the state cannot be rebuilt without it.

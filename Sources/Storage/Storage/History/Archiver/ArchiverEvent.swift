@@ -9,6 +9,7 @@ package enum ArchiverEvent: Sendable {
     case baseFailed(StorageError, retrySeconds: Int64)
     case baseDoesNotFit(neededBytes: Int, allowedBytes: Int, isLimitedByDisk: Bool)
     case shippingFailed(destination: String, HistoryFile, StorageError, retrySeconds: Int64)
+    case archiveUnusable(StorageError)
     case shippingRecovered(destination: String)
     /// Retention has begun to remove segments that the destination lacks.
     case droppedUnarchived(destination: String, first: UInt64)
@@ -37,7 +38,7 @@ package enum ArchiverEvent: Sendable {
                 + "Check the free disk space and --history-max-bytes"
         case .resumed(let index): "the history continues at index \(index)"
         case .setAside(let path, let reason):
-            "set \(path) aside: \(reason); it is removed after --history-retention, so copy it if you need it"
+            "set \(path) aside: \(reason); it may hold writes that exist nowhere else, and stays until you remove it"
         case .failed(let error): "cannot maintain the history: \(error)"
         case .baseMade(let index, let bytes): "made a base snapshot of \(bytes >> 10) KiB at index \(index)"
         case .baseFailed(let error, let seconds): "cannot make a base snapshot: \(error); trying again in \(seconds) s"
@@ -48,6 +49,7 @@ package enum ArchiverEvent: Sendable {
                 + "or use --archive-dir"
         case .shippingFailed(let destination, let file, let error, let seconds):
             "\(destination) failed for \(file.name): \(error); trying again in \(seconds) s"
+        case .archiveUnusable(let error): "--archive-dir failed, and files wait in member/history: \(error)"
         case .shippingRecovered(let destination): "\(destination) works again"
         case .droppedUnarchived(let destination, let first):
             "the history is out of space, and drops entries from index \(first) on before \(destination) has archived them; "

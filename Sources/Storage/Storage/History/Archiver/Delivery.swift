@@ -1,3 +1,5 @@
+import Glibc
+
 /// The transfer of one file to one destination. It runs on a thread of its own, and can be repeated.
 struct Delivery: Sendable {
     enum Outcome: Sendable {
@@ -14,6 +16,19 @@ struct Delivery: Sendable {
     /// The path below the root of an archive.
     private var name: String { "\(timeline)/\(item.file.name)" }
 
+    /// Throws unless the archive directory is writable.
+    ///
+    /// - Parameter isNew: Whether it may be created. Once it has received files, its absence means that a volume is not mounted,
+    ///   and a new one would be on the wrong disk.
+    static func prepare(_ archive: String, isNew: Bool) throws(StorageError) {
+        guard FileSystem.simulated == nil else { return }
+        if isNew { try FileOperations.makeDurableDirectory(archive) }
+        guard access(archive, R_OK | W_OK | X_OK) != 0 else { return }
+        let reason = FileOperations.errorText(errno)
+        throw .failed(
+            "cannot write to \(archive): \(reason); mount its volume, or make it a directory that this user can write to")
+    }
+
     /// Copies the file into the archive directory.
     ///
     /// - Parameter expected: An index that the timeline's directory must have received already.
@@ -23,7 +38,9 @@ struct Delivery: Sendable {
     {
         let (directory, target) = ("\(archive)/\(timeline)", "\(archive)/\(name)")
         // Base snapshots of any member count, because pruning may remove all segments up to one.
-        let files = HistoryFile.all(in: directory).filter { $0.isBase || $0.member == item.file.member }
+        let files = HistoryFile.all(named: try FileOperations.list(directory)).filter {
+            $0.isBase || $0.member == item.file.member
+        }
         if let expected, !files.contains(where: { $0.end >= expected }) { return .filesMissing(directory: directory) }
         try FileOperations.makeDurableDirectory(directory)
         // A base snapshot that was made in the archive only needs its final name.
@@ -73,7 +90,7 @@ struct Delivery: Sendable {
 
     /// Reads every page of a segment, and returns its header. A base snapshot was verified when it was made.
     private func verifySource(_ cancellation: CancellationToken) throws(StorageError) -> SegmentHeader? {
-        guard FileOperations.exists(item.path) else { throw .removed(file: item.path) }
+        guard !FileOperations.isAbsent(item.path) else { throw .removed(file: item.path) }
         return item.file.isBase ? nil : try verifySegment(in: FileOperations.directoryOf(item.path), cancellation)
     }
 
@@ -95,7 +112,7 @@ struct Delivery: Sendable {
             _ = try BackupFile.verify(path, cancellation)
         } catch {
             guard error.isCorruption else { throw error }
-            try FileOperations.rename(path, to: path + ".rejected")
+            try item.file.setAside(in: directory)
             return false
         }
         guard try BackupFile.readMetadata(path).1 == BackupFile.readMetadata(item.path).1 else { throw conflict(with: path) }
@@ -111,9 +128,17 @@ struct Delivery: Sendable {
     {
         let own = SegmentCatalog.Item(directory: FileOperations.directoryOf(item.path), header: header)
         for file in files where !cancellation.isCancelled {
-            guard case .segment(let first, let last) = file.kind, first <= item.end, last > item.start,
-                let other = try? Segment.open(file, in: directory), (try? other.verify()) != nil
-            else { continue }
+            guard case .segment(let first, let last) = file.kind, first <= item.end, last > item.start else { continue }
+            let other: Segment?
+            do {
+                other = try Segment.open(file, in: directory)
+                try other?.verify()
+            } catch {
+                // A file that cannot be read just now may still contradict this one.
+                guard error.isCorruption else { throw error }
+                continue
+            }
+            guard let other else { continue }
             let archived = SegmentCatalog.Item(directory: directory, header: other.header)
             do { _ = try RecordedHistory([own, archived]) } catch {
                 throw error.isCorruption ? conflict(with: archived.path) : error

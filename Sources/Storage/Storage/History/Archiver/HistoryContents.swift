@@ -111,7 +111,7 @@ package struct HistoryContents: Sendable {
     ///
     /// - Parameters:
     ///   - otherBytes: Space that counts against the budget too.
-    ///   - awaitsBase: Whether a new base snapshot can be made. The log after the last one then expires only once that exists,
+    ///   - awaitsBase: Whether a new base snapshot can be made. The last one and its log then expire only once that exists,
     ///     because after a long downtime all of it is too old, and nothing would be left to rebuild the state from.
     package func removals(
         _ budget: HistoryBudget, otherBytes: Int = 0, retention: Int64, awaitsBase: Bool = false, now: Int64,
@@ -125,9 +125,9 @@ package struct HistoryContents: Sendable {
         func remove(_ item: HistoryItem, isExpired: Bool) -> Bool {
             let mustGo =
                 switch shipping(item) {
-                case .done: isExpired || bytes > budget.allowedBytes
-                case .overdue: bytes > budget.allowedBytes
-                case .due: bytes > budget.diskBytes
+                case .done: isExpired || bytes > budget.keptBytes
+                case .overdue: bytes > budget.keptBytes
+                case .due: bytes > budget.keptUnarchivedBytes
                 }
             if mustGo {
                 bytes -= item.bytes
@@ -137,7 +137,9 @@ package struct HistoryContents: Sendable {
         }
         while true {
             let oldest = segments.first?.start ?? state.index
-            while let base = bases.first, base.start < oldest, remove(base, isExpired: true) { bases.removeFirst() }
+            while let base = bases.first, base.start < oldest, remove(base, isExpired: bases.count > 1 || !awaitsBase) {
+                bases.removeFirst()
+            }
             guard let segment = segments.first, !segment.file.isOpen else { break }
             guard remove(segment, isExpired: now - segment.writtenAt >= retention && segment.end <= expirable) else {
                 return removed

@@ -12,14 +12,6 @@ struct HistoryInventory {
         var notBefore = Int64.min
     }
 
-    /// A damaged file, or one of another history, under a name that readers ignore.
-    private struct SetAside {
-        let path: String
-        let bytes: Int
-        let writtenAt: Int64
-    }
-
-    private static let setAsideSuffix = ".rejected"
     /// The directory is listed only to notice what other programs have removed.
     private static let listingInterval = 30 * HistorySettings.second
     /// Archiving waits for an unread file, so one that stays locked or unreadable is given up after this time.
@@ -35,7 +27,7 @@ struct HistoryInventory {
     private(set) var open: HistoryItem?
     private(set) var failures: UInt64 = 0
     private var unread: [Unread] = []
-    private var setAside: [SetAside] = []
+    private var isListingFailing = false
     private var listedAt: Int64?
 
     init(_ writer: HistoryWriter, cluster: MemberID, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
@@ -43,8 +35,8 @@ struct HistoryInventory {
     }
 
     /// False while `contents` lacks a file, so that a gap in it may be none.
-    var isComplete: Bool { unread.isEmpty }
-    var bytes: Int { contents.bytes + setAside.reduce(0) { $0 + $1.bytes } }
+    var isComplete: Bool { unread.isEmpty && listedAt != nil }
+    var bytes: Int { contents.bytes }
 
     /// Brings `contents` up to date, and returns the writer's progress as of that moment.
     mutating func update(at time: ArchiverTime) -> HistoryWriter.Progress {
@@ -72,26 +64,27 @@ struct HistoryInventory {
     private func path(of file: HistoryFile) -> String { writer.directory + "/" + file.name }
 
     private mutating func list(at time: ArchiverTime) {
-        listedAt = time.monotonic
-        let names = FileOperations.names(in: writer.directory)
+        let names: [String]
+        do { names = try FileOperations.list(writer.directory) } catch {
+            if !isListingFailing {
+                failures += 1
+                report(.failed(error))
+            }
+            isListingFailing = true
+            return
+        }
+        (listedAt, isListingFailing) = (time.monotonic, false)
         let files = names.compactMap(HistoryFile.init(name:)).filter { !$0.isOpen }
         let (present, known) = (Set(files), Set((contents.segments + contents.bases).map(\.file) + unread.map(\.file)))
         contents.remove { !$0.isOpen && !present.contains($0) }
         unread += files.filter { !known.contains($0) }.map { Unread(file: $0, foundAt: time.monotonic, createdAt: nil) }
-        setAside = names.filter { $0.hasSuffix(Self.setAsideSuffix) }.map { name in
-            let path = writer.directory + "/" + name
-            return setAside.first { $0.path == path }
-                ?? SetAside(
-                    path: path, bytes: FileOperations.size(path) ?? 0,
-                    writtenAt: time.monotonic(of: FileOperations.modificationTime(path) ?? time.wall))
-        }
     }
 
     /// Adds the file to `contents` or sets it aside. Returns it if that must be tried again.
     private mutating func read(_ found: Unread, at time: ArchiverTime) -> Unread? {
         guard time.monotonic >= found.notBefore else { return found }
         var found = found
-        guard FileOperations.exists(path(of: found.file)) else { return nil }
+        guard !FileOperations.isAbsent(path(of: found.file)) else { return nil }
         // Closing changes the file, but does not make its entries younger.
         let modified = FileOperations.modificationTime(path(of: found.file))
         do throws(StorageError) {
@@ -102,9 +95,9 @@ struct HistoryInventory {
             }
             guard let (item, origin) = try readHeader(found, modified: modified, at: time) else { return nil }
             if origin != cluster {
-                reject(found.file, because: "it belongs to cluster \(origin)", at: time)
+                reject(found.file, because: "it belongs to cluster \(origin)")
             } else if found.createdAt == nil, item.end > max(logEnd, contents.state.index) {
-                reject(found.file, because: "it is ahead of the Raft log, so the databases were replaced", at: time)
+                reject(found.file, because: "it is ahead of the Raft log, so the databases were replaced")
             } else {
                 contents.insert(item)
                 if wasOpen { report(.segmentClosed(item.file)) }
@@ -114,7 +107,7 @@ struct HistoryInventory {
                 found.notBefore = time.monotonic + HistorySettings.second
                 return found
             }
-            reject(found.file, because: error.description, at: time)
+            reject(found.file, because: error.description)
         }
         return nil
     }
@@ -138,31 +131,22 @@ struct HistoryInventory {
         return (item, header.timeline.cluster)
     }
 
-    /// Renames a file, so that it is neither read nor archived.
-    mutating func reject(_ file: HistoryFile, because reason: String, at time: ArchiverTime) {
-        let (old, new) = (path(of: file), path(of: file) + Self.setAsideSuffix)
+    /// Renames a file, so that it is neither read, archived nor removed: it may be the only copy of its entries.
+    mutating func reject(_ file: HistoryFile, because reason: String) {
         contents.remove { $0 == file }
         failures += 1
-        guard FileOperations.exists(old) else { return }
-        do throws(StorageError) {
-            try FileOperations.rename(old, to: new)
-            try FileOperations.remove(old + "-journal")
-            let writtenAt = time.monotonic(of: FileOperations.modificationTime(new) ?? time.wall)
-            setAside.append(SetAside(path: new, bytes: FileOperations.size(new) ?? 0, writtenAt: writtenAt))
-            report(.setAside(path: new, reason: reason))
-        } catch { report(.failed(error)) }
+        guard !FileOperations.isAbsent(path(of: file)) else { return }
+        do { report(.setAside(path: try file.setAside(in: writer.directory), reason: reason)) } catch { report(.failed(error)) }
     }
 
     mutating func add(base: HistoryItem) { contents.insert(base) }
 
-    /// Removes what `HistoryContents.removals` selects, and returns it. Files that were set aside go first.
+    /// Removes what `HistoryContents.removals` selects, and returns it.
     mutating func applyRetention(
         _ budget: HistoryBudget, reservedBytes: Int, retention: Int64, awaitsBase: Bool, now: Int64,
         shipping: (HistoryItem) -> HistoryContents.Shipping
     ) -> [HistoryItem] {
-        let isOverBudget = bytes + reservedBytes > budget.allowedBytes
-        let expired = setAside.filter { isOverBudget || now - $0.writtenAt >= retention }.map(\.path)
-        setAside.removeAll { expired.contains($0.path) }
+        let isOverBudget = bytes + reservedBytes > budget.keptBytes
         // A base snapshot may belong to a segment that is still unread.
         let removed = contents.removals(
             budget, otherBytes: reservedBytes, retention: retention, awaitsBase: awaitsBase, now: now, shipping: shipping
@@ -170,7 +154,7 @@ struct HistoryInventory {
         .filter { isComplete || isOverBudget || !$0.file.isBase }
         // A file that cannot be removed is found again by the next listing.
         var failure: StorageError?
-        for path in expired + removed.map(\.path) {
+        for path in removed.map(\.path) {
             do { try FileOperations.remove(path) } catch { failure = error }
             Failpoint.hit("history.after-remove")
         }

@@ -24,6 +24,12 @@ final class Shipper {
     /// Whether the gap that retention is making has been counted.
     private var isDropping = false
     private var isStored = true
+    /// The check of the directory at the start, so that a failure does not wait for the first segment.
+    private var probe: ArchiverJob<Void>?
+    /// When the probe or the copy of a segment began, or was last reported as hanging.
+    private var waitingSince: Int64 = 0
+
+    private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
     init(_ destination: Destination, _ settings: HistorySettings, history: String, identity: Identity, host: ArchiverHost) {
         (self.destination, self.settings, self.identity, self.host) = (destination, settings, identity, host)
@@ -43,9 +49,33 @@ final class Shipper {
     var isRunning: Bool { !running.isEmpty }
 
     /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
-    func load(logEnd: UInt64) {
+    func load(logEnd: UInt64, at now: Int64) {
         let stored = ArchiveProgress(path: progressPath, key: progressKey)
         if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
+        guard case .directory(let archive) = destination else { return }
+        waitingSince = now
+        probe = ArchiverJob(.archive, on: host) { [isNew] (_) throws(StorageError) in try Delivery.prepare(archive, isNew: isNew)
+        }
+    }
+
+    private var isNew: Bool { progress == ArchiveProgress() }
+
+    /// Reports a failed probe, and a volume that hangs. A command has a timeout of its own.
+    private func checkDirectory(at now: Int64) {
+        guard case .directory(let archive) = destination else { return }
+        func report(_ error: StorageError) {
+            status.failures += 1
+            host.report(.archiveUnusable(error))
+        }
+        if let result = probe?.result {
+            probe = nil
+            if case .failure(let error) = result { report(error) }
+        }
+        guard probe != nil || running.contains(where: { !$0.item.file.isBase }),
+            now - waitingSince >= Self.hangSeconds * HistorySettings.second
+        else { return }
+        waitingSince = now
+        report(.failed("\(archive) has not responded for \(Self.hangSeconds) s; check its volume"))
     }
 
     /// Without the progress, the next process archives some files again, and takes those that are gone by then for a gap.
@@ -70,6 +100,7 @@ final class Shipper {
             switch result {
             case .success(.delivered): record(delivery.item, at: time)
             case .success(.filesMissing(let path)):
+                status.failures += 1
                 host.report(.archiveEmptied(path: path))
                 progress = ArchiveProgress()
                 store()
@@ -85,6 +116,7 @@ final class Shipper {
                 }
             }
         }
+        checkDirectory(at: time.monotonic)
         return unusable
     }
 
@@ -127,8 +159,10 @@ final class Shipper {
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
                 // A command may move the files away.
                 let expected = settings.archiveCommand == nil && progress.timeline == item.timeline ? progress.end : nil
-                let job = ArchiverJob(.archive, on: host) { (cancellation) throws(StorageError) in
-                    try delivery.copy(into: archive, expecting: expected, cancellation)
+                if !item.file.isBase { waitingSince = now }
+                let job = ArchiverJob(.archive, on: host) { [isNew] (cancellation) throws(StorageError) in
+                    try Delivery.prepare(archive, isNew: isNew)
+                    return try delivery.copy(into: archive, expecting: expected, cancellation)
                 }
                 running.append(Running(item: item, job: job))
             case .command:
