@@ -86,7 +86,7 @@ struct PeerHandshakeTests {
             ({ $0.from = MemberID(3) }, "request sent was ignored by peer 2 (to field mismatch)"),
             (
                 { $0.protocolVersion = 9 },
-                "request sent was ignored by peer 2 (server version incompatible: incompatible version: protocol 9, local 1)"
+                "request sent was ignored by peer 2 (server version incompatible: incompatible version: protocol 9, local 2)"
             ),
         ] {
             let one = try TestMember(1)

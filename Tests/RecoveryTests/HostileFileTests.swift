@@ -53,7 +53,7 @@ struct HostileFileTests {
             "UPDATE identity SET cluster_id = '-1'",
             "DELETE FROM identity", "DELETE FROM hard_state", "UPDATE hard_state SET vote = 'zz'",
             "UPDATE hard_state SET vote = '1'",
-            "UPDATE hard_state SET checksum = NULL", "UPDATE hard_state SET \"commit\" = -1",
+            "UPDATE hard_state SET checksum = 0", "UPDATE hard_state SET \"commit\" = -1",
             "UPDATE hard_state SET \"commit\" = 9223372036854775807", "UPDATE hard_state SET term = -5",
             "UPDATE hard_state SET term = 0", "UPDATE log SET \"index\" = -1 WHERE \"index\" = 7",
             "UPDATE log SET \"index\" = 9223372036854775807 WHERE \"index\" = 300",

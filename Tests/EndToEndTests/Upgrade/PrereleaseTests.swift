@@ -1,4 +1,5 @@
 import Foundation
+import SQLite
 import Testing
 
 /// `prerelease.tar.gz` holds what the last pre-release build wrote: `data` of a killed member, its `archive`, `backup.db` with
@@ -63,10 +64,11 @@ struct PrereleaseTests {
 
     @Test(arguments: [
         "UPDATE nodes SET value = 'other' WHERE name = 'short'", "UPDATE range_access SET enabled = 0", "DROP TABLE backup",
-        "ALTER TABLE leases ADD COLUMN more", "DROP TABLE past_values; CREATE VIEW past_values AS SELECT 1 AS \"index\" WHERE 0",
+        "ALTER TABLE leases ADD COLUMN more TEXT",
+        "DROP TABLE past_values; CREATE VIEW past_values AS SELECT 1 AS \"index\" WHERE 0",
     ])
     func modifiedBackupIsRefused(sql: String) throws {
-        try ExternalEdit.run(sql, on: testDir("backup.db"))
+        try Connection(testDir("backup.db"), as: .scratch).execute(sql)
         let run = try restore("backup.db")
         #expect(run.text.contains("backup.db is damaged") && !Files.exists(testDir("new")), "\(run.text)")
     }
