@@ -89,7 +89,7 @@ let targets: [Target] = [
             "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", logging,
             deque,
         ] + nio),
-    module("Server/InspectProto", ["History", "MVCC"]),
+    module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
     module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),

@@ -56,11 +56,12 @@ private enum Boundaries {
     /// Modules that may also import `GoCompat`.
     static let goCompatUsers: Set<String> = [
         "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl", "Presentation",
+        "InspectProto",
     ]
 
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
-        "GoCompat": system, "Bcrypt": ["Crypto"],
+        "GoCompat": system.union(["FoundationEssentials"]), "Bcrypt": ["Crypto"],
         "ReplicaCore": ["HeapModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
@@ -140,6 +141,14 @@ struct ModuleBoundaryTests {
             {
                 Issue.record("\(file)")
             }
+        }
+    }
+
+    @Test("Foundation's JSON parsers, which trap on some input, are reached only through CheckedJSON")
+    func onlyCheckedJSONUsesFoundationsDecoder() throws {
+        for file in ["Sources", "tools"].flatMap({ SourceTree.files(in: $0) }) where !file.hasSuffix("/CheckedJSON.swift") {
+            let code = try SourceTree.code(file, containing: ["JSONDecoder", "JSONSerialization"])
+            #expect(!code.contains(/(^|\W)JSON(Decoder|Serialization)/), "\(file) must use CheckedJSON.decode")
         }
     }
 }

@@ -82,7 +82,7 @@ struct DiscoveryKeys: DiscoveryRegistry {
             throw DiscoveryOutage(reason: error.description)
         }
         guard response.status < 500 else { throw DiscoveryOutage(reason: "status \(response.status)") }
-        guard let decoded = try? JSONDecoder().decode(KeysResponse.self, from: Data(response.body)) else {
+        guard let decoded = try? CheckedJSON.decode(KeysResponse.self, from: response.body) else {
             throw DiscoveryError.badEndpoint
         }
         if decoded.node == nil, decoded.errorCode == nil {

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import GoCompat
 import History
 import MVCC
 
@@ -177,6 +178,6 @@ package enum Inspect {
     package static func encode(_ message: some Encodable) -> Data { (try? JSONEncoder().encode(message)) ?? Data() }
 
     package static func decode<Message: Decodable>(_ json: some Sequence<UInt8>) -> Message? {
-        try? JSONDecoder().decode(Message.self, from: Data(json))
+        try? CheckedJSON.decode(Message.self, from: json)
     }
 }

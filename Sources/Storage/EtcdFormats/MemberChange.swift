@@ -1,5 +1,5 @@
 import EtcdProto
-import FoundationEssentials
+import GoCompat
 
 /// A configuration change in etcd's Raft log.
 package struct MemberChange: Equatable {
@@ -17,7 +17,7 @@ package struct MemberChange: Equatable {
     }
 
     init(_ change: Etcdfiles_ConfChange) {
-        let context = try? JSONDecoder().decode(Context.self, from: change.context)
+        let context = try? CheckedJSON.decode(Context.self, from: change.context)
         (id, name, peerURLs) = (change.nodeID, context?.name, context?.peerURLs ?? [])
         kind =
             switch change.type {

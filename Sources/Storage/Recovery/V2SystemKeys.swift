@@ -2,6 +2,7 @@ import Auth
 import Codec
 import EtcdFormats
 import FoundationEssentials
+import GoCompat
 import Raft
 import Storage
 import V2Store
@@ -73,7 +74,7 @@ struct V2SystemKeys {
     {
         var records: [Record] = []
         for path in tree.table.children(of: TreePath(directory)).map(\.path) {
-            guard let stored = try? JSONDecoder().decode(Stored.self, from: Data(tree.table.node(at: path)?.value ?? [])) else {
+            guard let stored = try? CheckedJSON.decode(Stored.self, from: tree.table.node(at: path)?.value ?? []) else {
                 throw Self.invalid(path.text)
             }
             records.append(convert(AuthName(path.name), stored))
@@ -154,7 +155,7 @@ struct V2SystemKeys {
     }
 
     private func attributes(_ path: String) -> Attributes? {
-        try? JSONDecoder().decode(Attributes.self, from: Data(string(path).utf8))
+        try? CheckedJSON.decode(Attributes.self, from: string(path).utf8)
     }
 
     private func string(_ path: String) -> String {

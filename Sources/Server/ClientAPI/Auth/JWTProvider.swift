@@ -1,5 +1,6 @@
 import Crypto
 import FoundationEssentials
+import GoCompat
 import JWTKit
 
 /// Signs and verifies JSON Web Tokens (RFC 7519) with the claims `username`, `revision` and `exp`, like etcd with
@@ -44,8 +45,14 @@ package struct JWTProvider: Sendable {
         let method: String
 
         func decode<Value: Decodable>(_ type: Value.Type, from data: Data) throws -> Value {
-            guard try JSONDecoder().decode(Header.self, from: data).alg == method else { throw Failure.unknownMethod }
-            return try JSONDecoder().decode(type, from: data)
+            guard try CheckedJSON.decode(Header.self, from: data).alg == method else { throw Failure.unknownMethod }
+            return try CheckedJSON.decode(type, from: data)
+        }
+    }
+
+    private struct ClaimsDecoder: JWTJSONDecoder {
+        func decode<Value: Decodable>(_ type: Value.Type, from data: Data) throws -> Value {
+            try CheckedJSON.decode(type, from: data)
         }
     }
 
@@ -146,11 +153,13 @@ package struct JWTProvider: Sendable {
     private func makeKeyCollection() async -> JWTKeyCollection {
         let keys = JWTKeyCollection(defaultJWTParser: DefaultJWTParser(jsonDecoder: HeaderDecoder(method: method)))
         let digest: DigestAlgorithm = method.hasSuffix("256") ? .sha256 : method.hasSuffix("384") ? .sha384 : .sha512
+        // The collection's parser reads only the header.
+        let parser = DefaultJWTParser(jsonDecoder: ClaimsDecoder())
         switch key {
-        case .hmac(let key): await keys.add(hmac: key, digestAlgorithm: digest)
-        case .rsa(let key): await keys.add(rsa: key, digestAlgorithm: digest)
-        case .pss(let key): await keys.add(pss: key, digestAlgorithm: digest)
-        case .ecdsa(let key): await keys.add(ecdsa: key)
+        case .hmac(let key): await keys.add(hmac: key, digestAlgorithm: digest, parser: parser)
+        case .rsa(let key): await keys.add(rsa: key, digestAlgorithm: digest, parser: parser)
+        case .pss(let key): await keys.add(pss: key, digestAlgorithm: digest, parser: parser)
+        case .ecdsa(let key): await keys.add(ecdsa: key, parser: parser)
         }
         return keys
     }

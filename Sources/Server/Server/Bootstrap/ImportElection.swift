@@ -1,5 +1,6 @@
 import Codec
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 import Logging
 import Manual
@@ -179,7 +180,7 @@ extension PeerClient {
     /// The vote of the member at a peer URL; nil if it was not imported from etcd.
     func importVote(at url: String, seconds: Int) async throws -> ImportVote? {
         let response = try await get(ImportVoteHandler.path, at: url, seconds)
-        return response.status == 200 ? try? JSONDecoder().decode(ImportVote.self, from: Data(response.body)) : nil
+        return response.status == 200 ? try? CheckedJSON.decode(ImportVote.self, from: response.body) : nil
     }
 
     /// One vote of each other member of the same cluster that responds.

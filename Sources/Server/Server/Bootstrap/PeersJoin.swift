@@ -146,7 +146,7 @@ struct PeersJoin: Sendable {
                 deadlines: PeerClient.deadlines(10)))
         if response.status == 201 { return "" }
         struct MemberAddErrorBody: Decodable { let message: String }
-        let message = try? JSONDecoder().decode(MemberAddErrorBody.self, from: Data(response.body)).message
+        let message = try? CheckedJSON.decode(MemberAddErrorBody.self, from: response.body).message
         return message ?? "status \(response.status)"
     }
 }

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 import NIOConcurrencyHelpers
 import NIOCore
@@ -66,7 +67,7 @@ struct PeerClient: Sendable {
         guard response.status == 200, let id = response.headers["X-Etcd-Cluster-Id"].flatMap({ UInt64($0, radix: 16) }) else {
             throw PeerResponseError.status(response.status)
         }
-        let members = try JSONDecoder().decode([RunningCluster.Member].self, from: Data(response.body))
+        let members = try CheckedJSON.decode([RunningCluster.Member].self, from: response.body)
         if members.isEmpty { throw PeerResponseError.noMembers }
         return RunningCluster(clusterID: id, members: members)
     }
@@ -75,7 +76,7 @@ struct PeerClient: Sendable {
     func clusterVersion(at url: String, seconds: Int) async -> String? {
         struct Versions: Decodable { let etcdcluster: String? }
         guard let response = try? await get("/version", at: url, seconds), response.status == 200 else { return nil }
-        let version = try? JSONDecoder().decode(Versions.self, from: Data(response.body)).etcdcluster
+        let version = try? CheckedJSON.decode(Versions.self, from: response.body).etcdcluster
         return version == "not_decided" ? nil : version
     }
 

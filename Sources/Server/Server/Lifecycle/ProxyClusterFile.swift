@@ -1,4 +1,5 @@
 import FoundationEssentials
+import GoCompat
 import Storage
 
 /// `<data-dir>/proxy/cluster`: the peer URLs of the cluster behind a proxy, in etcd's format.
@@ -27,7 +28,7 @@ struct ProxyClusterFile: Sendable {
         switch HostEnvironment.live.readFile(path) {
         case .text(let text):
             do {
-                return try JSONDecoder().decode(Content.self, from: Data(text.utf8)).PeerURLs
+                return try CheckedJSON.decode(Content.self, from: text.utf8).PeerURLs
             } catch {
                 throw .fatal(
                     "cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags. To do so, run: rm \(NextStep.quoted(path))"

@@ -1,6 +1,7 @@
 import Codec
 import FoundationEssentials
 import Glibc
+import GoCompat
 import Raft
 import Storage
 
@@ -98,7 +99,7 @@ package final class InPlaceImport {
     private init(resuming directory: DataDirectory) throws(StorageError) {
         self.directory = directory
         let text = FileOperations.readSystemFile(directory.importRecord) ?? ""
-        guard let record = try? JSONDecoder().decode(Record.self, from: Data(text.utf8)) else {
+        guard let record = try? CheckedJSON.decode(Record.self, from: text.utf8) else {
             throw .rejected(
                 "\(directory.importRecord) is unreadable or damaged; check its owner. It may be removed if this member has served "
                     + "clients since the import; otherwise replace the member")

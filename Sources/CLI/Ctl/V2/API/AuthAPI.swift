@@ -1,4 +1,5 @@
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 
 /// A user, as returned by `/v2/auth/users`.
@@ -85,7 +86,7 @@ extension ClusterClient {
         _ type: Value.Type, _ request: ClusterRequest, before deadline: ContinuousClock.Instant?
     ) async throws -> Value {
         let response = try await sendAuthRequest(request, before: deadline)
-        guard let value = try? JSONDecoder().decode(type, from: Data(response.body)) else { throw UnexpectedResponse.invalidJSON }
+        guard let value = try? CheckedJSON.decode(type, from: response.body) else { throw UnexpectedResponse.invalidJSON }
         return value
     }
 }

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 
 /// A v2 node in a response. Absent fields get Go's zero values, because etcdctl prints them.
@@ -65,7 +66,7 @@ struct KeyResponse: Equatable, Sendable {
     init(_ response: HTTPClientResponse) throws {
         let body = Data(response.body)
         guard response.status == 200 || response.status == 201 else {
-            guard let errorBody = try? JSONDecoder().decode(V2ErrorBody.self, from: body) else {
+            guard let errorBody = try? CheckedJSON.decode(V2ErrorBody.self, from: body) else {
                 throw UnexpectedResponse.invalidJSON
             }
             throw UnexpectedResponse.etcdError(
@@ -73,7 +74,7 @@ struct KeyResponse: Equatable, Sendable {
                 index: errorBody.index ?? 0)
         }
         guard !body.isEmpty else { throw UnexpectedResponse.emptyBody }
-        guard let success = try? JSONDecoder().decode(SuccessBody.self, from: body) else {
+        guard let success = try? CheckedJSON.decode(SuccessBody.self, from: body) else {
             throw UnexpectedResponse.invalidJSON
         }
         let index = response.headers["X-Etcd-Index"].flatMap { UInt64($0) } ?? 0

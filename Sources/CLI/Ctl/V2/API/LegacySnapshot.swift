@@ -1,5 +1,6 @@
 import EtcdFormats
 import FoundationEssentials
+import GoCompat
 import V2Store
 
 /// The tree in an etcd 0.4 snapshot. Accepts the store's plain JSON, or the snapshot file in which its Raft library wrapped that
@@ -48,7 +49,7 @@ struct LegacySnapshot: Sendable {
             rest = bytes[9...]
             guard crc32(rest) == checksum else { throw .badChecksum }
         }
-        return (try? JSONDecoder().decode(File.self, from: Data(rest)).state).map { Array($0) } ?? Array(rest)
+        return (try? CheckedJSON.decode(File.self, from: rest).state).map { Array($0) } ?? Array(rest)
     }
 
     /// CRC-32 with the IEEE 802.3 polynomial.

@@ -1,4 +1,4 @@
-import FoundationEssentials
+import GoCompat
 import HTTPTransport
 
 /// A member, as returned by `/v2/members`.
@@ -40,7 +40,7 @@ extension ClusterClient {
     mutating func addMember(peerURLs: [String], before deadline: ContinuousClock.Instant?) async throws -> Member {
         let response = try await response(to: .addMember(peerURLs: peerURLs), before: deadline)
         guard response.status == 201 else { throw Self.rejection(in: response) }
-        guard let member = try? JSONDecoder().decode(Member.self, from: Data(response.body)) else {
+        guard let member = try? CheckedJSON.decode(Member.self, from: response.body) else {
             throw UnexpectedResponse.invalidJSON
         }
         return member
@@ -64,7 +64,7 @@ extension ClusterClient {
     /// Returns the `message` of an error response; nil if it is missing, empty or generic.
     static func errorMessage(in response: HTTPClientResponse) -> String? {
         struct MessageBody: Decodable { let message: String }
-        let message = try? JSONDecoder().decode(MessageBody.self, from: Data(response.body)).message
+        let message = try? CheckedJSON.decode(MessageBody.self, from: response.body).message
         return message == "Internal Server Error" || message?.isEmpty == true ? nil : message
     }
 
@@ -81,7 +81,7 @@ extension ClusterClient {
         _ type: Value.Type, from response: HTTPClientResponse
     ) throws -> Value {
         guard response.status == 200 else { throw UnexpectedResponse.unexpectedStatus(response.status) }
-        guard let value = try? JSONDecoder().decode(type, from: Data(response.body)) else {
+        guard let value = try? CheckedJSON.decode(type, from: response.body) else {
             throw UnexpectedResponse.invalidJSON
         }
         return value

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import GoCompat
 import HTTPTransport
 
 /// The `cluster-health` command: lists the members, then queries each member's `/health`.
@@ -85,10 +86,10 @@ enum ClusterHealthCommand {
     /// Parses `{"health":"true"}`. Older servers send a JSON Boolean instead of a string.
     private static func health(in body: [UInt8]) throws -> Health {
         let data = Data(body)
-        if let fields = try? JSONDecoder().decode([String: String].self, from: data) {
+        if let fields = try? CheckedJSON.decode([String: String].self, from: data) {
             return fields["health"] == "true" ? .healthy : .unhealthy
         }
-        if let fields = try? JSONDecoder().decode([String: Bool].self, from: data) {
+        if let fields = try? CheckedJSON.decode([String: Bool].self, from: data) {
             return fields["health"] == true ? .healthy : .unhealthy
         }
         throw UnexpectedResponse.invalidJSON

@@ -1,5 +1,5 @@
 import EtcdProto
-import FoundationEssentials
+import GoCompat
 import SwiftProtobuf
 
 extension V3 {
@@ -36,9 +36,8 @@ extension V3 {
 
         /// Decodes an error response or an error frame; returns nil if the JSON is neither.
         static func rejection(in json: [UInt8]) -> CallError? {
-            let (decoder, data) = (JSONDecoder(), Data(json))
             let body =
-                (try? decoder.decode(ErrorFrame.self, from: data).error) ?? (try? decoder.decode(ErrorBody.self, from: data))
+                (try? CheckedJSON.decode(ErrorFrame.self, from: json).error) ?? (try? CheckedJSON.decode(ErrorBody.self, from: json))
             guard let body, let code = body.code ?? body.grpcCode else { return nil }
             return .rejected(code: code, message: body.message ?? body.error ?? "")
         }

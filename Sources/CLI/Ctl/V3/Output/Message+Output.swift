@@ -1,5 +1,4 @@
 import EtcdProto
-import FoundationEssentials
 import GoCompat
 import SwiftProtobuf
 
@@ -40,7 +39,7 @@ private func goLiteral(_ literal: ArraySlice<UInt8>) -> [UInt8] {
     let content = literal.dropFirst().dropLast()
     let text =
         content.contains(UInt8(ascii: "\\"))
-        ? (try? JSONDecoder().decode(String.self, from: Data(literal))) ?? "" : String(decoding: content, as: UTF8.self)
+        ? (try? CheckedJSON.decode(String.self, from: literal)) ?? "" : String(decoding: content, as: UTF8.self)
     return Array(GoText.json(text).utf8)
 }
 
