@@ -83,4 +83,17 @@ struct LockCancellationTests {
         try callAndCancelDuringCommit(method, lease: 1)
         #expect(queue.isEmpty)
     }
+
+    @Test("A call that is cancelled after its client has repeated it leaves the key to the repeated call", arguments: methods)
+    func lateCancellationKeepsKeyOfRepeatedCall(method: String) throws {
+        try call(method, lease: 1)
+        let first = V3Caller(address: [])
+        try call(method, lease: 2, first)
+        // The member of the first call hangs: it keeps the cleanup, and runs it once the repeated call holds the lock.
+        let cleanUp = try #require(first.undoOnCancel)
+        _ = replica.store.apply(.operation(.delete(DeleteRequest(KeyRange(Array("l/1".utf8))))))
+        try call(method, lease: 2)
+        cleanUp()
+        #expect(queue == [2])
+    }
 }

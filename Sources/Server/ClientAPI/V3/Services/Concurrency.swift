@@ -38,14 +38,6 @@ final class Concurrency {
         _ txn: Txn, _ caller: V3Caller, isCleanup: Bool = false,
         _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
-        var bytes: Int?
-        for case .put(let put) in txn.success { bytes = (bytes ?? 0) + put.key.count + put.value.count }
-        do throws(V3Error) {
-            if let bytes, bytes > context.limits.maxRequestBytes { throw .requestTooLarge }
-            try context.checkAlarms(adds: bytes)
-        } catch {
-            return body(.failure(error.withoutCode))
-        }
         // Apply would deny it too, but only after the key and the value have gone into every member's log and history.
         let isAllowed = { [context] in isCleanup || context.authorizer.mayStillRead(caller, .txn(txn)) }
         if isAllowed() { return propose(txn, caller, body) }
@@ -58,6 +50,15 @@ final class Concurrency {
         _ txn: Txn, _ caller: V3Caller,
         _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
+        var bytes: Int?
+        for case .put(let put) in txn.success { bytes = (bytes ?? 0) + put.key.count + put.value.count }
+        do throws(V3Error) {
+            if let bytes, bytes > context.limits.maxRequestBytes { throw .requestTooLarge }
+            // After the permissions, because a write that exceeds the quota raises an alarm.
+            try context.checkAlarms(adds: bytes)
+        } catch {
+            return body(.failure(error.withoutCode))
+        }
         context.traffic.count(.txn(txn), by: caller)
         // Never withdrawn: if the caller cancels, its cleanup undoes the transaction's effect.
         context.kv.propose(.operation(.txn(txn)), client: caller.client) { result in
@@ -71,24 +72,37 @@ final class Concurrency {
         }
     }
 
-    /// Creates the caller's key, unless the same lease has already created it.
+    /// The key with which one call waits for a lock or a leadership.
+    struct Claim {
+        let key: [UInt8]
+        let prefix: [UInt8]
+        /// The key's create revision, which is its position in the queue.
+        let created: Int64
+        /// The revision at which this call wrote the key.
+        let written: Int64
+    }
+
+    /// Writes the key of `lease` under `name`, and withdraws it if the call is cancelled.
     ///
-    /// `body` receives the existing key, or nil if the key was created at `revision`.
-    func createIfAbsent(
-        _ key: [UInt8], value: [UInt8], lease: Int64, _ caller: V3Caller,
-        _ body: @escaping (Result<(found: KeyValue?, revision: Int64), V3Error>) -> Void
+    /// Unlike in etcd, a repeated call writes the key again. It keeps its position, and the earlier call can no longer withdraw it.
+    func claim(
+        _ name: [UInt8], value: [UInt8], lease: Int64, _ caller: V3Caller, _ body: @escaping (Result<Claim, V3Error>) -> Void
     ) {
+        let key = Self.key(name, lease: lease)
         var put = PutRequest(key: key, value: value)
         put.lease = lease
-        let txn = Txn(
-            compares: [Compare(KeyRange(key), .equal, .created(0))], success: [.put(put)],
-            failure: [.range(RangeRequest(KeyRange(key)))])
-        change(txn, caller) { result in
-            body(
-                result.map { succeeded, results, revision in
-                    guard !succeeded, case .range(let found)? = results.first else { return (nil, revision) }
-                    return (found.keyValues.first, revision)
-                })
+        change(Txn(success: [.range(RangeRequest(KeyRange(key))), .put(put)]), caller) { [self] result in
+            switch result {
+            case .failure(let error): body(.failure(error))
+            case .success((_, let results, let revision)):
+                guard case .range(let found)? = results.first else { return body(.failure(.malformed)) }
+                let created = found.keyValues.first?.created ?? revision
+                let claim = Claim(key: key, prefix: Self.prefix(name), created: created, written: revision)
+                // The caller may have cancelled while its key was being committed.
+                if caller.isCancelled { return withdraw(claim, caller) }
+                caller.undoOnCancel = { [self] in withdraw(claim, caller) }
+                body(.success(claim))
+            }
         }
     }
 
@@ -128,24 +142,26 @@ final class Concurrency {
     func delete(
         _ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void
     ) {
-        change(Self.deletion(key, createdAt: revision), caller) { result in
+        let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
+        change(Self.deletion(key, if: compares), caller) { result in
             body(result.map { $0.revision })
         }
     }
 
-    /// Deletes the key of a call that was cancelled or has failed.
+    /// Deletes the key of a call that was cancelled or has failed, unless it has been written since. A member may notice the
+    /// cancellation only after the client has repeated the call on another member and was granted the lock there.
     ///
     /// A key that an earlier call created is deleted only if an older key precedes it. Otherwise it holds the lock or the
     /// leadership, and the client of the earlier call may rely on that.
-    func withdraw(_ key: [UInt8], below prefix: [UInt8], createdAt revision: Int64, isNew: Bool, _ caller: V3Caller) {
-        let deletion = Self.deletion(key, createdAt: revision)
-        let isOldest = Compare(KeyRange(prefix, .end(ofPrefix: prefix)), .greater, .created(revision - 1))
+    func withdraw(_ claim: Claim, _ caller: V3Caller) {
+        let deletion = Self.deletion(claim.key, if: [Compare(KeyRange(claim.key), .equal, .modified(claim.written))])
+        let isOldest = Compare(KeyRange(claim.prefix, .end(ofPrefix: claim.prefix)), .greater, .created(claim.created - 1))
+        let isNew = claim.created == claim.written
         change(isNew ? deletion : Txn(compares: [isOldest], failure: [.txn(deletion)]), caller, isCleanup: true) { _ in }
     }
 
-    private static func deletion(_ key: [UInt8], createdAt revision: Int64?) -> Txn {
-        let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
-        return Txn(compares: compares, success: [.delete(DeleteRequest(KeyRange(key)))])
+    private static func deletion(_ key: [UInt8], if compares: [Compare]) -> Txn {
+        Txn(compares: compares, success: [.delete(DeleteRequest(KeyRange(key)))])
     }
 
     /// The key for a lease under a lock or election name.

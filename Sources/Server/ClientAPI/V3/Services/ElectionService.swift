@@ -31,35 +31,18 @@ final class ElectionService {
     private func runCampaign(
         _ name: [UInt8], _ value: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
     ) {
-        let key = Concurrency.key(name, lease: lease)
-        let prefix = Concurrency.prefix(name)
-        concurrency.createIfAbsent(key, value: value, lease: lease, caller) { [self] result in
+        concurrency.claim(name, value: value, lease: lease, caller) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
-            case .success((let found, let revision)):
-                let created = found?.created ?? revision
-                let withdraw = { [self] in
-                    concurrency.withdraw(key, below: prefix, createdAt: created, isNew: found == nil, caller)
-                }
-                if caller.isCancelled { return withdraw() }
-                caller.undoOnCancel = withdraw
-                let wait = { [self] in
-                    concurrency.waitForEarlier(below: prefix, createdUpTo: created - 1, caller) { [self] error in
-                        if let error { return completion(.failure(error)) }
-                        concurrency.confirmOwnership(of: key, createdAt: created, otherwise: Self.notLeader, caller) {
-                            [context] result in
-                            // As in etcd, the header has the revision at which the campaign started.
-                            completion(
-                                result.map { _ in .leadership(name, key, created: created, lease: lease, context.header(revision))
-                                })
-                        }
+            case .success(let claim):
+                concurrency.waitForEarlier(below: claim.prefix, createdUpTo: claim.created - 1, caller) { [self] error in
+                    if let error { return completion(.failure(error)) }
+                    concurrency.confirmOwnership(of: claim.key, createdAt: claim.created, otherwise: Self.notLeader, caller) {
+                        [context] result in
+                        // As in etcd, the header has the revision at which the campaign started.
+                        let header = context.header(claim.written)
+                        completion(result.map { _ in .leadership(name, claim.key, created: claim.created, lease: lease, header) })
                     }
-                }
-                guard let found, found.value != value else { return wait() }
-                proclaim(key, value, created: created, lease: lease, caller) { result in
-                    guard case .failure(let error) = result else { return wait() }
-                    withdraw()
-                    completion(.failure(error))
                 }
             }
         }

@@ -27,25 +27,16 @@ final class LockService {
     }
 
     private func acquire(_ name: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        let key = Concurrency.key(name, lease: lease)
-        let prefix = Concurrency.prefix(name)
-        concurrency.createIfAbsent(key, value: [], lease: lease, caller) { [self] result in
+        concurrency.claim(name, value: [], lease: lease, caller) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
-            case .success((let found, let revision)):
-                let created = found?.created ?? revision
-                let withdraw = { [self] in
-                    concurrency.withdraw(key, below: prefix, createdAt: created, isNew: found == nil, caller)
-                }
-                // The caller may have cancelled while its key was being committed.
-                if caller.isCancelled { return withdraw() }
-                caller.undoOnCancel = withdraw
-                concurrency.waitForEarlier(below: prefix, createdUpTo: created - 1, caller) { [self] error in
+            case .success(let claim):
+                concurrency.waitForEarlier(below: claim.prefix, createdUpTo: claim.created - 1, caller) { [self] error in
                     if let error {
-                        withdraw()
+                        concurrency.withdraw(claim, caller)
                         return completion(.failure(error))
                     }
-                    respond(with: key, createdAt: created, caller, completion)
+                    respond(with: claim.key, createdAt: claim.created, caller, completion)
                 }
             }
         }
