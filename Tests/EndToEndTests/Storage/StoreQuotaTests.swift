@@ -66,4 +66,13 @@ struct StoreQuotaTests {
         #expect(try client.call("maintenance/alarm", disarm) != nil)
         #expect(try client.put("/after", "1") != nil)
     }
+
+    @Test func rejectedLargeWriteRaisesTheAlarmWhileSpaceRemains() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--quota-backend-bytes", "1500000"])
+        let client = V3JSONClient(port: server.port)
+        try #require(try client.put("/first", String(repeating: "v", count: 500_000)) != nil)
+        try #require(try client.put("/second", String(repeating: "v", count: 1_200_000)) == nil)
+        #expect(try eventually(within: 10) { try health(server).contains("ALARM NOSPACE") })
+    }
 }

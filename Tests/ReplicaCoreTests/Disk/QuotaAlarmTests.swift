@@ -17,17 +17,15 @@ struct QuotaAlarmTests {
         #expect(quota.requiredAlarmState(inUse: 1500, isRaised: true) == false)
     }
 
-    @Test("A write that does not fit is rejected, but raises the alarm only if the store is nearly full")
-    func rejectedWriteRaisesAlarmOnlyWhenNearlyFull() {
+    @Test("A rejected write raises the alarm until it would fit, or most of the quota is free", arguments: [(1000, 600), (9000, 400)])
+    func rejectedWriteRaisesAlarmUntilItFits(bytes: Int, clearedAt: Int) {
         var quota = Quota(maxBytes: 1600, isStrict: false)
         #expect(quota.mayGrow(by: 100, inUse: 1500) == true)
-        #expect(quota.mayGrow(by: 1000, inUse: 1000) == false)
-        #expect(quota.requiredAlarmState(inUse: 1000, isRaised: false) == nil)
-        #expect(quota.requiredAlarmState(inUse: 1550, isRaised: false) == nil, "no write was rejected since the last check")
-        #expect(quota.mayGrow(by: 100, inUse: 1550) == false)
-        #expect(quota.requiredAlarmState(inUse: 1550, isRaised: false) == true)
+        #expect(quota.mayGrow(by: bytes, inUse: 1000) == false)
+        #expect(quota.requiredAlarmState(inUse: 1000, isRaised: false) == true)
         quota.alarmChangeCompleted()
-        #expect(quota.requiredAlarmState(inUse: 1550, isRaised: true) == nil)
+        #expect(quota.requiredAlarmState(inUse: UInt64(clearedAt + 1), isRaised: true) == nil)
+        #expect(quota.requiredAlarmState(inUse: UInt64(clearedAt), isRaised: true) == false)
     }
 
     @Test func rejectionOfANearlyFullStoreRaisesAlarmEvenIfTheEstimateHasDipped() {

@@ -17,7 +17,7 @@ package final class Alarms: ReplicaComponent {
 
     package var active: [MemberAlarm] { membership.state.alarms }
 
-    /// Returns false if the store would exceed the quota. If it is also nearly full, the NOSPACE alarm is raised.
+    /// Returns false, and raises the NOSPACE alarm, if the store would exceed the quota.
     ///
     /// - Parameter inUse: The size that a connection loop has based its decision on; nil for the present one.
     package func mayGrow(by bytes: Int, inUse: UInt64? = nil) -> Bool {

@@ -6,31 +6,35 @@ struct Quota {
     let isStrict: Bool
     /// Whether an alarm change has been proposed and has not completed.
     private var isChangeInFlight = false
-    /// The largest size of the store at which a write was rejected since the last call of `requiredAlarmState`. The size is an
-    /// estimate that dips during a flush, so it is not measured again.
-    private var rejectedAt: UInt64 = 0
-    /// The hysteresis threshold: above it a rejected write raises the alarm, and a raised alarm is not cleared.
-    private var nearlyFull: UInt64 { maxBytes - maxBytes / 16 }
+    /// Whether a write was rejected since the last call of `requiredAlarmState`. The store's size is an estimate that dips during
+    /// a flush, so it is not measured again.
+    private var hasRejected = false
+    /// The size of the largest write that was rejected for the current alarm.
+    private var rejectedBytes: UInt64 = 0
+    /// The free space at which the alarm is cleared: enough for the rejected write, so that the alarm does not flap. The upper
+    /// bound lets it clear after a write that could never fit.
+    private var requiredFreeBytes: UInt64 { min(max(rejectedBytes, maxBytes / 16), maxBytes - maxBytes / 4) }
 
     init(maxBytes: UInt64, isStrict: Bool) {
         self.maxBytes = maxBytes
         self.isStrict = isStrict
     }
 
-    /// Whether `bytes` more fit in the quota. Rejecting one large write does not raise the alarm while much space remains.
+    /// Whether `bytes` more fit in the quota. As in etcd, every rejection raises the alarm.
     mutating func mayGrow(by bytes: Int, inUse: UInt64) -> Bool {
         let fits = inUse + UInt64(max(0, bytes)) <= maxBytes
-        if !fits { rejectedAt = max(rejectedAt, inUse) }
+        if !fits { (hasRejected, rejectedBytes) = (true, max(rejectedBytes, UInt64(max(0, bytes)))) }
         return fits
     }
 
     /// Returns the new state of this member's alarm, or nil if it need not change. The caller proposes the change and then calls
-    /// `alarmChangeCompleted`. The alarm is cleared only with some space to spare, so that it does not flap.
+    /// `alarmChangeCompleted`.
     mutating func requiredAlarmState(inUse: UInt64, isRaised: Bool) -> Bool? {
         guard maxBytes > 0, !isChangeInFlight else { return nil }
-        let isFull = inUse > maxBytes || rejectedAt > nearlyFull
-        rejectedAt = 0
-        guard isFull != isRaised, isFull || !isStrict && inUse <= nearlyFull else { return nil }
+        let isFull = inUse > maxBytes || hasRejected
+        hasRejected = false
+        if !isFull, !isRaised { rejectedBytes = 0 }
+        guard isFull != isRaised, isFull || !isStrict && inUse <= maxBytes - requiredFreeBytes else { return nil }
         isChangeInFlight = true
         return isFull
     }
