@@ -81,4 +81,18 @@ struct RevocationListTests {
             }
         }
     }
+
+    @Test("A listed serial number rejects a client whichever CA issued it, but not a trust anchor that the client did not send")
+    func serialOfAnotherIssuerRejectsOnlyPresentedCertificates() throws {
+        let intermediate = try TestAuthority("Intermediate", parent: authority)
+        let (bad, good) = (try intermediate.issue("bad"), try intermediate.issue("good"))
+        try directory.write(authority.revocations([bad]) + intermediate.revocations([authority.pair]), "crl.pem")
+        let verifier = try ChainVerifier(TrustRoots(file: directory.path + "/ca.pem"), read())
+        func verify(_ leaf: TestAuthority.Pair) throws {
+            try verifier.verify(NIOSSLCertificate.fromPEMBytes(Array((leaf.certificate + intermediate.certificate).utf8)), for: .client)
+        }
+        try verify(good)
+        let error = try #require(throws: TLSError.self) { try verify(bad) }
+        #expect("\(error)".contains("revoked"))
+    }
 }

@@ -45,8 +45,9 @@ struct ChainVerifier: Sendable {
             throw search.rejection ?? TLSError("x509: certificate signed by unknown authority")
         }
         // The path may end below a revoked certificate that the other side sent along. etcd rejects that too.
-        for other in others {
-            if let reason = revocations?.rejectionMessage(of: other.info) { throw TLSError(reason) }
+        let isClient = if case .client = purpose { true } else { false }
+        for certificate in [leaf] + others {
+            if let reason = revocations?.rejectionMessage(of: certificate.info, ofAnyIssuer: isClient) { throw TLSError(reason) }
         }
     }
 }

@@ -18,8 +18,12 @@ struct RevocationList: Sendable {
     }
 
     /// The log message for a revoked certificate; nil when it is not revoked.
-    func rejectionMessage(of certificate: CertificateInfo) -> String? {
-        guard contains(certificate) else { return nil }
+    ///
+    /// - Parameter ofAnyIssuer: Compares only the serial number, as etcd does for the certificates that a client presents. It must
+    ///   be false for other trust anchors: revoking a CA's certificate number 1 would often reject that CA and all its clients.
+    func rejectionMessage(of certificate: CertificateInfo, ofAnyIssuer: Bool = false) -> String? {
+        let isListed = ofAnyIssuer ? revoked.values.contains { $0.contains(certificate.serial) } : contains(certificate)
+        guard isListed else { return nil }
         let serial = Hex.encoded(certificate.serial)
         return "transport: certificate \(certificate.subject) with serial number \(serial) revoked"
     }
