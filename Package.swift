@@ -186,7 +186,7 @@ let targets: [Target] = [
         "ClientAPITests",
         [
             "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store",
-            "MVCC", "Auth", "History", "InspectProto", "Codec",
+            "MVCC", "Auth", "History", "InspectProto", "Codec", "FuzzTargets",
             protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,

@@ -13,6 +13,8 @@ package struct KeySelection: Equatable, Sendable {
     package var range: KeyRange
     /// The v2 directory to which the selection is limited.
     package let subtree: [UInt8]?
+    /// Sorted, disjoint ranges to which scans are confined; nil for no limit. For v2, each is a single path or a prefix.
+    package var permitted: [KeyRange]?
 
     package init(_ space: KeySpace, _ range: KeyRange) { (self.space, self.range, subtree) = (space, range, nil) }
 
@@ -35,6 +37,16 @@ package struct KeySelection: Equatable, Sendable {
         guard range.contains(key) else { return false }
         guard let subtree else { return true }
         return key.starts(with: subtree) && (key.count == subtree.count || key[subtree.count] == UInt8(ascii: "/"))
+    }
+
+    /// Sorted, disjoint ranges that contain the selected keys within `permitted`.
+    package var rangesToScan: [KeyRange] { permitted == nil ? [range] : extent.compactMap(range.intersection) }
+
+    /// Like `rangesToScan`, but not cut at the ends of `range`, so that for v2 each is a single path or a prefix.
+    package var extent: [KeyRange] {
+        let tree = subtree.map { [KeyRange($0), KeySelection(space, prefix: $0 + [UInt8(ascii: "/")]).range] }
+        let selected = range.end == .single ? [range] : tree ?? [KeyRange([], .open)]
+        return selected.flatMap { permitted?.compactMap($0.intersection) ?? [$0] }
     }
 
     /// The selected keys from `key` on, for the next page of a result.

@@ -68,6 +68,12 @@ package struct V2AuthStore: Equatable, Sendable {
         }
     }
 
+    /// The patterns of all keys that `user` may read; see `Permissions`.
+    package func readablePatterns(_ user: AuthName?) -> [AuthName] {
+        let names = isEnabled ? user.map { self.user($0)?.roles ?? [] } ?? [BuiltIn.guest] : [BuiltIn.root]
+        return names.flatMap { role($0)?.permissions.read ?? [] }
+    }
+
     /// Whether `user` may read and change users, roles and members.
     package func isRoot(_ user: AuthName?) -> Bool {
         guard isEnabled else { return true }

@@ -20,6 +20,8 @@ struct MergedRanges: Equatable, Sendable {
             }
         }
 
+        var range: KeyRange { KeyRange(start, end.map { .before($0) } ?? .open) }
+
         func reaches(_ key: [UInt8]) -> Bool { end.map { $0.compareBytes(to: key) >= 0 } ?? true }
     }
 
@@ -40,11 +42,12 @@ struct MergedRanges: Equatable, Sendable {
         }
     }
 
+    var ranges: [KeyRange] { spans.map(\.range) }
+
     /// The merged range that contains `key`, if any.
     func range(containing key: [UInt8]) -> KeyRange? {
         guard let span = lastSpan(startingAtOrBefore: key) else { return nil }
-        let range = KeyRange(span.start, span.end.map { .before($0) } ?? .open)
-        return range.contains(key) ? range : nil
+        return span.range.contains(key) ? span.range : nil
     }
 
     private func lastSpan(startingAtOrBefore key: [UInt8]) -> Span? {

@@ -59,6 +59,11 @@ package struct V3AuthStore: Equatable, Sendable {
         return (permission == .read ? effective.read : effective.write).range(containing: key)
     }
 
+    /// All keys that `user` may read, as sorted, disjoint ranges.
+    package func readableRanges(_ user: AuthName?) -> [KeyRange] {
+        isRoot(user) ? [KeyRange([], .open)] : user.flatMap { effective[$0]?.read.ranges } ?? []
+    }
+
     /// Whether `user` may read and change users, roles and members.
     package func isRoot(_ user: AuthName?) -> Bool {
         guard isEnabled else { return true }

@@ -42,7 +42,7 @@ struct InspectQuery: Sendable {
     private func respond(to request: Inspect.Request, _ visibility: KeyVisibility, _ files: Inspection) throws(HistoryError)
         -> (any Encodable)?
     {
-        let (keys, filter) = (visibility.keys, visibility.filter)
+        let (keys, filter) = (visibility.keysToScan, visibility.filter)
         let limit = PageLimit(items: min(request.limit ?? .max, Self.maxItems), bytes: Self.maxBytes)
         let deadline = WallClock.monotonic + Self.pageNanoseconds
         switch query {
@@ -64,12 +64,13 @@ struct InspectQuery: Sendable {
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
             return Inspect.Differences(page, isFiltered: filter != nil)
         case .usage:
-            let prefix = keys.subtree ?? keys.range.start
+            let prefix = keys.subtree ?? Array(request.key ?? Data())
             guard prefix.count <= Self.maxPrefixBytes else { return nil }
             var usage = PrefixUsage(prefix: prefix, depth: request.depth ?? 1)
             var (next, count): ([UInt8]?, Int) = (nil, 0)
+            let cursor = request.cursor.map { visibility.withoutHiddenName(Array($0)) }
             // The page ends only at a visible key, because the client receives it as the cursor.
-            try files.visitKeySizes(of: keys, after: request.cursor.map { Array($0) }) { key, valueBytes in
+            try files.visitKeySizes(of: keys, after: cursor) { key, valueBytes in
                 guard filter?(key) ?? true else { return true }
                 usage.add(key: key, valueBytes: valueBytes)
                 count += 1

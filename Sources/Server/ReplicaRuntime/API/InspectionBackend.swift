@@ -37,6 +37,12 @@ package final class Inspection {
         (self.worker, self.flushed, self.cancellation) = (worker, flushed, cancellation)
     }
 
+    /// Reads the files of a member that is not running, for tests of the queries.
+    package convenience init(of directory: DataDirectory, fail: @escaping @Sendable (StorageError) -> Never) {
+        let worker = InspectionWorker(directory, isRecording: true, fileLock: StateFileLock(), fail: fail)
+        self.init(worker, flushed: nil, cancellation: CancellationToken())
+    }
+
     package var isRecording: Bool { worker.isRecording }
     /// Whether the files lack changes that were applied before the query, as on a full disk.
     package var isStale: Bool { flushed == nil }

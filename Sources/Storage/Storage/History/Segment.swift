@@ -244,28 +244,34 @@ package final class Segment {
         _ columns: String, _ keys: KeySelection, _ start: UInt64, _ end: UInt64, _ clauses: String, _ body: (Statement) -> Bool
     ) throws(StorageError) {
         let (first, last) = (try lastChange(upTo: start), try lastChange(upTo: end))
-        guard first < last, !keys.range.isEmpty else { return }
-        let condition =
-            switch keys.range.end {
-            case .single: "key = ?1"
-            case .open: "key >= ?1"
-            case .before: "key >= ?1 AND key < ?2"
-            }
+        guard first < last else { return }
         // The planner has no statistics. The index holds all that these queries need, whereas the rows include the values.
-        let access = hasKeyIndex && last - first > Segment.maxChangesToScan ? "INDEXED BY changes_key" : "NOT INDEXED"
+        let usesIndex = hasKeyIndex && last - first > Segment.maxChangesToScan
+        var ranges = keys.rangesToScan
+        if !usesIndex, ranges.count > Segment.maxFullScans { ranges = [ranges[0].spanning(ranges[ranges.count - 1])] }
         try mapErrors { () throws(SQLiteError) in
-            let rows = try connection.prepare(
-                """
-                SELECT \(columns) FROM changes \(access)
-                WHERE api = \(keys.space.rawValue) AND \(condition) AND change > \(first) AND change <= \(last) \(clauses)
-                """)
-            defer { rows.reset() }
-            try rows.bind(1, blob: keys.range.start)
-            if case .before(let end) = keys.range.end { try rows.bind(2, blob: end) }
-            while try rows.step(), body(rows) {}
+            for range in ranges where !range.isEmpty {
+                let condition =
+                    switch range.end {
+                    case .single: "key = ?1"
+                    case .open: "key >= ?1"
+                    case .before: "key >= ?1 AND key < ?2"
+                    }
+                let rows = try connection.prepare(
+                    """
+                    SELECT \(columns) FROM changes \(usesIndex ? "INDEXED BY changes_key" : "NOT INDEXED")
+                    WHERE api = \(keys.space.rawValue) AND \(condition) AND change > \(first) AND change <= \(last) \(clauses)
+                    """)
+                defer { rows.reset() }
+                try rows.bind(1, blob: range.start)
+                if case .before(let end) = range.end { try rows.bind(2, blob: end) }
+                while try rows.step() { guard body(rows) else { return } }
+            }
         }
     }
 
+    /// Without the index, each range takes a pass over all rows. More ranges share one pass, and `isVisible` drops the keys between them.
+    private static let maxFullScans = 8
     private static let maxChangesToScan: Int64 = 16
 
     func lastChange(upTo index: UInt64) throws(StorageError) -> Int64 {
