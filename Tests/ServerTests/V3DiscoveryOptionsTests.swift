@@ -61,8 +61,5 @@ struct V3DiscoveryOptionsTests {
         let result = LaunchResult(
             Self.required, environment: ["ETCD_DISCOVERY_USER": "u:s3cret", "ETCD_DISCOVERY_PASSWORD": "s3cret"])
         #expect(result.code == nil && !result.notices.joined().contains("s3cret"))
-        #expect(
-            V3DiscoveryOptions.redacted(["--discovery-password", "s", "-discovery-user=u:s", "--name", "n"])
-                == ["--discovery-password", "***", "-discovery-user=***", "--name", "n"])
     }
 }

@@ -24,8 +24,6 @@ package struct ClientAPIConfiguration: Sendable {
     package var requestTimeoutMilliseconds = 7000
     /// The maximum number of requests that wait for the member to become ready.
     package var maxQueuedRequests = 1024
-    /// The process arguments, for `/debug/vars`.
-    package var commandLine: [String] = []
     /// Sets the process's log level by its upper-case name. Returns false for an unknown name.
     package var setLogLevel: @Sendable (String) -> Bool = { _ in false }
     /// Returns the current metrics of the process's certificates.

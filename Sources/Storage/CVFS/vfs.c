@@ -1,6 +1,8 @@
 /* The SQLite file methods. Database and WAL I/O goes to the checksum and buffering code, everything else to the lower VFS. */
+#include <fcntl.h>
 #include <pthread.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "internal.h"
 
@@ -105,6 +107,13 @@ static const sqlite3_io_methods methods = {
     .xShmUnmap = file_shm_unmap,
 };
 
+/* SQLite would create a database with mode 0644. Its WAL, journal and shared memory take the mode of the database. An existing
+   file is not opened, because closing it would release the process's locks. SQLite's own open reports any error. */
+static void create_private(const char *name) {
+    int descriptor = open(name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (descriptor >= 0) close(descriptor);
+}
+
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base, int flags, int *out) {
     sqlite3_vfs *lower = ((vfs_shim *)vfs)->lower;
     vfs_file *file = FILE_OF(base);
@@ -116,6 +125,8 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base, int 
     file->is_read_only = (flags & SQLITE_OPEN_READONLY) != 0;
     file->is_wal = (flags & SQLITE_OPEN_WAL) != 0;
     if (file->is_wal) file->database = FILE_OF(sqlite3_database_file_object(name));
+    int is_on_disk = name != NULL && strcmp(lower->zName, "unix") == 0;
+    if (is_on_disk && file->is_main_database && (flags & SQLITE_OPEN_CREATE) != 0) create_private(name);
     int result = lower->xOpen(lower, name, file->real, flags, out);
     /* SQLite closes a file that has methods, even after a failed open. */
     if (file->real->pMethods != NULL) base->pMethods = &methods;

@@ -138,6 +138,6 @@ struct V3DiscoveryTests {
         try member.spawn(bootstrapFlags: flags + trust + ["--discovery-password", "s3cret"])
         try member.awaitReady()
         let variables = try member.client().request("GET", "/debug/vars").text
-        #expect(variables.contains("--discovery-password") && !(variables + member.log).contains("s3cret"))
+        #expect(variables.contains("cmdline") && !(variables + member.log).contains("s3cret"))
     }
 }

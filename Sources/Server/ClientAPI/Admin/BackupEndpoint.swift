@@ -11,7 +11,7 @@ final class BackupEndpoint {
 
     /// - Parameter isStillAllowed: Checked when the copy is ready, because it may contain entries applied since the request
     ///   arrived.
-    func respond(on exchange: HTTPExchange, isStillAllowed: @escaping () -> Bool) {
+    func respond(to client: [UInt8], on exchange: HTTPExchange, isStillAllowed: @escaping () -> Bool) {
         let token = replica.backup { result in
             switch result {
             case .failure(let reason):
@@ -23,6 +23,7 @@ final class BackupEndpoint {
                     copy.done()
                     return HTTPResponses.insufficientCredentials(exchange)
                 }
+                copy.source.logDownload(by: client, through: "/etclite/backup")
                 Self.send(copy, on: exchange)
             }
         }

@@ -7,11 +7,11 @@ import ReplicaCore
 struct DebugEndpoint {
     let configuration: ClientAPIConfiguration
 
-    func respondWithVariables(of status: ReplicaStatus, showsCommandLine: Bool, on exchange: HTTPExchange) {
+    func respondWithVariables(of status: ReplicaStatus, on exchange: HTTPExchange) {
         let process = ProcessMetrics()
         var body = ByteBuffer()
-        body.writeStaticString("{\n\"cmdline\": ")
-        body.writeStrings(showsCommandLine ? configuration.commandLine : [])
+        // Without the arguments, which may hold passwords and tokens.
+        body.writeStaticString("{\n\"cmdline\": [\"etclite\"]")
         body.writeString(",\n\"file_descriptor_limit\": \(process.descriptorLimit)")
         body.writeString(",\n\"memstats\": {\"Sys\":\(process.virtualBytes),\"HeapInuse\":\(process.residentBytes)}")
         let state = status.isLeader ? "StateLeader" : "StateFollower"

@@ -158,9 +158,7 @@ package final class ClientRouter: HTTPResponder {
         case .health: health.respond(to: request, query: query, on: exchange)
         case .checks(let requested): readiness.respond(to: request, requested, query: query, on: exchange)
         case .metrics: metrics.respond(on: exchange)
-        case .debugVariables:
-            let isOpen = replica.map { configuration.accessPolicy.allows(.root(.local), in: $0.authStore) } ?? false
-            debug.respondWithVariables(of: replica?.status ?? ReplicaStatus(), showsCommandLine: isOpen, on: exchange)
+        case .debugVariables: debug.respondWithVariables(of: replica?.status ?? ReplicaStatus(), on: exchange)
         case .localLog: debug.setLogLevel(request, on: exchange)
         default:
             if let endpoints { return endpoints.serve(route, request, path, query: query, by: caller, on: exchange) }

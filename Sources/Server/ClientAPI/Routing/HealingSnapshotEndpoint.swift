@@ -37,7 +37,9 @@ package final class HealingSnapshotEndpoint {
         isBusy = true
         let copy = replica.makeHealingSnapshot { [self] result in
             switch result {
-            case .success(let snapshot): send(snapshot.source, on: exchange)
+            case .success(let snapshot):
+                snapshot.source.logDownload(by: Array("\(caller)@".utf8) + request.remoteAddress, through: Self.path)
+                send(snapshot.source, on: exchange)
             case .failure(let failure):
                 isBusy = false
                 reject(exchange, .serviceUnavailable, failure.reason)

@@ -87,7 +87,7 @@ final class ReplicaEndpoints {
         case .v3(let path): gateway.respond(to: request, path: path, on: exchange)
         case .backup:
             let rule = route.accessRule(for: request.verb)
-            backup.respond(on: exchange) { [gate] in gate.stillAllows(caller, rule) }
+            backup.respond(to: caller?.client ?? request.remoteAddress, on: exchange) { [gate] in gate.stillAllows(caller, rule) }
         case .inspect(let query, let space): inspect.respond(to: request, query, in: space, on: exchange)
         case .traffic:
             let rule = route.accessRule(for: request.verb)

@@ -131,7 +131,7 @@ enum Route {
         case .members: verb == .get ? .clusterInfo(.v2) : .root(.local)
         case .authEnable: verb == .get ? .anyone : .rootOf(.v2, .linearizable)
         case .authUsers, .authRoles, .authUser, .authRole: .rootOf(.v2, verb == .get ? .local : .linearizable)
-        // Open as in etcd; the command line is left out while authentication is on.
+        // Open as in etcd, but without the command line.
         case .debugVariables: .anyone
         case .localLog, .backup, .traffic: .root(.local)
         // `InspectEndpoint` authenticates the caller, and leaves out the keys that they may not read.

@@ -59,7 +59,8 @@ struct EnvironmentVariables {
         }
         // etcd reads these two as well, but they have no effect once the command line is parsed.
         guard option.name != "version", option.name != "help" else { return }
-        let shown = V3DiscoveryOptions.isSecret(variable) ? "***" : value
+        let mayHoldPassword = ["discovery-user", "discovery-password", "archive-command"].contains(option.name)
+        let shown = mayHoldPassword ? "***" : value
         if settings.source(of: option.name) == .flag {
             notices.append(
                 StartupLogEvent(

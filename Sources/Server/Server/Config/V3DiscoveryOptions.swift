@@ -70,20 +70,6 @@ enum V3DiscoveryOptions {
 
     // MARK: Secrets
 
-    /// Whether a flag or variable, with or without its value, may carry the password.
-    static func isSecret(_ name: String) -> Bool {
-        let name = name.prefix { $0 != "=" }.lowercased().replacing("_", with: "-")
-        return name.hasSuffix("discovery-password") || name.hasSuffix("discovery-user")
-    }
-
-    /// The command line without the password.
-    static func redacted(_ arguments: [String]) -> [String] {
-        zip([""] + arguments, arguments).map { previous, argument in
-            if isSecret(previous), !previous.contains("=") { return "***" }
-            return isSecret(argument) && argument.contains("=") ? argument.prefix { $0 != "=" } + "=***" : argument
-        }
-    }
-
     // MARK: Config file
 
     /// The values in the `discovery-config` block, each with its path and its option.

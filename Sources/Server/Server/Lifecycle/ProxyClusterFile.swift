@@ -44,9 +44,6 @@ struct ProxyClusterFile: Sendable {
     func write(_ peers: [String]) throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = .withoutEscapingSlashes
-        let new = path + ".bak"
-        try encoder.encode(Content(PeerURLs: peers)).write(to: URL(fileURLWithPath: new))
-        try FileOperations.synchronize(new)
-        try FileOperations.rename(new, to: path)
+        try FileOperations.replace(path, with: String(decoding: try encoder.encode(Content(PeerURLs: peers)), as: UTF8.self))
     }
 }

@@ -25,7 +25,6 @@ import TLS
 /// there.
 final class ServerLifecycle: @unchecked Sendable {
     let configuration: ServerConfiguration
-    private let arguments: [String]
     private let environment: [String: String]
     private let isReady = Atomic<Bool>(false)
     /// Components that cache file contents register a reload hook here.
@@ -55,7 +54,6 @@ final class ServerLifecycle: @unchecked Sendable {
 
     init(_ configuration: ServerConfiguration, arguments: [String], environment: [String: String]) {
         self.configuration = configuration
-        self.arguments = arguments
         self.environment = environment
         loop = group.next()
         directory = DataDirectory(path: configuration.dataDirectory)
@@ -430,7 +428,6 @@ final class ServerLifecycle: @unchecked Sendable {
         api.v3.jwtProvider = jwtProvider
         api.v3.logSlowRequest = { Logger(label: "etcdserver").log(.warning, $0) }
         api.productVersion = BuildVersion.etclite
-        api.commandLine = ["etclite"] + V3DiscoveryOptions.redacted(arguments)
         if let certificates {
             api.certificates = {
                 certificates.metrics().map {

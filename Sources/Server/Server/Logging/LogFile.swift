@@ -43,9 +43,9 @@ final class LogFile: Sendable {
 
     private static func open(_ path: String) throws(OpenError) -> Int32 {
         let flags = O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK
-        var descriptor = Glibc.open(path, O_WRONLY | flags, 0o640)
+        var descriptor = Glibc.open(path, O_WRONLY | flags, 0o600)
         // A named pipe whose reader has not started yet. Opening it for reading too neither blocks nor fails (fifo(7)).
-        if descriptor < 0, errno == ENXIO { descriptor = Glibc.open(path, O_RDWR | flags, 0o640) }
+        if descriptor < 0, errno == ENXIO { descriptor = Glibc.open(path, O_RDWR | flags, 0o600) }
         guard descriptor >= 0 else { throw error(path) }
         return descriptor
     }

@@ -66,6 +66,7 @@ final class SnapshotCall: RequestStream {
             return responseStream.finish(V3Error.permissionDenied.untranslated)
         }
         self.copy = copy
+        copy.source.logDownload(by: caller.client, through: "Maintenance.Snapshot")
         if let format = context.limits.snapshotFormat { return convert(copy.source, to: format) }
         source = copy.source
         startSending()
