@@ -222,9 +222,9 @@ let targets: [Target] = [
         name: "FuzzTargets",
         dependencies: [
             "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport", "EtcdProto",
-            "Recovery", "History",
+            "Recovery", "History", "TLS", "TestCertificates", "CVFS",
             "EtcdFormats", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec", protobuf,
-        ] + nio,
+        ] + nio + nioTLS + certificates,
         path: "Tests/FuzzTargets", swiftSettings: settings),
     program("fuzzer", ["FuzzTargets"], path: "tools/fuzzer"),
     tests("FuzzCorpusTests", ["FuzzTargets", "TestSupport"], exclude: ["corpus.tar.gz"]),

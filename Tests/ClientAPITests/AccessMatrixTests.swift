@@ -113,14 +113,10 @@ private final class RecordingResponseStream: ResponseStream {
 @Suite("Every route and method, for every caller, with authentication on and off in each API")
 struct AccessMatrixTests {
     private static let paths =
-        [
-            "/v2/keys/a", "/v2/machines", "/v2/peers", "/v2/members", "/v2/members/7", "/v2/stats/self", "/v2/stats/leader",
-            "/v2/stats/store", "/v2/leader", "/v2/auth/enable", "/v2/auth/users", "/v2/auth/roles", "/v2/auth/users/x",
-            "/v2/auth/roles/x", "/v2/auth/users/x/y", "/version", "/health", "/metrics", "/debug/vars", "/config/local/log",
-            "/etclite/backup", "/livez", "/readyz", "/v3/unknown", Inspect.trafficPath,
-        ] + KeySpace.allCases.flatMap { space in Inspect.Query.allCases.map { $0.path(in: space) } }
+        RouteTable.rows.map { String(decoding: $0.path, as: UTF8.self) }.filter { $0 != "/v2/keys" }
+        + ["/v2/keys/a", "/v2/members/7", "/v2/auth/users/x", "/v2/auth/roles/x", "/v2/auth/users/x/y"]
 
-    /// Has no `default`: a new route needs a case here, and a path above.
+    /// Has no `default`: a new route needs a case here.
     private static func audience(of route: Route, _ verb: HTTPVerb) -> Audience {
         switch route {
         case .keys: .v2Keys

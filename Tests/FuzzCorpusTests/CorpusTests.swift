@@ -26,4 +26,33 @@ struct CorpusTests {
             _ = try target.run(Array(try Data(contentsOf: URL(fileURLWithPath: directory.file("\(target)/\(name)")))))
         }
     }
+
+    @Test("No random mutation of a seed crashes the process", arguments: FuzzTarget.all)
+    func targetSurvivesMutatedSeeds(target: FuzzTarget) throws {
+        let seeds = try target.seeds().filter { !$0.isEmpty }
+        var random = SeededGenerator(seed: 1)
+        for _ in 0..<Soak.count(30, soak: 2000) {
+            var input = random.pick(seeds)
+            for _ in 0...random.below(3) {
+                let offset = random.below(input.count)
+                input.replaceSubrange(offset...offset, with: random.bytes(random.pick([1, 1, 1, 8])))
+            }
+            _ = try target.run(input)
+        }
+    }
+
+    /// Random mutations would hardly ever produce these.
+    @Test(
+        "No route crashes the process for an extreme number in its request",
+        arguments: ["0." + String(repeating: "0", count: 130) + "1e148", "\(Int64.max)", "\(Int64.min)", "\(UInt64.max)"])
+    func routesSurviveExtremeNumbers(number: String) throws {
+        let target = try #require(FuzzTarget.all.first { $0.name == "routes" })
+        for seed in try target.seeds() {
+            let text = String(decoding: seed.dropFirst(), as: UTF8.self)
+            for match in text.matches(of: /[:=](\d+)/) {
+                let changed = text[..<match.1.startIndex] + number + text[match.1.endIndex...]
+                _ = try target.run([seed[0]] + Array(changed.utf8))
+            }
+        }
+    }
 }

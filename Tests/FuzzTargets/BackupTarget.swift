@@ -1,3 +1,4 @@
+import CVFS
 import Foundation
 import MVCC
 import Raft
@@ -20,6 +21,22 @@ extension FuzzTarget {
             try validBackup.get().write(to: file, editedBy: input)
             guard let findings = try restoreAndCheck(file, into: path + "/restored") else { return false }
             precondition(findings.isEmpty, "the restored directory does not pass the check: \(findings)")
+            return true
+        }
+    }
+
+    /// Input: as for `backup`. The changed file is salvaged, and the result is checked.
+    static let salvage = FuzzTarget(name: "salvage") {
+        [[0, 0, 0] + bytes("SQLite format 3"), [0, 9, 0] + bytes("damage"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200]]
+    } run: { input in
+        try withScratchDirectory { path in
+            let (file, directory) = (path + "/backup.db", path + "/salvaged")
+            try validBackup.get().write(to: file, editedBy: input)
+            // With valid checksums, overwritten bytes reach the parser of pages. Without, their pages count as lost.
+            if input.count.isMultiple(of: 2) { _ = etclite_page_checksum_stamp(file) }
+            guard (try? Salvage().run(file, into: directory)) != nil else { return false }
+            let findings = try Check.run(directory).findings
+            precondition(findings.isEmpty, "the salvaged directory does not pass the check: \(findings)")
             return true
         }
     }

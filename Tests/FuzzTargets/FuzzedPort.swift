@@ -6,6 +6,8 @@ import HTTPTransport
 import MVCC
 import NIOCore
 import NIOPosix
+import ReplicaCore
+import ReplicaRuntime
 import V2Store
 
 /// A listener that serves one connection on a unix socket, with fresh state for each input.
@@ -24,13 +26,15 @@ final class FuzzedPort {
     init(_ listener: Listener, cleanUp: @escaping () -> Void) { (self.listener, self.cleanUp) = (listener, cleanUp) }
 
     /// Sends each chunk after the server has read the previous one, and returns everything that the server sent.
-    static func exchange(_ chunks: [[UInt8]], with make: @escaping Make) throws -> [UInt8] {
+    ///
+    /// - Parameter awaitsResponse: Delays the half-close, which some routes take for a disconnect.
+    static func exchange(_ chunks: [[UInt8]], awaitsResponse: Bool = false, with make: @escaping Make) throws -> [UInt8] {
         try withScratchDirectory { directory in
             let path = directory + "/socket"
             let port = try loop.submit { NIOLoopBound(try make(loop, directory), eventLoop: loop) }.wait()
             let received = Result {
                 _ = try loop.flatSubmit { port.value.listener?.bind(.unix(path: path)) ?? loop.makeSucceededFuture(nil) }.wait()
-                return try sendAndReceive(chunks, to: path)
+                return try sendAndReceive(chunks, to: path, awaitsResponse: awaitsResponse)
             }
             try loop.submit { port.value.close() }.wait()
             return try received.get()
@@ -44,7 +48,7 @@ final class FuzzedPort {
         (listener, cleanUp) = (nil, nil)
     }
 
-    private static func sendAndReceive(_ chunks: [[UInt8]], to path: String) throws -> [UInt8] {
+    private static func sendAndReceive(_ chunks: [[UInt8]], to path: String, awaitsResponse: Bool) throws -> [UInt8] {
         let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0)
         defer { Glibc.close(descriptor) }
         guard try SocketAddress(unixDomainSocketPath: path).withSockAddr({ connect(descriptor, $0, socklen_t($1)) }) == 0 else {
@@ -54,21 +58,21 @@ final class FuzzedPort {
         for chunk in chunks where !chunk.isEmpty {
             // The server may have closed the connection; then the rest is not needed.
             guard send(descriptor, chunk, chunk.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)) == chunk.count else { break }
-            try receive(descriptor, into: &received) { unreadBytes(descriptor) == 0 }
+            try receive(descriptor, into: &received) { unreadBytes(descriptor) == 0 && !(awaitsResponse && $0.isEmpty) }
             try loop.submit {}.wait()
         }
         shutdown(descriptor, Int32(SHUT_WR))
-        try receive(descriptor, into: &received) { false }
+        try receive(descriptor, into: &received) { _ in false }
         return received
     }
 
     /// Reads until `isDone` holds, the server closes the connection, or the server stays idle.
-    private static func receive(_ descriptor: Int32, into received: inout [UInt8], until isDone: () -> Bool) throws {
+    private static func receive(_ descriptor: Int32, into received: inout [UInt8], until isDone: ([UInt8]) -> Bool) throws {
         var buffer = [UInt8](repeating: 0, count: 16 << 10)
         var idleTicks = 0
         while idleTicks < maxIdleTicks {
             try loop.submit {}.wait()
-            if isDone() { return }
+            if isDone(received) { return }
             var wanted = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
             guard poll(&wanted, 1, 1 << Int32(idleTicks)) > 0 else {
                 idleTicks += 1
@@ -93,6 +97,7 @@ extension FuzzedPort {
         var configuration = ClientAPIConfiguration()
         configuration.v3.jwtProvider = try JWTProvider(
             method: "HS256", publicKey: nil, privateKey: bytes("secret"), ttlSeconds: 300)
+        configuration.setLogLevel = { $0 == "DEBUG" }
         let api = ClientRouter(configuration: configuration, loop: loop)
         let listener = Listener(responder: api, limits: HTTPServerLimits(), loop: loop)
         let calls = GRPCServer(responder: api.grpc, limits: GRPCLimits(), loop: loop, budget: listener.budget)
@@ -112,6 +117,8 @@ extension FuzzedPort {
             _ = replica.store.apply(.operation(.put(PutRequest(key: bytes(key), value: bytes("v")))))
         }
         for path in ["/a", "/d/b"] { replica.propose(Command(.set, TreePath(path)), client: []) { _ in } }
+        let source = CopySource(size: 1, read: { _, _ in [0] }, close: {})
+        replica.backupResult = .success(BackupCopy(source: source, stateHash: "") {})
         // An entry that cannot be decoded would stop every member that has to apply it.
         replica.onApply = { command in
             let payload = CommandCodec.encode(command, time: 0, client: [], request: 0)

@@ -1,3 +1,5 @@
+import ClientAPI
+
 /// The targets that speak HTTP/1.1 to the client port.
 extension FuzzTarget {
     /// Input: the bytes of a connection. Covers heads, chunked bodies, paths, v2 queries and forms, and credentials.
@@ -19,6 +21,19 @@ extension FuzzTarget {
             })
     }
 
+    /// Input: one byte that selects a row of `RouteTable`, and three records: the method, the rest of the target, and the body.
+    static let routes = FuzzTarget(name: "routes") {
+        RouteTable.rows.enumerated().flatMap { number, row in
+            HTTP1.examples(for: row).map { [UInt8(number)] + Records.join([$0.method, $0.rest, $0.body].map(bytes)) }
+        }
+    } run: { input in
+        let row = RouteTable.rows[Int(input.first ?? 0) % RouteTable.rows.count]
+        let records = Records.split(Array(input.dropFirst())) + [[], []]
+        let type = records[2].first == UInt8(ascii: "{") ? "application/json" : "application/x-www-form-urlencoded"
+        let head = [records[0], bytes(" "), row.path, records[1], bytes(HTTP1.head("", type, length: records[2].count))]
+        return try HTTP1.isAccepted([Array(head.joined()) + records[2]], awaitsResponse: true)
+    }
+
     /// Input: one byte that selects a streaming method, and the bytes that follow the upgrade.
     static let webSocket = FuzzTarget(name: "websocket") {
         let watch = #"{"create_request":{"key":"YQ==","range_end":"AA==","start_revision":2,"watch_id":1}}"#
@@ -37,8 +52,9 @@ extension FuzzTarget {
 }
 
 private enum HTTP1 {
-    static func isAccepted(_ chunks: [[UInt8]]) throws -> Bool {
-        let status = try FuzzedPort.exchange(chunks, with: FuzzedPort.client).dropFirst("HTTP/1.1 ".utf8.count).first
+    static func isAccepted(_ chunks: [[UInt8]], awaitsResponse: Bool = false) throws -> Bool {
+        let response = try FuzzedPort.exchange(chunks, awaitsResponse: awaitsResponse, with: FuzzedPort.client)
+        let status = response.dropFirst("HTTP/1.1 ".utf8.count).first
         return status == UInt8(ascii: "1") || status == UInt8(ascii: "2")
     }
 
@@ -66,6 +82,22 @@ private enum HTTP1 {
         ("PUT /v2/members/ce2a822cea30bfca", #"{"peerURLs":["http://localhost:2380"]}"#),
         ("PUT /config/local/log", #"{"Level":"DEBUG"}"#),
     ]
+
+    /// Valid requests. A new route for which the default is not one fails `CorpusTests` until it has a case here.
+    static func examples(for row: RouteTable.Row) -> [(method: String, rest: String, body: String)] {
+        let path = String(decoding: row.path, as: UTF8.self)
+        switch path {
+        case "/v2/keys": return [("GET", "/d?recursive=true", ""), ("PUT", "/a?prevIndex=4", "value=1&ttl=5")]
+        case "/v2/members": return [("POST", "", v2Bodies[3].body)]
+        case "/v2/auth/roles": return [("PUT", "/r", v2Bodies[0].body)]
+        case "/config/local/log": return [("PUT", "", v2Bodies[5].body)]
+        case "/v3/", "/v3beta/", "/v3alpha/": return [("POST", "kv/range", ExampleCall.all[0].json)]
+        case _ where path.hasPrefix("/etclite/inspect/"):
+            let query = #"{"key":"Lw==","rangeEnd":"AA==","cursor":"L2E=","index":2,"after":1,"upTo":4,"skip":0,"limit":2,"depth":1}"#
+            return [("POST", "?serializable=true", query)]
+        default: return row.methods.prefix(1).map { (String($0), "", "") }
+        }
+    }
 
     static let jsonRoutes = v2Bodies.map(\.route) + ExampleCall.all.map { "POST /v3/\($0.path ?? "kv/txn")" }
 

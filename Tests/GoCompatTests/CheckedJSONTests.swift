@@ -15,7 +15,7 @@ struct CheckedJSONTests {
 
     @Test(arguments: longNumbers, [true, false])
     func numberCannotHideInUTF16(number: String, isBigEndian: Bool) {
-        let text = "[\(number)]".utf8.flatMap { isBigEndian ? [0, $0] : [$0, 0] }
+        let text = "[\(number)]".utf8.flatMap { byte -> [UInt8] in isBigEndian ? [0, byte] : [byte, 0] }
         #expect(throws: JSONValue.Malformed.self) { try CheckedJSON.decode([Int].self, from: text) }
     }
 

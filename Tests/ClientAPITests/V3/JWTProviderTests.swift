@@ -133,7 +133,8 @@ struct JWTProviderTests {
         let provider = try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array("s".utf8), ttlSeconds: 1)
         let deep = String(repeating: "[", count: 5000) + String(repeating: "]", count: 5000)
         let long = String(repeating: "a", count: JWTProvider.maxTokenBytes)
-        var tokens = [#""x":\#(deep)"#, #""x":"\#(long)""#, #""exp":1e300"#, #""exp":1e999"#, #""nbf":1"#].map {
+        let digits = #""exp":0.\#(String(repeating: "0", count: 130))1e148"#
+        var tokens = [digits, #""x":\#(deep)"#, #""x":"\#(long)""#, #""exp":1e300"#, #""exp":1e999"#, #""nbf":1"#].map {
             ForeignToken.make(#"{"revision":1,"username":"u",\#($0)}"#, secret: "s")
         }
         tokens.append(ForeignToken.make(header: #"{"alg":"HS256","x":\#(deep)}"#, "{}", secret: "x"))

@@ -5,7 +5,7 @@ import X509
 ///
 /// `RFC5280Policy` does not fit. It rejects pinned leaves and e-mail constraints. It accepts SHA-1, version 1 intermediates and any
 /// key usage, which Go rejects.
-struct ChainRules {
+package struct ChainRules {
     let purpose: ChainVerifier.Purpose
     let revocations: RevocationList?
 
@@ -22,8 +22,12 @@ struct ChainRules {
         [2, 5, 29, 31], [2, 5, 29, 32], [2, 5, 29, 33], [2, 5, 29, 54],
     ]
 
+    package init(purpose: ChainVerifier.Purpose, revocations: RevocationList?) {
+        (self.purpose, self.revocations) = (purpose, revocations)
+    }
+
     /// - Parameter path: Starts with the leaf and ends with the anchor.
-    func check(_ path: [ParsedCertificate]) throws {
+    package func check(_ path: [ParsedCertificate]) throws {
         for (index, certificate) in path.enumerated() {
             let isAnchor = index == path.count - 1
             try check(certificate, isAnchor: isAnchor)

@@ -5,9 +5,9 @@ import X509
 ///
 /// It tries every path of valid signatures from the leaf to a trust anchor, and `ChainRules` judges each path.
 /// BoringSSL's verifier tries only one path, and accepts only self-signed anchors.
-struct ChainVerifier: Sendable {
+package struct ChainVerifier: Sendable {
     /// The purpose for which the leaf certificate must be valid.
-    enum Purpose: Sendable {
+    package enum Purpose: Sendable {
         case client
         case server(host: String)
     }
@@ -19,14 +19,14 @@ struct ChainVerifier: Sendable {
     private let anchors: CertificatesBySubject?
     private let revocations: RevocationList?
 
-    init(_ roots: TrustRoots, _ revocations: RevocationList?) {
+    package init(_ roots: TrustRoots, _ revocations: RevocationList?) {
         self.revocations = revocations
         let revoked = revocations?.subordinatesOfRevoked(among: roots.anchors) ?? []
         anchors = roots.anchors.isEmpty ? nil : CertificatesBySubject(roots.anchors.filter { !revoked.contains($0.der) })
     }
 
     /// - Parameter presented: The leaf, followed by other certificates in any order.
-    func verify(_ presented: [NIOSSLCertificate], for purpose: Purpose) throws(TLSError) {
+    package func verify(_ presented: [NIOSSLCertificate], for purpose: Purpose) throws(TLSError) {
         guard let first = presented.first else { throw TLSError("tls: no certificate was presented") }
         let leaf = try ParsedCertificate(first, in: nil)
         let info = leaf.info

@@ -8,7 +8,7 @@ import X509
 ///
 /// swift-certificates' `Certificate` cannot hold an RSA-PSS signature, an RSA key below 2048 bits or unique IDs, so only the types of
 /// its fields are used.
-struct ParsedCertificate: Sendable {
+package struct ParsedCertificate: Sendable {
     let der: [UInt8]
     let document: SignedDocument
     let isVersion1: Bool
@@ -29,7 +29,7 @@ struct ParsedCertificate: Sendable {
         }
     }
 
-    init(der: [UInt8]) throws {
+    package init(der: [UInt8]) throws {
         self.der = der
         document = try SignedDocument(der)
         var fields = DERReader(document.contents.content)

@@ -3,7 +3,7 @@ import SwiftASN1
 import X509
 
 /// Revoked certificates (RFC 5280 §5), loaded from a file with one or more CRLs.
-struct RevocationList: Sendable {
+package struct RevocationList: Sendable {
     /// Serial numbers by issuer; see `key(ofName:)`.
     private var revoked: [[String]: Set<[UInt8]>] = [:]
 
@@ -47,7 +47,7 @@ struct RevocationList: Sendable {
     /// - Parameter trustRoots: A CRL issued by one of these CAs must carry its signature. CRLs of other issuers, such as
     ///   intermediate CAs, are accepted unverified, as in etcd.
     /// - Throws: A one-sentence error that names the file, if it is not a CRL or a signature is invalid.
-    init(file: String, _ trustRoots: TrustRoots) throws(TLSError) {
+    package init(file: String, _ trustRoots: TrustRoots) throws(TLSError) {
         let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxCRLFileBytes)
         do {
             for der in try RevocationList.documents(bytes) { try add(SignedList(der), trustRoots.anchors) }

@@ -3,7 +3,7 @@ import Glibc
 import NIOSSL
 
 /// The trust anchors. As in Go, every certificate of the CA file is one: a root, an intermediate CA or a pinned leaf.
-struct TrustRoots: Sendable {
+package struct TrustRoots: Sendable {
     /// The certificates of the CA file. Empty means the system's trust store.
     private(set) var anchors: [ParsedCertificate] = []
     /// The same certificates, whose names a server sends to its clients.
@@ -18,7 +18,7 @@ struct TrustRoots: Sendable {
     private init() {}
 
     /// - Throws: A one-sentence error that names the file.
-    init(file: String) throws(TLSError) {
+    package init(file: String) throws(TLSError) {
         for certificate in try SecretFile.certificates(in: file, maxBytes: SecretFile.maxCAFileBytes) {
             do throws(TLSError) {
                 let parsed = try ParsedCertificate(certificate, in: file)

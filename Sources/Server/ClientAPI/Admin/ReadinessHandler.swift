@@ -30,9 +30,8 @@ final class ReadinessHandler {
         static let all = Endpoint.allCases.flatMap { endpoint in
             [Probe(endpoint: endpoint, check: nil)] + endpoint.checks.map { Probe(endpoint: endpoint, check: $0) }
         }
-        static let byPath = Dictionary(uniqueKeysWithValues: all.map { (Array($0.path.utf8), $0) })
 
-        private var path: String { "/" + endpoint.rawValue + (check.map { "/" + $0.rawValue } ?? "") }
+        var path: String { "/" + endpoint.rawValue + (check.map { "/" + $0.rawValue } ?? "") }
     }
 
     /// The outcomes of one check of one endpoint, for `/metrics`.

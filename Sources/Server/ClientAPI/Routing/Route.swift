@@ -32,91 +32,13 @@ enum Route {
 
     /// - Parameter path: Decoded and clean.
     init?(_ path: [UInt8], isV2Enabled: Bool, isJSONEnabled: Bool) {
-        let span = path.span
-        if span.starts(with: "/v2/") {
-            guard isV2Enabled, let route = Route(v2: path) else { return nil }
-            self = route
-            return
+        guard let row = RouteTable.rows.first(where: { $0.matches(path) }) else { return nil }
+        switch row.api {
+        case .v2: guard isV2Enabled else { return nil }
+        case .v3JSON: guard isJSONEnabled else { return nil }
+        case nil: break
         }
-        let prefixBytes =
-            span.starts(with: "/v3/") ? 4 : span.starts(with: "/v3beta/") ? 8 : span.starts(with: "/v3alpha/") ? 9 : 0
-        if prefixBytes > 0 {
-            guard isJSONEnabled else { return nil }
-            self = .v3(path[prefixBytes...])
-        } else if let probe = ReadinessHandler.Probe.byPath[path] {
-            self = .checks(probe)
-        } else if span.equals("/version") {
-            self = .version
-        } else if span.equals("/health") {
-            self = .health
-        } else if span.equals("/metrics") {
-            self = .metrics
-        } else if span.equals("/debug/vars") {
-            self = .debugVariables
-        } else if span.equals("/config/local/log") {
-            self = .localLog
-        } else if span.equals("/etclite/backup") {
-            self = .backup
-        } else if path.elementsEqual(Inspect.trafficPath.utf8) {
-            self = .traffic
-        } else if let route = Route(inspect: path, spaces: isV2Enabled ? [.v2, .v3] : [.v3]) {
-            self = route
-        } else {
-            return nil
-        }
-    }
-
-    private init?(v2 path: [UInt8]) {
-        let span = path.span
-        if let rest = Self.rest(of: path, after: "/v2/keys") {
-            self = .keys(TreePath(trimming: rest))
-        } else if let rest = Self.rest(of: path, after: "/v2/members") {
-            self = .members(TreePath(trimming: rest).bytes.dropFirst().map { $0 })
-        } else if span.equals("/v2/machines") || span.equals("/v2/peers") {
-            self = .machines
-        } else if span.equals("/v2/stats/self") {
-            self = .statsSelf
-        } else if span.equals("/v2/stats/leader") {
-            self = .statsLeader
-        } else if span.equals("/v2/stats/store") {
-            self = .statsStore
-        } else if span.equals("/v2/leader") {
-            self = .leader
-        } else if span.equals("/v2/auth/enable") {
-            self = .authEnable
-        } else if let rest = Self.rest(of: path, after: "/v2/auth/users") {
-            self = Self.entry(rest, all: .authUsers) { .authUser($0) }
-        } else if let rest = Self.rest(of: path, after: "/v2/auth/roles") {
-            self = Self.entry(rest, all: .authRoles) { .authRole($0) }
-        } else {
-            return nil
-        }
-    }
-
-    private init?(inspect path: [UInt8], spaces: [KeySpace]) {
-        guard path.starts(with: Inspect.pathPrefix.utf8) else { return nil }
-        for space in spaces {
-            if let query = Inspect.Query.allCases.first(where: { path.elementsEqual($0.path(in: space).utf8) }) {
-                self = .inspect(query, space)
-                return
-            }
-        }
-        return nil
-    }
-
-    private static func entry(_ rest: ArraySlice<UInt8>, all: Route, _ one: ([UInt8]) -> Route) -> Route {
-        let name = Array(TreePath(trimming: rest).bytes.dropFirst())
-        if name.isEmpty { return all }
-        return name.contains(UInt8(ascii: "/")) ? .authInvalid : one(name)
-    }
-
-    /// Returns the rest of the path if `prefix` is the whole path or is followed by a slash.
-    private static func rest(of path: [UInt8], after prefix: StaticString) -> ArraySlice<UInt8>? {
-        let length = prefix.utf8CodeUnitCount
-        guard path.span.starts(with: prefix), path.count == length || path[length] == UInt8(ascii: "/") else {
-            return nil
-        }
-        return path[length...]
+        self = row.route(path[row.path.count...])
     }
 
     /// The callers that this route accepts. There is no `default`, so a new route does not compile until it states its rule.
