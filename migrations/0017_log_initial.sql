@@ -29,7 +29,9 @@ CREATE TABLE log(
     options   BLOB NOT NULL,       -- the remaining fields of the request
     time      INTEGER NOT NULL,    -- nanoseconds since 1970 UTC
     client    TEXT NOT NULL,       -- the client's user and address
-    request   INTEGER NOT NULL,    -- the request ID
+    request   INTEGER NOT NULL,    -- the number of the request within its proposer and run
+    proposer  INTEGER NOT NULL,    -- the member that waits for the result, or 0; printf('%x', proposer) gives its ID
+    run       INTEGER NOT NULL,    -- the random ID of that member's process
     checksum  INTEGER NOT NULL     -- CRC32C of this row, seeded with the checksum of the previous row
 ) STRICT;
 

@@ -31,6 +31,8 @@ CREATE TABLE log(
     version     INTEGER NOT NULL,
     operation   INTEGER NOT NULL,
     request     INTEGER NOT NULL,
+    proposer    INTEGER NOT NULL,
+    run         INTEGER NOT NULL,
     client      TEXT NOT NULL,
     path        BLOB NOT NULL,
     options     BLOB NOT NULL,

@@ -64,14 +64,16 @@ struct ChainTests {
 
     @Test("Entry checksums match the golden values, so existing logs stay readable")
     func entryChecksumsMatchGoldenValues() {
-        #expect(Self.entry.checksum(after: 0xDEAD_BEEF) == 0x75D8_AC98)
-        #expect(LogEntry(index: 1, term: 1, payload: .empty).checksum(after: 0) == 0x91C2_521B)
+        #expect(Self.entry.checksum(after: 0xDEAD_BEEF) == 0x88FE_01D7)
+        #expect(LogEntry(index: 1, term: 1, payload: .empty).checksum(after: 0) == 0xA684_DEC1)
     }
 
     @Test("Changing any field, or moving a byte between fields, changes the checksum")
     func everyFieldAffectsChecksum() {
         let changes: [(String, (inout LogEntry) -> Void)] = [
             ("index", { $0.index = 8 }), ("term", { $0.term = 4 }), ("kind", { $0.payload.kind = 2 }),
+            ("proposer", { $0.payload.proposer = Proposer(member: MemberID(1), run: 0) }),
+            ("run", { $0.payload.proposer = Proposer(member: .none, run: 1) }),
             ("version", { $0.payload.version = 2 }), ("operation", { $0.payload.operation = 7 }),
             ("path", { $0.payload.path[1] ^= 1 }), ("value", { $0.payload.value[2] ^= 0x80 }),
             ("options", { $0.payload.options[0] ^= 4 }), ("time", { $0.payload.time += 1 }),

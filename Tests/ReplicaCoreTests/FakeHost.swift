@@ -20,6 +20,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     }
 
     var monotonic: Int64 = 1_000_000_000
+    var run: UInt64 = 1000
     var isBacklogged = false
     let rejectsWrites = false
     private(set) var logEvents: [ReplicaLogEvent] = []
@@ -57,7 +58,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         let stored = StoredReplica(
             member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
         let host = ReplicaHost(
-            timers: self, log: self, state: self, files: self, network: self,
+            run: run, timers: self, log: self, state: self, files: self, network: self,
             logEvent: { [weak self] in self?.logEvents.append($0) }, fail: { fatalError($0) },
             onRemoved: {})
         return Replica(configuration, stored, host: host)

@@ -25,7 +25,8 @@ package enum AlarmRejection {
             return payload
         }
         return EntryPayload(
-            kind: .empty, operation: operation.rawValue, time: payload.time, client: payload.client, request: payload.request)
+            kind: .empty, operation: operation.rawValue, time: payload.time, client: payload.client, request: payload.request,
+            proposer: payload.proposer)
     }
 
     /// Returns the error that an empty entry represents, or nil for the no-op entry that starts a term.

@@ -43,8 +43,9 @@ package struct EntryPayload: Equatable, Sendable {
         get { fields.client }
         set { fields = ByteFields(path, value, options, newValue) }
     }
-    /// The proposer's unique request number, or 0 if no client is waiting.
+    /// The number of the request within `proposer`, or 0 if no client is waiting.
     package var request: UInt64
+    package var proposer: Proposer
     private var fields: ByteFields
 
     /// The byte arrays, boxed in one reference. A payload is copied about a dozen times between threads and peers, and each copy
@@ -65,17 +66,17 @@ package struct EntryPayload: Equatable, Sendable {
 
     package init(
         kind: EntryKind, version: UInt8 = 1, operation: UInt8 = 0, path: [UInt8] = [], value: [UInt8] = [],
-        options: [UInt8] = [], time: Int64 = 0, client: [UInt8] = [], request: UInt64 = 0
+        options: [UInt8] = [], time: Int64 = 0, client: [UInt8] = [], request: UInt64 = 0, proposer: Proposer = .nobody
     ) {
         self.init(
             rawKind: kind.rawValue, version: version, operation: operation, path: path, value: value, options: options,
-            time: time, client: client, request: request)
+            time: time, client: client, request: request, proposer: proposer)
     }
 
     /// Creates a payload read from disk or from a peer, whose kind may be unknown.
     package init(
         rawKind: UInt8, version: UInt8, operation: UInt8, path: [UInt8], value: [UInt8], options: [UInt8], time: Int64,
-        client: [UInt8], request: UInt64
+        client: [UInt8], request: UInt64, proposer: Proposer = .nobody
     ) {
         self.kind = rawKind
         self.version = version
@@ -83,6 +84,7 @@ package struct EntryPayload: Equatable, Sendable {
         fields = ByteFields(path, value, options, client)
         self.time = time
         self.request = request
+        self.proposer = proposer
     }
 
     package static let empty = EntryPayload(kind: .empty)
@@ -117,6 +119,8 @@ package struct LogEntry: Equatable, Sendable {
         crc.update(UInt64(truncatingIfNeeded: payload.value.count) | UInt64(truncatingIfNeeded: payload.options.count) << 32)
         crc.update(UInt64(bitPattern: payload.time))
         crc.update(payload.request)
+        crc.update(payload.proposer.member.value)
+        crc.update(payload.proposer.run)
         crc.update(payload.path)
         crc.update(payload.value)
         crc.update(payload.options)

@@ -48,7 +48,7 @@ struct ClusterMembershipTests {
     @Test("The addition of a second voter completes when it is durable on the leader, but not on a follower")
     func additionOfSecondVoterCompletesWhenLeaderHasPersistedIt() {
         var singleVoter = membership([member(one)])
-        let completed = singleVoter.recordAppended([adding(two)], isLeading: true).completed
+        let completed = singleVoter.recordAppended([adding(two)], isLeading: true).completed.map(\.request)
         #expect(completed == [7])
         var follower = membership([member(one)])
         let completedOnFollower = follower.recordAppended([adding(two)], isLeading: false).completed

@@ -39,6 +39,7 @@ package struct AppliedState: Sendable {
 /// time.
 package struct AppliedRequest: Sendable {
     package let request: UInt64
+    package let proposer: Proposer
     /// Nil for entries that are not changes of keys.
     package let operation: Command.Operation?
     package let outcome: AppliedOutcome
@@ -48,8 +49,8 @@ package struct AppliedRequest: Sendable {
     /// The time taken to apply the entry.
     package var nanoseconds: Int64 = 0
 
-    package init(request: UInt64, operation: Command.Operation?, outcome: AppliedOutcome) {
-        self.request = request
+    package init(_ payload: EntryPayload, operation: Command.Operation?, outcome: AppliedOutcome) {
+        (request, proposer) = (payload.request, payload.proposer)
         self.operation = operation
         self.outcome = outcome
     }
@@ -85,6 +86,10 @@ package struct AppliedBatch: Sendable {
         self.revisions = revisions
         self.members = members
         self.authStore = authStore
+    }
+
+    package func requests(of proposer: Proposer) -> [UInt64] {
+        results.indices.compactMap { results[$0].proposer == proposer ? results[$0].request : nil }
     }
 
     /// The log index of the entry at this position of `results`.

@@ -126,10 +126,10 @@ struct ClusterMembership {
     ///
     /// - Returns: Whether a member was added, and the requests that complete once the entries are durable, without the new
     ///   member's acknowledgement.
-    mutating func recordAppended(_ entries: [LogEntry], isLeading: Bool) -> (isChanged: Bool, completed: [UInt64]) {
+    mutating func recordAppended(_ entries: [LogEntry], isLeading: Bool) -> (isChanged: Bool, completed: [EntryPayload]) {
         guard entries.hasAny(.membership) else { return (false, []) }
         var isChanged = false
-        var completedRequests: [UInt64] = []
+        var completedRequests: [EntryPayload] = []
         for entry in entries where entry.payload.kind == EntryKind.membership.rawValue {
             guard case .add(let member) = MembershipCodec.decode(entry.payload), !MembershipCodec.isVoid(entry.payload) else {
                 continue
@@ -141,7 +141,7 @@ struct ClusterMembership {
             // overwrite. This does not apply to a learner, which is not part of the quorum.
             let isFirstOfTwo = all.count { !$0.isRemoved && !$0.isLearner } == 1
             if isFirstOfTwo, isLeading, member.id != localID, !member.isLearner {
-                completedRequests.append(entry.payload.request)
+                completedRequests.append(entry.payload)
             }
         }
         return (isChanged, completedRequests)

@@ -57,7 +57,7 @@ package final class Membership: ReplicaComponent {
         let isLeading = raft.isLeading
         let appended = state.recordAppended(entries, isLeading: isLeading)
         if appended.isChanged { updatePeers() }
-        return appended.completed
+        return appended.completed.filter { $0.proposer == context.proposer }.map(\.request)
     }
 
     func handleApplied(_ batch: AppliedBatch) {

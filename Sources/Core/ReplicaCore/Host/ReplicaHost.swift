@@ -9,6 +9,7 @@ import V2Store
 /// All calls are made on the replica's event loop, and all closures must be called on it. Only `PeerNetwork` may call a closure
 /// or the replica before it returns.
 package struct ReplicaHost {
+    let run: UInt64
     let timers: any ReplicaTimers
     let log: any LogQueue
     let state: any StateQueue
@@ -19,12 +20,14 @@ package struct ReplicaHost {
     let onRemoved: () -> Void
 
     /// - Parameters:
+    ///   - run: A random number; see `Proposer.run`.
     ///   - fail: Called with the reason why this member cannot continue.
     ///   - onRemoved: Called when the cluster has removed this member. Must end the process.
     package init(
-        timers: any ReplicaTimers, log: any LogQueue, state: any StateQueue, files: any ReplicaFiles, network: any PeerNetwork,
+        run: UInt64, timers: any ReplicaTimers, log: any LogQueue, state: any StateQueue, files: any ReplicaFiles, network: any PeerNetwork,
         logEvent: @escaping (ReplicaLogEvent) -> Void, fail: @escaping (String) -> Never, onRemoved: @escaping () -> Void
     ) {
+        self.run = run
         self.timers = timers
         self.log = log
         self.state = state

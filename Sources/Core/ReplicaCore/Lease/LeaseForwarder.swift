@@ -23,7 +23,7 @@ struct LeaseForwarder {
     /// one. A lease may have very many keys, so only one lookup per query runs at a time.
     private(set) var keyLookups: [LeaseKeyQuery: (now: [UInt64], next: [UInt64])] = [:]
 
-    /// - Parameter lastNumber: Higher than any number used before a restart, because responses to those requests may still
+    /// - Parameter lastNumber: Far from any number used before a restart, because responses to those requests may still
     ///   arrive.
     init(lastNumber: UInt64) { self.lastNumber = lastNumber }
 

@@ -19,7 +19,7 @@ package final class Leases: ReplicaComponent {
         self.proposals = proposals
         self.reads = reads
         lessor = Lessor(state.leases)
-        forwarder = LeaseForwarder(lastNumber: (context.incarnation & 0xff_ffff_ffff) << 20)
+        forwarder = LeaseForwarder(lastNumber: context.firstNumber)
     }
 
     // MARK: Requests

@@ -77,8 +77,8 @@ final class ForwardedWrites: ReplicaComponent {
             case .nothing, .expired, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions:
                 continue
             }
-            if let member = relay.takeSubscriber(result.request) {
-                sendResult(member, result.request, outcome, term: batch.upTo.term)
+            if relay.unsubscribe(result.request, by: result.proposer.member) {
+                sendResult(result.proposer.member, result.request, outcome, term: batch.upTo.term)
             }
         }
     }

@@ -61,7 +61,7 @@ struct ProposalTracker {
     private static let maxBatchCount = 512
 
     /// - Parameters:
-    ///   - lastRequest: The IDs after this one must differ from those of other members and of earlier runs of this member.
+    ///   - lastRequest: Requests are numbered after this one.
     ///   - maxBytes: The limit for the payloads of all pending proposals. A single proposal of any size is admitted.
     init(maxPending: Int, maxBytes: Int, lastRequest: UInt64) {
         waitList = WaitList(maxPending: maxPending)
@@ -141,17 +141,17 @@ struct ProposalTracker {
 
     func isPending(_ request: UInt64) -> Bool { waitList[request] != nil }
 
-    /// Completes an applied request of any member. Returns nil if no client of this member is waiting for it.
+    /// Completes an applied request of this process. Returns nil if no client is waiting for it.
     mutating func complete(_ request: UInt64, _ outcome: AppliedOutcome) -> DeferredCallback? {
         remove(request).map { Self.callback(of: outcome, to: $0.completion, $0.timing) }
     }
 
-    /// Completes a batch of applied requests.
+    /// Completes the requests of `proposer`, which is this process, in a batch of applied entries.
     mutating func complete(
-        _ batch: AppliedBatch, _ timeline: EntryTimeline, at now: Int64, into callbacks: inout [DeferredCallback]
+        _ batch: AppliedBatch, of proposer: Proposer, _ timeline: EntryTimeline, at now: Int64, into callbacks: inout [DeferredCallback]
     ) {
         let dispatched = timeline.dispatchTime(of: batch.upTo.index)
-        for position in batch.results.indices {
+        for position in batch.results.indices where batch.results[position].proposer == proposer {
             guard let pending = remove(batch.results[position].request) else { continue }
             var timing = pending.timing
             (timing.dispatched, timing.completed) = (dispatched, now)

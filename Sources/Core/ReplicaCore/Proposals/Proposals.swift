@@ -16,15 +16,7 @@ package final class Proposals: ReplicaComponent {
         self.pipeline = pipeline
         tracker = ProposalTracker(
             maxPending: context.configuration.maxPendingProposals, maxBytes: context.configuration.maxPendingProposalBytes,
-            lastRequest: Self.firstRequest(of: context.id, incarnation: context.incarnation))
-    }
-
-    /// The upper 16 bits of a member's request IDs.
-    package static func requestIDPrefix(of member: MemberID) -> UInt64 { member.value & 0xffff }
-
-    /// Makes request IDs distinct from those of other members and of earlier runs of this member.
-    static func firstRequest(of member: MemberID, incarnation: UInt64) -> UInt64 {
-        requestIDPrefix(of: member) << 48 | (incarnation & 0xff_ffff_ffff) << 8
+            lastRequest: context.firstNumber)
     }
 
     /// The number of pending client writes.
@@ -56,6 +48,8 @@ package final class Proposals: ReplicaComponent {
 
     /// Adds a payload to the current batch, and proposes or schedules the batch.
     func addToBatch(_ payload: EntryPayload) {
+        var payload = payload
+        payload.proposer = context.proposer
         switch tracker.addToBatch(payload) {
         case .now: proposeBatch()
         case .alreadyScheduled: break
@@ -100,7 +94,8 @@ package final class Proposals: ReplicaComponent {
         for (position, result) in batch.results.enumerated() where result.nanoseconds > limit {
             guard let kind = result.kind else { continue }
             metrics.counters.slowApplies += 1
-            guard !tracker.isPending(result.request), slowLines.take(at: timers.monotonic) else { continue }
+            let isAwaited = result.proposer == context.proposer && tracker.isPending(result.request)
+            guard !isAwaited, slowLines.take(at: timers.monotonic) else { continue }
             logEvent(
                 .slowApply(
                     batch.index(ofResult: position), operation: kind.name, nanoseconds: result.nanoseconds, expected: limit))
@@ -109,7 +104,7 @@ package final class Proposals: ReplicaComponent {
 
     func handleApplied(_ batch: AppliedBatch) {
         let now = timers.monotonic
-        tracker.complete(batch, pipeline.timeline, at: now, into: &work.callbacks)
+        tracker.complete(batch, of: context.proposer, pipeline.timeline, at: now, into: &work.callbacks)
         tracker.recordCompletions(at: now)
     }
 

@@ -5,7 +5,13 @@ import Raft
 /// A follower with a full disk cannot append to its log, so it never applies its clients' writes and depends on the leader for
 /// the results.
 struct ResultRelay {
-    private var subscriptions: [UInt64: (member: MemberID, until: Int64)] = [:]
+    private struct Request: Hashable {
+        let member: MemberID
+        let number: UInt64
+    }
+
+    /// The time at which each subscription ends.
+    private var subscriptions: [Request: Int64] = [:]
     private let maxSubscriptions: Int
 
     /// - Parameter maxSubscriptions: Further subscriptions are dropped, and their clients time out with an unknown outcome.
@@ -18,13 +24,15 @@ struct ResultRelay {
     ///   - timeout: The nanoseconds for which a client waits at most.
     mutating func subscribe(_ requests: [UInt64], by member: MemberID, at now: Int64, timeout: Int64) {
         if subscriptions.count + requests.count > maxSubscriptions {
-            subscriptions = subscriptions.filter { $0.value.until > now }
+            subscriptions = subscriptions.filter { $0.value > now }
         }
         for request in requests where request != 0 && subscriptions.count < maxSubscriptions {
-            subscriptions[request] = (member, now + timeout)
+            subscriptions[Request(member: member, number: request)] = now + timeout
         }
     }
 
-    /// Removes and returns the member that waits for the result of `request`.
-    mutating func takeSubscriber(_ request: UInt64) -> MemberID? { subscriptions.removeValue(forKey: request)?.member }
+    /// Ends a subscription, and returns whether it existed.
+    mutating func unsubscribe(_ request: UInt64, by member: MemberID) -> Bool {
+        subscriptions.removeValue(forKey: Request(member: member, number: request)) != nil
+    }
 }

@@ -30,7 +30,7 @@ struct WaitList<Waiter> {
         set { if let newValue, waiters[request] != nil { waiters[request] = newValue } }
     }
 
-    /// Returns nil if the request has already completed or was proposed by another member.
+    /// Returns nil if the request has already completed.
     mutating func remove(_ request: UInt64) -> Waiter? { waiters.removeValue(forKey: request) }
 
     /// Removes and returns the waiters whose deadline has passed.

@@ -228,7 +228,7 @@ package final class Replica: ReplicaComponent {
         proposals.handleApplied(batch)
         pipeline.discardTimeline(upTo: batch.upTo.index)
         relay.handleApplied(batch)
-        let requests = raft.machine.wantsAppliedRequests ? batch.results.map(\.request) : []
+        let requests = raft.machine.wantsAppliedRequests ? batch.requests(of: context.proposer) : []
         raft.step(.applied(batch.upTo, requests: requests, members: batch.members))
         proposals.proposeIfDelayed()
         if raft.isEstablishedLeader { startup.handleCaughtUp() }

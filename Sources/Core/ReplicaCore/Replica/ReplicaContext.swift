@@ -1,3 +1,4 @@
+import Codec
 import Raft
 
 /// The references that all components of a `Replica` share. It has no logic and nothing in it is replaced.
@@ -7,11 +8,10 @@ final class ReplicaContext {
     let cluster: MemberID
     /// Nanoseconds.
     let requestTimeout: Int64
-    /// The system time of this run's start in milliseconds. It makes numbers distinct from those of earlier runs.
-    ///
-    /// Not taken from `clock`: while the system time is behind the newest log entry, that starts at the same time in every run,
-    /// and the leader would take this run's forwarded writes for duplicates.
-    let incarnation: UInt64
+    let proposer: Proposer
+    /// Where the numbers of this run's requests start. It is random, so that the leader's late response to an earlier run matches
+    /// none, and leaves room to count.
+    let firstNumber: UInt64
     let host: ReplicaHost
     let work: DeferredWork
     let clock: ClusterClock
@@ -25,13 +25,15 @@ final class ReplicaContext {
         id = stored.member
         cluster = stored.cluster
         requestTimeout = configuration.requestTimeoutNanoseconds
-        incarnation = UInt64(max(0, host.timers.systemTime) / 1_000_000)
+        proposer = Proposer(member: id, run: host.run)
+        firstNumber = host.run >> 1
+        let incarnation = UInt64(max(0, host.timers.systemTime) / 1_000_000)
         work = DeferredWork(network: host.network)
         clock = ClusterClock(host.timers, notBefore: stored.state.newestTime)
         disk = DiskState(isQuarantined: stored.isDiverged)
         let machine = stored.makeMachine(
             configuration, now: host.timers.monotonicMilliseconds, incarnation: incarnation,
-            seed: Proposals.firstRequest(of: id, incarnation: incarnation))
+            seed: host.run)
         raft = RaftNode(machine, configuration, timers: host.timers, work: work, disk: disk, metrics: metrics)
     }
 }

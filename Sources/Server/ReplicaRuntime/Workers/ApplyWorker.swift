@@ -352,8 +352,8 @@ final class ApplyWorker: @unchecked Sendable {
         stateMachine = try StateMachine(
             reader: reader, historyEvents: historyEvents, historyBytes: stateMachine.history.maxBytes,
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
-        (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localRequestPrefix) = (
-            old.watched, old.wantsPrevious, old.localRequestPrefix
+        (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localMember) = (
+            old.watched, old.wantsPrevious, old.localMember
         )
         (stateMachine.isRecording, stateMachine.largeDeletionLimit) = (old.isRecording, old.largeDeletionLimit)
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)

@@ -28,7 +28,7 @@ final class ReplicaThreads: Sendable {
             statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
             logEvent: logEvent, fail: fail)
         inspector = InspectionWorker(directory, isRecording: opened.stateMachine.isRecording, fileLock: fileLock, fail: fail)
-        opened.stateMachine.localRequestPrefix = Proposals.requestIDPrefix(of: opened.log.identity.member)
+        opened.stateMachine.localMember = opened.log.identity.member
         let applyWorker = ApplyWorker(
             stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
             historyEvents: historyEvents, flushWorker: flushWorker, v2ScanWorker: scanWorker, mailbox: mailbox, fail: fail)

@@ -36,8 +36,8 @@ final class ReplayRun {
     init(_ replay: HistoryReplay, _ store: StateWriter) throws(StorageError) {
         (self.replay, self.store, reader) = (replay, store, try store.reader())
         machine = try StateMachine(reader: reader, historyEvents: store.historyEvents)
-        // No request ID has this prefix, so the ranges of transactions are not evaluated.
-        machine.localRequestPrefix = .max
+        // No member has this ID, so the ranges of transactions are not evaluated.
+        machine.localMember = MemberID.none
         start = store.state.applied.index.value
         pending = (replay.history?.segments ?? [])[...]
         storedIndex = replay.stored?.state.state.applied.index.value

@@ -146,8 +146,8 @@ package final class Segment {
         try mapErrors { () throws(SQLiteError) in
             let rows = try connection.prepare(
                 """
-                SELECT "index", term, kind, version, operation, path, value, options, time, client, request, outcome, revision,
-                    keys_index
+                SELECT "index", term, kind, version, operation, path, value, options, time, client, request, proposer, run,
+                    outcome, revision, keys_index
                 FROM log WHERE "index" > \(start) ORDER BY "index"
                 """)
             defer { rows.reset() }
@@ -155,10 +155,10 @@ package final class Segment {
             while last < end, entries.isEmpty || entries.count < limit.items && bytes < limit.bytes {
                 last += 1
                 guard try rows.step(), let entry = LogContents.entry(rows), entry.index.value == last,
-                    let outcome = UInt8(exactly: rows.integer(11)).flatMap(EntryOutcome.init(rawValue:)),
-                    let keysIndex = UInt64(exactly: rows.integer(13))
+                    let outcome = UInt8(exactly: rows.integer(13)).flatMap(EntryOutcome.init(rawValue:)),
+                    let keysIndex = UInt64(exactly: rows.integer(15))
                 else { throw Segment.corruption(connection, "table log, index \(last)", "the entry is missing or invalid") }
-                entries.append(RecordedEntry(entry: entry, outcome: outcome, revision: rows.integer(12), keysIndex: keysIndex))
+                entries.append(RecordedEntry(entry: entry, outcome: outcome, revision: rows.integer(14), keysIndex: keysIndex))
                 bytes += entry.payload.size
             }
             return entries

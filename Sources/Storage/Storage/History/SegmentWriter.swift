@@ -58,7 +58,7 @@ final class SegmentWriter {
         func insert(into table: String, columns: Int) -> String {
             "INSERT INTO \(table) VALUES (\(Array(repeating: "?", count: columns).joined(separator: ", ")))"
         }
-        insertEntry = try prepare(insert(into: "log", columns: 15))
+        insertEntry = try prepare(insert(into: "log", columns: 17))
         insertChange = try prepare(insert(into: "changes", columns: 16))
         insertState = try prepare(insert(into: "states", columns: 6))
         updateHeader = try prepare(
@@ -233,10 +233,12 @@ final class SegmentWriter {
         try row.bind(9, Int64(payload.version))
         try row.bind(10, Int64(payload.operation))
         try row.bind(11, Int64(bitPattern: payload.request))
-        try row.bind(12, text: payload.client)
-        try row.bind(13, blob: payload.path)
-        try row.bind(14, blob: payload.options)
-        try row.bind(15, blob: payload.value)
+        try row.bind(12, Int64(bitPattern: payload.proposer.member.value))
+        try row.bind(13, Int64(bitPattern: payload.proposer.run))
+        try row.bind(14, text: payload.client)
+        try row.bind(15, blob: payload.path)
+        try row.bind(16, blob: payload.options)
+        try row.bind(17, blob: payload.value)
         try row.run()
     }
 

@@ -116,7 +116,7 @@ package struct LogContents {
             guard rows.integer(0) == Int64(bitPattern: expected.value) else {
                 throw corruption(expected, "the entry is missing; the next one is \(rows.integer(0))")
             }
-            guard let entry = LogContents.entry(rows), let stored = UInt32(exactly: rows.integer(11)) else {
+            guard let entry = LogContents.entry(rows), let stored = UInt32(exactly: rows.integer(13)) else {
                 throw corruption(expected, "a number is out of range")
             }
             let checksum = entry.checksum(after: link.checksum)
@@ -152,7 +152,7 @@ package struct LogContents {
 
     /// The columns in the order that `entry` reads them, followed by the checksum.
     static let columns =
-        "\"index\", term, kind, version, operation, path, value, options, time, client, request, checksum"
+        "\"index\", term, kind, version, operation, path, value, options, time, client, request, proposer, run, checksum"
 
     static func entry(_ row: Statement) -> LogEntry? {
         guard let kind = UInt8(exactly: row.integer(2)), let version = UInt8(exactly: row.integer(3)),
@@ -163,6 +163,7 @@ package struct LogContents {
             payload: EntryPayload(
                 rawKind: kind, version: version, operation: operation, path: row.bytes(5), value: row.bytes(6),
                 options: row.bytes(7), time: row.integer(8), client: row.bytes(9),
-                request: UInt64(bitPattern: row.integer(10))))
+                request: UInt64(bitPattern: row.integer(10)),
+                proposer: Proposer(member: MemberID(UInt64(bitPattern: row.integer(11))), run: UInt64(bitPattern: row.integer(12)))))
     }
 }

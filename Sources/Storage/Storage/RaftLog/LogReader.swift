@@ -66,13 +66,13 @@ package final class LogReader {
             while try selectEntries.step() {
                 let expected = link.position.index.next
                 guard let entry = LogContents.entry(selectEntries), entry.index == expected, entry.term >= link.position.term,
-                    selectEntries.integer(11) == Int64(entry.checksum(after: link.checksum))
+                    selectEntries.integer(13) == Int64(entry.checksum(after: link.checksum))
                 else {
                     throw SQLiteError(
                         extendedCode: 11, message: "the entry is missing, or it or its predecessor was modified",
                         file: connection.path, sql: "table log, index \(expected)")
                 }
-                link = ChainLink(position: entry.position, checksum: UInt32(truncatingIfNeeded: selectEntries.integer(11)))
+                link = ChainLink(position: entry.position, checksum: UInt32(truncatingIfNeeded: selectEntries.integer(13)))
                 if !body(entry) { return }
             }
         } catch { throw StorageError(error) }

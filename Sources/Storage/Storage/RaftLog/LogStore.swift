@@ -134,7 +134,7 @@ package final class LogStore {
                 try bind(hardState, to: state)
                 try state.run()
                 if start != .origin { try recordCompactionPoint(start, connection) }
-                let insert = try RowInserter(connection, into: "log", columns: 12)
+                let insert = try RowInserter(connection, into: "log", columns: 14)
                 insert.expect(entries.count)
                 var checksum = start.checksum
                 for entry in entries {
@@ -190,7 +190,7 @@ package final class LogStore {
         try contents.requireHardState(consistentWith: tail)
         let statements = try mapErrors { () throws(SQLiteError) in
             (
-                try RowInserter(connection, into: "log", columns: 12),
+                try RowInserter(connection, into: "log", columns: 14),
                 try connection.prepare("UPDATE hard_state SET term = ?, vote = ?, \"commit\" = ?, checksum = ? WHERE only = 1"),
                 try connection.prepare("DELETE FROM log WHERE \"index\" <= ?"),
                 try connection.prepare("DELETE FROM log WHERE \"index\" >= ?"),
@@ -338,7 +338,9 @@ package final class LogStore {
         try row.bind(before + 9, payload.time)
         try row.bind(before + 10, text: payload.client)
         try row.bind(before + 11, Int64(bitPattern: payload.request))
-        try row.bind(before + 12, Int64(checksum))
+        try row.bind(before + 12, Int64(bitPattern: payload.proposer.member.value))
+        try row.bind(before + 13, Int64(bitPattern: payload.proposer.run))
+        try row.bind(before + 14, Int64(checksum))
         try inserter.insert()
     }
 

@@ -24,7 +24,7 @@ package struct AppliedBatchBuilder {
         }
         let isKeys = entry.payload.kind == EntryKind.keys.rawValue
         let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
-        var result = AppliedRequest(request: entry.payload.request, operation: operation, outcome: outcome)
+        var result = AppliedRequest(entry.payload, operation: operation, outcome: outcome)
         (result.kind, result.nanoseconds) = (ApplyKind(entry.payload), nanoseconds)
         result.largeDeletions = machine.largeDeletions
         results.append(result)

@@ -19,9 +19,9 @@ package final class StateMachine {
     package var watched = WatchedPaths()
     /// Whether an MVCC watcher wants the previous value of each changed key.
     package var wantsPrevious = false
-    /// The upper 16 bits of this member's request ids. Ranges in other members' transactions are not evaluated, because no client
+    /// This member. Ranges in other members' transactions are not evaluated, because no client
     /// here awaits them. Nil evaluates all.
-    package var localRequestPrefix: UInt64?
+    package var localMember: MemberID?
     /// Whether write buffers carry what `HistoryWriter` needs. Set it before applying anything.
     package var isRecording: Bool {
         get { tree.table.isRecording }
@@ -169,7 +169,7 @@ package final class StateMachine {
         guard try isAllowed(command, entry.payload) else { return .denied }
         mvccStore.table.time = entry.payload.time
         mvccStore.table.client = entry.payload.client
-        let isLocal = localRequestPrefix.map { $0 == entry.payload.request >> 48 } ?? true
+        let isLocal = localMember.map { $0 == entry.payload.proposer.member } ?? true
         let applied = try mvccStore.apply(command, wantsPrevious: wantsPrevious, wantsRanges: isLocal)
         largeDeletions = applied.largeDeletions
         return .revisions(applied.outcome, events: applied.events, revision: mvccStore.current)

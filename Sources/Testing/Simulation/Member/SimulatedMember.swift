@@ -61,7 +61,7 @@ final class SimulatedMember {
         flushThread = SimulatedFlushThread(loop)
         applyThread = SimulatedApplyThread(loop, logThread, flushThread)
         let host = ReplicaHost(
-            timers: loop, log: logThread, state: applyThread, files: files, network: links,
+            run: loop.world.random.next(), timers: loop, log: logThread, state: applyThread, files: files, network: links,
             logEvent: { loop.world.running(loop.process)?.observe($0) },
             // The replica cannot continue, and neither can the run.
             fail: { preconditionFailure("simulation: seed \(loop.world.seed): \(loop.id): \($0)") },
