@@ -24,8 +24,6 @@ struct DirectoryLink: Equatable {
     func write(to file: String) throws(StorageError) {
         guard DirectoryLink(file: file) != self else { return }
         try FileOperations.replace(file, with: "\(token)\n\(path)\n")
-        // The mode of the directory decides who may inspect the member.
-        chmod(file, 0o644)
     }
 }
 

@@ -121,6 +121,7 @@ final class LogPlacement {
         try DirectoryLink(token: token, path: data).write(to: target.ownerFile)
         let path = wal == data ? "." : wal.hasPrefix(data + "/") ? String(wal.dropFirst(data.count + 1)) : wal
         try DirectoryLink(token: token, path: path).write(to: directory.walLinkFile)
+        if geteuid() == 0 { for file in [target.ownerFile, directory.walLinkFile] { directory.shareAsMember(file) } }
     }
 }
 
@@ -157,20 +158,18 @@ extension DataDirectory {
                 + "or \(walLinkFile) if all files in \(member) were replaced")
     }
 
-    /// Creates an empty log in the WAL directory, so that it is never more readable than `member/` would make it. SQLite gives the
-    /// WAL the mode of its database.
+    /// Creates an empty log in the WAL directory, with the owner of `member/`.
     package func prepareNewLog() throws(StorageError) {
         guard walLink != nil, !FileOperations.exists(log) else { return }
         try FileOperations.createPrivateFile(log)
         shareAsMember(log)
     }
 
-    /// Gives a file the owner and the readers of `member/`. A WAL directory is often a mount point that everyone can enter.
+    /// Gives a file the owner of `member/`, whose server could not open it if root has created it.
     fileprivate func shareAsMember(_ file: String) {
         var status = stat()
         guard stat(member, &status) == 0 else { return }
         FileOperations.setOwner(of: file, like: status)
-        chmod(file, status.st_mode & 0o044 | 0o600)
     }
 
     /// Makes `member/log.db` a symbolic link to the log in the WAL directory. Only `sqlite3` uses it, so a failure is ignored.
