@@ -39,7 +39,8 @@ struct KeyVisibilityTests {
             let end = try files.status().current.index
             for (user, expected) in [("alice", Self.readable), ("nobody", [])] {
                 let keys = visibility(selection, to: user).keysToScan
-                let changes = try files.changes(of: keys, where: nil, from: ChangeCursor(after: 0), upTo: end, limit: PageLimit()) { false }
+                let changes = try files.changes(of: keys, where: nil, from: ChangeCursor(after: 0), upTo: end, limit: PageLimit())
+                { false }
                 #expect(names(changes.changes.map(\.key)) == expected)
                 let page = try files.differences(of: keys, where: nil, after: 0, upTo: end, limit: PageLimit())
                 #expect(names(page.differences.map(\.key)) == expected)
@@ -60,7 +61,8 @@ struct KeyVisibilityTests {
     func cursorOutsideThePermissionsStartsNoScanThere(space: KeySpace) throws {
         try SampleFiles.inspect(Self.readable + Self.others) { files in
             var sized: [[UInt8]] = []
-            try files.visitKeySizes(of: visibility(KeySelection(space, prefix: [])).keysToScan, after: Self.bytes("/other/3")) { key, _ in
+            try files.visitKeySizes(of: visibility(KeySelection(space, prefix: [])).keysToScan, after: Self.bytes("/other/3")) {
+                key, _ in
                 sized.append(key)
                 return true
             }
@@ -74,6 +76,9 @@ struct KeyVisibilityTests {
         var named = KeySelection(subtree: Self.bytes("/app/_b"))
         named.range = half.range
         let ranges = visibility(named).keysToScan.rangesToScan
-        #expect(["/app/_b/k", "/app/_b-x", "/app/_c"].map { key in ranges.contains { $0.contains(Self.bytes(key)) } } == [true, false, false])
+        #expect(
+            ["/app/_b/k", "/app/_b-x", "/app/_c"].map { key in ranges.contains { $0.contains(Self.bytes(key)) } } == [
+                true, false, false,
+            ])
     }
 }

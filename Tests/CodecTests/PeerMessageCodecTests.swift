@@ -11,7 +11,8 @@ struct PeerMessageCodecTests {
     private static let payload = EntryPayload(
         rawKind: 1, version: 1, operation: 2, path: [0x2f, 0x61], value: [0x76], options: [], time: -2, client: [0x63],
         request: 0x1122, proposer: Proposer(member: from, run: 0xa))
-    private static let payloadHex = "010102" + "022f61" + "0176" + "00" + "feffffffffffffff" + "0163" + "2211000000000000" + endpoints
+    private static let payloadHex =
+        "010102" + "022f61" + "0176" + "00" + "feffffffffffffff" + "0163" + "2211000000000000" + endpoints
 
     private static func raft(_ body: Message.Body, _ payloads: [EntryPayload] = []) -> PeerMessage {
         .raft(Message(from: from, to: to, term: 300, body: body), payloads: payloads)

@@ -27,7 +27,13 @@ extension FuzzTarget {
 
     /// Input: as for `backup`. The changed file is salvaged, and the result is checked.
     static let salvage = FuzzTarget(name: "salvage") {
-        [[0, 0, 0] + bytes("SQLite format 3"), [0, 9, 0] + bytes("damage"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200]]
+        let file = try validBackup.get()
+        return try [
+            [0, 0, 0] + bytes("SQLite format 3"), [0, 9, 0] + bytes("damage"),
+            file.edit("nodes", "parent", kind: 2, to: bytes("x")), file.edit("nodes", "name", kind: 2, to: []),
+            file.edit("nodes", "created", kind: 1, to: [99]), file.edit("nodes", "dir", kind: 1, to: [1]),
+            file.edit("nodes", "modified", kind: 1, to: [1, 0, 0, 0, 0]),
+        ]
     } run: { input in
         try withScratchDirectory { path in
             let (file, directory) = (path + "/backup.db", path + "/salvaged")
@@ -90,6 +96,14 @@ struct EditableDatabase: Sendable {
         var columns: [(table: String, name: String, key: String)] = []
         while try rows.step() { columns.append((rows.text(0), rows.text(1), rows.text(2))) }
         self.columns = columns
+    }
+
+    /// The record that sets a cell in the first row of a table.
+    func edit(_ table: String, _ column: String, kind: UInt8, to data: [UInt8]) throws -> [UInt8] {
+        guard let position = columns.firstIndex(where: { $0.table == table && $0.name == column }) else {
+            throw StorageError.rejected("there is no column \(table).\(column)")
+        }
+        return [kind, UInt8(position), 0] + data
     }
 
     /// - Parameter input: Records as described at `FuzzTarget.backup`.

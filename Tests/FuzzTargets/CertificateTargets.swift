@@ -37,12 +37,16 @@ private let sample = Result {
         func der(_ tag: UInt8, _ content: [UInt8]) -> [UInt8] { [tag, UInt8(content.count)] + content }
         let root = try TestAuthority()
         let intermediate = try TestAuthority("Intermediate", parent: root, excludedDomains: ["bad.test", ".other.test"])
-        let names = [der(0x81, bytes("a@b.test")), der(0x82, bytes("*.b.test")), der(0x86, bytes("x://b.test:1/p")), der(0x87, [1, 2, 3, 4])]
+        let names = [
+            der(0x81, bytes("a@b.test")), der(0x82, bytes("*.b.test")), der(0x86, bytes("x://b.test:1/p")),
+            der(0x87, [1, 2, 3, 4]),
+        ]
         let leaf = try intermediate.issue("x", printableName: "y", encodedNames: der(0x30, Array(names.joined())))
         try root.pair.write(to: path, as: "root")
         return (
             try [leaf, intermediate.pair, root.pair].map { try PEMDocument(pemString: $0.certificate).derBytes },
-            try TrustRoots(file: path + "/root.pem"), try [root.revocations([intermediate.pair]), intermediate.revocations([leaf])]
+            try TrustRoots(file: path + "/root.pem"),
+            try [root.revocations([intermediate.pair]), intermediate.revocations([leaf])]
         )
     }
 }

@@ -93,7 +93,8 @@ private enum HTTP1 {
         case "/config/local/log": return [("PUT", "", v2Bodies[5].body)]
         case "/v3/", "/v3beta/", "/v3alpha/": return [("POST", "kv/range", ExampleCall.all[0].json)]
         case _ where path.hasPrefix("/etclite/inspect/"):
-            let query = #"{"key":"Lw==","rangeEnd":"AA==","cursor":"L2E=","index":2,"after":1,"upTo":4,"skip":0,"limit":2,"depth":1}"#
+            let query =
+                #"{"key":"Lw==","rangeEnd":"AA==","cursor":"L2E=","index":2,"after":1,"upTo":4,"skip":0,"limit":2,"depth":1}"#
             return [("POST", "?serializable=true", query)]
         default: return row.methods.prefix(1).map { (String($0), "", "") }
         }

@@ -89,7 +89,8 @@ struct RevocationListTests {
         try directory.write(authority.revocations([bad]) + intermediate.revocations([authority.pair]), "crl.pem")
         let verifier = try ChainVerifier(TrustRoots(file: directory.path + "/ca.pem"), read())
         func verify(_ leaf: TestAuthority.Pair) throws {
-            try verifier.verify(NIOSSLCertificate.fromPEMBytes(Array((leaf.certificate + intermediate.certificate).utf8)), for: .client)
+            try verifier.verify(
+                NIOSSLCertificate.fromPEMBytes(Array((leaf.certificate + intermediate.certificate).utf8)), for: .client)
         }
         try verify(good)
         let error = try #require(throws: TLSError.self) { try verify(bad) }

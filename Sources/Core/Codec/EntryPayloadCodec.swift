@@ -30,6 +30,7 @@ enum EntryPayloadCodec {
         else { return nil }
         return EntryPayload(
             rawKind: kind, version: version, operation: operation, path: path, value: value, options: options,
-            time: Int64(bitPattern: time), client: client, request: request, proposer: Proposer(member: MemberID(member), run: run))
+            time: Int64(bitPattern: time), client: client, request: request,
+            proposer: Proposer(member: MemberID(member), run: run))
     }
 }

@@ -128,7 +128,9 @@ package final class TLSPolicy: Sendable {
         } catch {
             return .rejected("tls: \(error)")
         }
-        if let reason = state.withLock({ $0.contexts.revocations?.rejectionMessage(of: info, ofAnyIssuer: true) }) { return .rejected(reason) }
+        if let reason = state.withLock({ $0.contexts.revocations?.rejectionMessage(of: info, ofAnyIssuer: true) }) {
+            return .rejected(reason)
+        }
         // A resumed session skips verification, and its certificate may have expired since the first handshake.
         if !isOutbound, let problem = info.validityError(at: CertificateTime.now()) { return .rejected("tls: \(problem)") }
         if let reason = nameRejection(in: info) { return .rejected(reason) }

@@ -17,7 +17,9 @@ struct QuotaAlarmTests {
         #expect(quota.requiredAlarmState(inUse: 1500, isRaised: true) == false)
     }
 
-    @Test("A rejected write raises the alarm until it would fit, or most of the quota is free", arguments: [(1000, 600), (9000, 400)])
+    @Test(
+        "A rejected write raises the alarm until it would fit, or most of the quota is free",
+        arguments: [(1000, 600), (9000, 400)])
     func rejectedWriteRaisesAlarmUntilItFits(bytes: Int, clearedAt: Int) {
         var quota = Quota(maxBytes: 1600, isStrict: false)
         #expect(quota.mayGrow(by: 100, inUse: 1500) == true)

@@ -24,7 +24,8 @@ package struct ReplicaHost {
     ///   - fail: Called with the reason why this member cannot continue.
     ///   - onRemoved: Called when the cluster has removed this member. Must end the process.
     package init(
-        run: UInt64, timers: any ReplicaTimers, log: any LogQueue, state: any StateQueue, files: any ReplicaFiles, network: any PeerNetwork,
+        run: UInt64, timers: any ReplicaTimers, log: any LogQueue, state: any StateQueue, files: any ReplicaFiles,
+        network: any PeerNetwork,
         logEvent: @escaping (ReplicaLogEvent) -> Void, fail: @escaping (String) -> Never, onRemoved: @escaping () -> Void
     ) {
         self.run = run

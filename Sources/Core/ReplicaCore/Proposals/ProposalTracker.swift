@@ -148,7 +148,8 @@ struct ProposalTracker {
 
     /// Completes the requests of `proposer`, which is this process, in a batch of applied entries.
     mutating func complete(
-        _ batch: AppliedBatch, of proposer: Proposer, _ timeline: EntryTimeline, at now: Int64, into callbacks: inout [DeferredCallback]
+        _ batch: AppliedBatch, of proposer: Proposer, _ timeline: EntryTimeline, at now: Int64,
+        into callbacks: inout [DeferredCallback]
     ) {
         let dispatched = timeline.dispatchTime(of: batch.upTo.index)
         for position in batch.results.indices where batch.results[position].proposer == proposer {

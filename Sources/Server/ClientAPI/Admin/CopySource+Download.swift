@@ -7,6 +7,7 @@ extension CopySource {
     ///
     /// - Parameter recipient: The address, with the user or the member if there is one.
     func logDownload(by recipient: [UInt8], through route: String) {
-        Logger(label: "etcdserver").notice("sending a copy of the state (\(size) bytes) to \(GoFormat.quoted(recipient)) through \(route)")
+        Logger(label: "etcdserver").notice(
+            "sending a copy of the state (\(size) bytes) to \(GoFormat.quoted(recipient)) through \(route)")
     }
 }

@@ -44,7 +44,8 @@ struct KeyVisibility: Sendable {
     /// The v2 patterns as sorted, disjoint ranges.
     private var readablePaths: [KeyRange] {
         let ranges = access.readablePatterns(user).flatMap { pattern -> [KeyRange] in
-            let range = pattern.last == UInt8(ascii: "*") ? KeySelection(.v2, prefix: pattern.dropLast()).range : KeyRange(pattern)
+            let range =
+                pattern.last == UInt8(ascii: "*") ? KeySelection(.v2, prefix: pattern.dropLast()).range : KeyRange(pattern)
             return range.start.last == UInt8(ascii: "/") ? [KeyRange(range.start.dropLast()), range] : [range]
         }
         // Two of them overlap only if one contains the other, and that one sorts first.

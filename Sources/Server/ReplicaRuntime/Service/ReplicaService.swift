@@ -51,7 +51,8 @@ package final class ReplicaService: @unchecked Sendable {
         files.onDiverged = onDiverged
         let network = PeerConnections(of: identity.member, addresses: PeerAddressRecorder(directory))
         let host = ReplicaHost(
-            run: .random(in: .min ... .max), timers: LoopTimers(loop), log: queues, state: queues, files: files, network: network, logEvent: logEvent,
+            run: .random(in: .min ... .max), timers: LoopTimers(loop), log: queues, state: queues, files: files, network: network,
+            logEvent: logEvent,
             fail: { fail(.failed($0)) }, onRemoved: onRemoved)
         let replica = Replica(configuration, opened.stored, host: host)
         let service = ReplicaService(loop: loop, replica: replica, files: files, queues: queues, network: network)

@@ -164,6 +164,7 @@ package struct LogContents {
                 rawKind: kind, version: version, operation: operation, path: row.bytes(5), value: row.bytes(6),
                 options: row.bytes(7), time: row.integer(8), client: row.bytes(9),
                 request: UInt64(bitPattern: row.integer(10)),
-                proposer: Proposer(member: MemberID(UInt64(bitPattern: row.integer(11))), run: UInt64(bitPattern: row.integer(12)))))
+                proposer: Proposer(
+                    member: MemberID(UInt64(bitPattern: row.integer(11))), run: UInt64(bitPattern: row.integer(12)))))
     }
 }

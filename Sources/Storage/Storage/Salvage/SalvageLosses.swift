@@ -6,7 +6,7 @@ import V2Store
 package struct LostKey: Equatable, Sendable {
     /// The raw values appear in JSON output.
     package enum Reason: String, Sendable, CaseIterable {
-        /// Not restored: the key existed, but its value is unreadable.
+        /// Not restored: the key existed, but its value is unreadable or its row is invalid.
         case unreadable
         /// Not restored: the key existed at some time, but its last state is unknown.
         case unconfirmed

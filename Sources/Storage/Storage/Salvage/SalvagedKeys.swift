@@ -168,6 +168,12 @@ final class SalvagedKeys {
     }
 
     private func add(_ node: TreeNode, at path: TreePath, to target: StateImport) throws(StorageError) {
+        // A valid page checksum does not make a row valid. The index needs room to grow.
+        guard FullVerification.problem(path, node, index: 1 << 61) == nil else {
+            return try run("INSERT OR REPLACE INTO lost VALUES (?, ?, 'unreadable')", .v2, path.bytes)
+        }
+        // The page of this row may be newer than that of the stored index.
+        if node.modified > target.tree.index { target.advance(toIndex: node.modified) }
         for ancestor in path.ancestors where try !target.isDirectory(ancestor) {
             try target.add(TreeNode(isDirectory: true, created: node.created, modified: node.created), at: ancestor)
             try run("INSERT OR REPLACE INTO lost VALUES (?, ?, 'recreated')", .v2, ancestor.bytes)

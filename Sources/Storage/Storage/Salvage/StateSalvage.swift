@@ -224,7 +224,7 @@ package final class StateSalvage {
         target.set(metadata.access, members: metadata.members)
         for (id, seconds) in metadata.leases { target.grant(lease: id, seconds: seconds) }
         try keys.write(to: target, progress: progress)
-        target.advance(toIndex: mark.position.keysIndex)
+        target.advance(toIndex: max(target.tree.index, mark.position.keysIndex))
         target.advance(toRevision: mark.position.revision, compacted: mark.position.revision > 1 ? mark.position.revision : 0)
         let position = LogPosition(index: Index(mark.index), term: mark.term)
         try target.finish(at: position)

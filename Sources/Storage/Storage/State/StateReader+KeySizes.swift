@@ -32,7 +32,8 @@ extension StateReader {
                     let key = rows.bytes(0)
                     if rows.isNull(1) { throw ValueLog.missingValueError(connection.path) }
                     if keys.contains(key) {
-                        sizes.append(KeySize(key: key, valueBytes: Int(clamping: rows.integer(1)), isDirectory: rows.integer(2) != 0))
+                        sizes.append(
+                            KeySize(key: key, valueBytes: Int(clamping: rows.integer(1)), isDirectory: rows.integer(2) != 0))
                     }
                     (scanned, keyBytes) = (scanned + 1, keyBytes + key.count)
                     if scanned >= count || keyBytes >= 4 << 20 { return (sizes, key) }
@@ -76,7 +77,8 @@ extension StateReader {
         let path = range.start.isEmpty && !isSingle ? [UInt8(ascii: "/")] : range.start
         let (first, last) = (split(path), cursor.map(split))
         let isInDirectory = last.map { $0.parent == first.parent } ?? true
-        let names = isSingle ? KeyRange(Array(first.name), .before(first.name + [0])) : KeySelection(.v2, prefix: Array(first.name)).range
+        let names =
+            isSingle ? KeyRange(Array(first.name), .before(first.name + [0])) : KeySelection(.v2, prefix: Array(first.name)).range
         let isPath = path.first == UInt8(ascii: "/")
         let rows = try connection.prepare(
             """

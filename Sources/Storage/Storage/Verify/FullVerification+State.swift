@@ -48,7 +48,8 @@ extension FullVerification {
         if let problem = try ValueLog.findProblem(reader) { report(file, "table change_values", problem) }
     }
 
-    private static func problem(_ path: TreePath, _ node: TreeNode, index: UInt64) -> String? {
+    /// The reason why no store at the v2 index `index` can hold this node; nil if there is none.
+    static func problem(_ path: TreePath, _ node: TreeNode, index: UInt64) -> String? {
         if path.isRoot || !path.isClean || path.name.contains(UInt8(ascii: "/")) { return "its path is not clean" }
         if node.isDirectory, !node.value.isEmpty { return "a directory with a value" }
         if node.created > node.modified { return "modified index \(node.modified) is below created index \(node.created)" }

@@ -37,7 +37,8 @@ extension V3 {
         /// Decodes an error response or an error frame; returns nil if the JSON is neither.
         static func rejection(in json: [UInt8]) -> CallError? {
             let body =
-                (try? CheckedJSON.decode(ErrorFrame.self, from: json).error) ?? (try? CheckedJSON.decode(ErrorBody.self, from: json))
+                (try? CheckedJSON.decode(ErrorFrame.self, from: json).error)
+                ?? (try? CheckedJSON.decode(ErrorBody.self, from: json))
             guard let body, let code = body.code ?? body.grpcCode else { return nil }
             return .rejected(code: code, message: body.message ?? body.error ?? "")
         }
