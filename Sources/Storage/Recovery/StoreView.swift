@@ -51,6 +51,7 @@ package final class StoreView {
         if files == nil, HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
         let opened = try mappingStorageErrors { () throws(StorageError) in
             if let files { return try RecordedStore(archive: files) }
+            try directory.requireSupportedFormat()
             let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
             return try RecordedStore(directory, reader: reader, progress: progress)
         }
