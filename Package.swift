@@ -91,7 +91,7 @@ let targets: [Target] = [
         ] + nio),
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
-    module("Net/HTTPTransport", ["GoCompat", "TLS", logging] + nio + [nioHTTP] + nioTLS),
+    module("Net/HTTPTransport", ["GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", [nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
@@ -206,7 +206,7 @@ let targets: [Target] = [
     tests(
         "RecoveryTests",
         [
-            "Presentation", "TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC",
+            "EtcdFormats", "Presentation", "TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC",
             "Codec",
         ]),
     tests(

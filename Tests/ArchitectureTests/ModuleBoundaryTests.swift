@@ -20,7 +20,7 @@ private enum Boundaries {
                 "History", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
             ],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec"], "TLS": [],
-            "HTTPTransport": ["TLS"],
+            "HTTPTransport": ["CResolver", "TLS"],
             "CZlib": [], "GRPCTransport": ["CZlib", "HTTPTransport"],
             "Discovery": ["CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],

@@ -1,11 +1,6 @@
-import NIOConcurrencyHelpers
-import NIOCore
-import NIOPosix
-import NIOSSL
 import Testing
 
 @testable import HTTPTransport
-@testable import TLS
 
 private final class StubConnection: ConnectionListElement {
     var position = -1
@@ -60,44 +55,4 @@ struct TLSHandshakeTrackerTests {
         #expect(handshakes.recordRejection(second: 3) == 0)
         #expect(handshakes.rejectedTotal == 8)
     }
-}
-
-@Suite("DNS checks of subject alternative names")
-struct SANResolverTests {
-    @Test("While DNS is unresponsive, checks beyond the queue limit are rejected at once; later ones succeed")
-    func checksBeyondQueueLimitAreRejectedUntilQueueDrains() async throws {
-        let files = try TestCertificateFiles()
-        let info = try CertificateInfo(
-            #require(NIOSSLCertificate.fromPEMBytes(Array(files.authority.certificate.utf8)).first), in: nil)
-        let loop = MultiThreadedEventLoopGroup.singleton.next()
-        let (gate, lookupCount) = (ConditionLock(value: false), NIOLockedValueBox(0))
-        let resolver = try await loop.submit {
-            NIOLoopBound(
-                SANResolver(loop: loop) { info, _, isCancelled in
-                    lookupCount.withLockedValue { $0 += 1 }
-                    gate.lock(whenValue: true)
-                    gate.unlock()
-                    return isCancelled() ? .rejected("late") : .admitted(info)
-                }, eventLoop: loop)
-        }.get()
-        let waiting = try await loop.submit {
-            (0...SANResolver.maxPending).map {
-                resolver.value.admit(info, from: "192.0.2.1", within: .seconds($0 == 0 ? -1 : 600))
-            }
-        }.get()
-        gate.lock()
-        gate.unlock(withValue: true)
-        var reasons: [String?] = []
-        for future in waiting { reasons.append(try await future.get().reason) }
-        #expect(reasons.first == "late" && reasons.dropFirst().dropLast().allSatisfy { $0 == nil })
-        #expect(reasons.last == "tls: too many certificates are waiting for DNS lookups")
-        #expect(lookupCount.withLockedValue { $0 } == SANResolver.maxPending)
-        let next = try await loop.flatSubmit { resolver.value.admit(info, from: "192.0.2.1", within: .seconds(600)) }.get()
-        #expect(next.reason == nil)
-        try await loop.submit { resolver.value.stop() }.get()
-    }
-}
-
-extension TLSPolicy.Admission {
-    fileprivate var reason: String? { if case .rejected(let reason) = self { reason } else { nil } }
 }

@@ -42,37 +42,32 @@ struct BootstrapQuorumTests {
     func quorumNeedsMajorityIncludingSelf(count: UInt64, needed: Int) throws {
         #expect(quorum(count).requiredResponses == needed)
         let responses = (0..<needed).map { (url: "\($0)", cluster: running(Int(count))) }
-        let isEnough = try quorum(count).hasQuorum(responses, isFirst: false)
-        let isTooFew = try quorum(count).hasQuorum(Array(responses.dropLast()), isFirst: false)
+        let isEnough = try quorum(count).hasQuorum(responses, logsStatus: false)
+        let isTooFew = try quorum(count).hasQuorum(Array(responses.dropLast()), logsStatus: false)
         #expect(isEnough && !isTooFew)
     }
 
     @Test("A member that has published client URLs has lost its data and cannot bootstrap again")
     func publishedMemberCannotBootstrapAgain() {
         let text = failure {
-            _ = try quorum(3).hasQuorum([("x", running(3)), ("y", running(3, published: [1, 2]))], isFirst: true)
+            _ = try quorum(3).hasQuorum([("x", running(3)), ("y", running(3, published: [1, 2]))], logsStatus: true)
         }
         #expect(text == "member 1 has already been bootstrapped. To make room for a new member, run: etclitectl member remove 1")
         // The others have published and this member has not, so it is only late.
-        #expect(failure { _ = try quorum(3).hasQuorum([("y", running(3, published: [2, 3]))], isFirst: true) } == nil)
+        #expect(failure { _ = try quorum(3).hasQuorum([("y", running(3, published: [2, 3]))], logsStatus: true) } == nil)
     }
 
     @Test("A member that the running cluster does not list was removed and cannot bootstrap again")
     func removedMemberCannotBootstrapAgain() {
         let others = RunningCluster(clusterID: 0xc, members: Array(running(3, published: [2, 3]).members.dropFirst()))
-        let text = failure { _ = try quorum(3).hasQuorum([("http://x", others)], isFirst: true) }
+        let text = failure { _ = try quorum(3).hasQuorum([("http://x", others)], logsStatus: true) }
         #expect(text?.hasPrefix("member 1 was removed from the cluster according to the member at http://x; ") == true)
         #expect(text?.contains("use --initial-cluster-state existing") == true)
     }
 
-    @Test("A running cluster with another ID aborts startup, but one that is still bootstrapping does not")
-    func clusterIDMismatchFailsOnlyForRunningCluster() throws {
-        let text = failure {
-            _ = try quorum(3).hasQuorum([("http://x", running(3, cluster: 0xd, published: [2]))], isFirst: true)
-        }
-        #expect(text?.hasPrefix("the member at http://x belongs to cluster d, not c; ") == true)
-        #expect(text?.contains("use --initial-cluster-state existing") == true)
-        let isEnough = try quorum(3).hasQuorum([("http://x", running(3, cluster: 0xd))], isFirst: true)
+    @Test("A member of another cluster neither counts nor aborts startup", arguments: [[], [2]] as [Set<UInt64>])
+    func memberOfAnotherClusterIsIgnored(published: Set<UInt64>) throws {
+        let isEnough = try quorum(3).hasQuorum([("http://x", running(3, cluster: 0xd, published: published))], logsStatus: true)
         #expect(!isEnough)
     }
 

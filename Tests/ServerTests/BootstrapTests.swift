@@ -196,7 +196,6 @@ struct BootstrapTests {
                 last(["member", "proxy"], files)
                     == LaunchResult.fatal("invalid datadir. Both member and proxy directories exist."))
         }
-        #expect(last(["member"], ["snap", "wal"])?.contains("holds files of etcd") == true)
         let stray = LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": ["stray"]]))
         #expect(
             stray.notices.contains(

@@ -66,13 +66,6 @@ struct AdmissionTests {
         #expect(info.commonName == "mary")
     }
 
-    @Test func nameWithANULByteIsNotResolved() throws {
-        let info = try CertificateInfo(certificate(authority.issue("x", hosts: ["localhost\0.ok.test"])), in: nil)
-        let admission = TLSPolicy.admitByDNSLookup(info, from: "127.0.0.1", isCancelled: { false })
-        let isAdmitted = if case .admitted = admission { true } else { false }
-        #expect(!isAdmitted)
-    }
-
     /// The reason for which a client's chain is rejected; empty if it is accepted.
     private func chainRejection(_ pairs: [TestAuthority.Pair]) throws -> String {
         let verifier = ChainVerifier(try TrustRoots(file: directory.path + "/ca.pem"), nil)
@@ -115,53 +108,6 @@ struct AdmissionTests {
         #expect(try rejection(policy, authority.issue("x", hosts: ["10.0.0.1"]), from: nil) == nil)
         #expect(try rejection(policy, authority.issue("x", hosts: ["10.0.0.1"]), isOutbound: true) == nil)
         #expect(try rejection(policy, authority.issue("x", hosts: ["localhost"])) == "undecided")
-
-        guard
-            case .needsDNSLookup(let local) = policy.checkAdmission(
-                try certificate(authority.issue("x", hosts: ["localhost"])), from: "127.0.0.1")
-        else {
-            Issue.record("expected a DNS lookup to be needed")
-            return
-        }
-        guard case .admitted = TLSPolicy.admitByDNSLookup(local, from: "127.0.0.1", isCancelled: { false }) else {
-            Issue.record("localhost is 127.0.0.1")
-            return
-        }
-        guard case .rejected(let reason) = TLSPolicy.admitByDNSLookup(local, from: "192.0.2.1", isCancelled: { false }) else {
-            Issue.record("localhost is not 192.0.2.1")
-            return
-        }
-        #expect(reason == #"tls: "192.0.2.1" does not match any of DNSNames ["localhost"]"#)
-    }
-
-    @Test(arguments: [
-        ("a.svc.test", true), ("a.b.svc.test", true), ("Exact.test", true), ("svc.test", false), ("asvc.test", false),
-    ])
-    func reverseLookupAdmitsAnAddressWhoseNameIsInTheCertificate(name: String, isExpected: Bool) throws {
-        let info = try CertificateInfo(certificate(authority.issue("x", hosts: ["*.svc.test", "exact.test"])), in: nil)
-        let admission = TLSPolicy.admitByDNSLookup(info, from: "192.0.2.1", isCancelled: { false }, reverse: { _ in name }) { _ in
-            []
-        }
-        let isAdmitted = if case .admitted = admission { true } else { false }
-        #expect(isAdmitted == isExpected)
-    }
-
-    @Test("DNS lookups per certificate are limited, and stop when cancelled")
-    func dnsLookupsAreLimitedAndStopWhenCancelled() throws {
-        let info = try CertificateInfo(certificate(authority.issue("x", hosts: (0..<100).map { "host\($0).example" })), in: nil)
-        var resolvedNames: [String] = []
-        func admit(while isAwaited: () -> Bool) -> String? {
-            resolvedNames = []
-            let admission = TLSPolicy.admitByDNSLookup(info, from: "192.0.2.1", isCancelled: { !isAwaited() }) { name in
-                resolvedNames.append(name)
-                return name == "host20.example" ? [[192, 0, 2, 1]] : []
-            }
-            return if case .rejected(let reason) = admission { reason } else { nil }
-        }
-        #expect(admit { true }?.contains("does not match") == true)
-        #expect(resolvedNames.count == TLSPolicy.maxDNSLookups && resolvedNames.first == "host0.example")
-        #expect(admit { resolvedNames.count < 2 } == "tls: DNS lookup of the certificate's names timed out")
-        #expect(resolvedNames.count == 2)
     }
 
     @Test("A certificate outside its validity period is rejected, as on a resumed session")

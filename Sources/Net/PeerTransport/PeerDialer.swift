@@ -42,7 +42,7 @@ enum PeerDialer {
         let bootstrap = ClientBootstrap(group: loop)
             .connectTimeout(.milliseconds(Int64(limits.connectTimeoutMilliseconds)))
             .channelOption(.writeBufferWaterMark, value: .init(low: highWatermark / 2, high: highWatermark))
-        guard url.isEncrypted else { return connect(bootstrap, to: url, for: purpose, limits) }
+        guard url.isEncrypted else { return connect(bootstrap, to: url, for: purpose, on: loop, limits) }
         let timeoutSeconds = Int64(limits.handshakeTimeoutSeconds)
         // A name may resolve to several addresses, and each attempt has its own channel.
         let encrypting = bootstrap.channelInitializer { channel in
@@ -53,7 +53,7 @@ enum PeerDialer {
                 try channel.pipeline.syncOperations.addHandler(gate)
             }
         }
-        return connect(encrypting, to: url, for: purpose, limits).flatMap { channel in
+        return connect(encrypting, to: url, for: purpose, on: loop, limits).flatMap { channel in
             do {
                 let pipeline = channel.pipeline.syncOperations
                 let gate = NIOLoopBound(try pipeline.handler(type: TLSHandshakeGate.self), eventLoop: channel.eventLoop)
@@ -68,7 +68,7 @@ enum PeerDialer {
     }
 
     private static func connect(
-        _ bootstrap: ClientBootstrap, to url: HTTPURL, for purpose: Handshake.Purpose, _ limits: PeerLimits
+        _ bootstrap: ClientBootstrap, to url: HTTPURL, for purpose: Handshake.Purpose, on loop: any EventLoop, _ limits: PeerLimits
     ) -> EventLoopFuture<any Channel> {
         switch url.address {
         case .unixSocket(let path): return bootstrap.connect(unixDomainSocketPath: path)
@@ -85,7 +85,10 @@ enum PeerDialer {
             // failover.
             let literal = host == "localhost" ? "127.0.0.1" : host
             if let address = try? SocketAddress(ipAddress: literal, port: port) { return bootstrap.connect(to: address) }
-            return bootstrap.connect(host: host, port: port)
+            // The connect timeout starts after the lookup, which takes longer than that if the first name server is down.
+            let addresses = HostAddresses(host, on: loop)
+            let resolved = NIOLoopBound(bootstrap.resolver(addresses), eventLoop: loop)
+            return addresses.all.flatMap { _ in resolved.value.connect(host: host, port: port) }
         }
     }
 }

@@ -108,7 +108,7 @@ package final class TLSPolicy: Sendable {
     package enum Admission: Sendable {
         case admitted(CertificateInfo?)
         case rejected(String)
-        /// The decision needs DNS: call `admitByDNSLookup` on a thread that may block.
+        /// The decision needs DNS: one of the names must belong to the address.
         case needsDNSLookup(CertificateInfo)
     }
 
@@ -162,44 +162,10 @@ package final class TLSPolicy: Sendable {
         return nil
     }
 
-    /// The most names of one certificate that are resolved. A member's certificate has only a few.
-    static let maxDNSLookups = 16
-
-    /// Admits the certificate if one of its DNS names resolves to the address, or the address to one of them. Blocks.
-    ///
-    /// - Parameter isCancelled: Checked before each lookup; true once the caller has stopped waiting.
-    package static func admitByDNSLookup(_ info: CertificateInfo, from address: String, isCancelled: () -> Bool) -> Admission {
-        admitByDNSLookup(
-            info, from: address, isCancelled: isCancelled, reverse: IPAddress.reverseLookup, resolve: IPAddress.resolve)
-    }
-
-    /// - Parameter resolve: Returns the addresses of a name, 4 or 16 bytes each.
-    static func admitByDNSLookup(
-        _ info: CertificateInfo, from address: String, isCancelled: () -> Bool, reverse: (String) -> String? = { _ in nil },
-        resolve: (String) -> [[UInt8]]
-    ) -> Admission {
-        guard let bytes = IPAddress.bytes(address) else { return .rejected(mismatchMessage(address, info)) }
-        // The resolver would read a name only up to a NUL byte.
-        for name in info.dnsNames.filter({ !$0.hasPrefix("*.") && !$0.utf8.contains(0) }).prefix(maxDNSLookups) {
-            if isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
-            if resolve(name).contains(bytes) { return .admitted(info) }
-        }
-        if isCancelled() { return .rejected(TLSPolicy.dnsTimeoutMessage) }
-        // As in etcd, a wildcard stands for any number of labels here.
-        if let host = reverse(address)?.lowercased(),
-            info.dnsNames.map({ $0.lowercased() }).contains(where: {
-                $0.hasPrefix("*.") ? host.hasSuffix($0.dropFirst()) : host == $0
-            })
-        {
-            return .admitted(info)
-        }
-        return .rejected(mismatchMessage(address, info))
-    }
-
     /// The rejection reason when the DNS lookups did not finish in time.
     package static let dnsTimeoutMessage = "tls: DNS lookup of the certificate's names timed out"
 
-    private static func mismatchMessage(_ address: String, _ info: CertificateInfo) -> String {
+    package static func mismatchMessage(_ address: String, _ info: CertificateInfo) -> String {
         let names = info.dnsNames.map { "\"\($0)\"" }.joined(separator: " ")
         return info.dnsNames.isEmpty
             ? "tls: certificate \(info.subject) is not valid for \(address)"

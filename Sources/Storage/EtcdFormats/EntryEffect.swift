@@ -17,6 +17,7 @@ package enum EntryEffect: Equatable {
     case mvcc(MVCCCommand)
     /// A change to the v3 users and roles.
     case auth(LoggedAuthChange)
+    case alarm(EtcdAlarm, isRaised: Bool)
     case nothing
 
     init(_ entry: Etcdfiles_Entry, of path: String) throws(EtcdFormatError) {
@@ -41,6 +42,10 @@ package enum EntryEffect: Equatable {
             self = .v2System([Self.set("/0/members/\(String(change.memberID, radix: 16))/attributes", Self.json(attributes))])
         } else if let change = LoggedAuthChange(request) {
             self = .auth(change)
+        } else if let change = request.alarm, [.activate, .deactivate].contains(change.action),
+            let alarm = EtcdAlarm(change.alarm, member: change.memberID)
+        {
+            self = .alarm(alarm, isRaised: change.action == .activate)
         } else {
             self = Self.command(request).map { .mvcc($0) } ?? .nothing
         }

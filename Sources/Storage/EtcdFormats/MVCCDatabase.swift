@@ -13,7 +13,7 @@ package struct MVCCDatabase {
     /// True since etcd 3.6, where this file is the source of the membership and there are no v2 keys.
     package let hasStorageVersion: Bool
     package let auth: V3AuthStore
-    package let hasAlarms: Bool
+    package let alarms: Set<EtcdAlarm>
     package let leases: [(id: Int64, seconds: Int64)]
 
     /// Opens the database. Throws if a running etcd holds its lock.
@@ -23,9 +23,13 @@ package struct MVCCDatabase {
         term = try file.value(of: "term", in: "meta")?.bigEndian(at: 0) ?? 0
         hasStorageVersion = try file.value(of: "storageVersion", in: "meta") != nil
         auth = try AuthBuckets.read(file)
-        var alarms = try file.pairs(in: "alarm")
-        hasAlarms = try alarms.next() != nil
-        var pairs = try file.pairs(in: "lease")
+        var (pairs, alarms) = (try file.pairs(in: "alarm"), Set<EtcdAlarm>())
+        while let pair = try pairs.next() {
+            let stored: Etcdserverpb_AlarmMember = try decode(pair.key, of: path)
+            if let alarm = EtcdAlarm(stored.alarm, member: stored.memberID) { alarms.insert(alarm) }
+        }
+        self.alarms = alarms
+        pairs = try file.pairs(in: "lease")
         var leases: [(id: Int64, seconds: Int64)] = []
         while let pair = try pairs.next() {
             let lease: Etcdfiles_Lease = try decode(pair.value, of: path)
@@ -54,6 +58,14 @@ package struct MVCCDatabase {
     /// Returns the history. Finding the last change of each key takes a first pass over the file.
     package func keys() throws(EtcdFormatError) -> KeyIterator { try KeyIterator(file, leases: Set(leases.map(\.id))) }
 
+    package func revisionHashes() throws(EtcdFormatError) -> RevisionHashes {
+        try RevisionHashes(ChangeIterator(file), compacted: Self.compacted(in: file))
+    }
+
+    private static func compacted(in file: BoltFile) throws(EtcdFormatError) -> Int64 {
+        try file.value(of: "scheduledCompactRev", in: "meta")?.bigEndian(at: 0) ?? 0
+    }
+
     /// Iterates over the changes that no compaction has removed, in revision order. A deletion has version 0.
     package struct KeyIterator {
         /// The latest revision, even if it was a deletion.
@@ -65,7 +77,7 @@ package struct MVCCDatabase {
         private let leases: Set<Int64>
 
         fileprivate init(_ file: BoltFile, leases: Set<Int64>) throws(EtcdFormatError) {
-            compacted = try file.value(of: "scheduledCompactRev", in: "meta")?.bigEndian(at: 0) ?? 0
+            compacted = try MVCCDatabase.compacted(in: file)
             // Compaction may have removed the latest change.
             revision = compacted
             self.leases = leases
@@ -96,7 +108,7 @@ package struct MVCCDatabase {
         }
     }
 
-    fileprivate struct ChangeIterator {
+    struct ChangeIterator {
         /// The bbolt key of a change: the revision, `_`, the sub-revision, and a trailing `t` for a tombstone.
         struct ChangeKey: Equatable {
             let revision: Int64

@@ -53,6 +53,7 @@ package final class DirectoryBuilder {
         let directory = DataDirectory(path: requestedPath)
         let path = directory.path
         guard !path.isEmpty else { throw .rejected("the path of the new data directory is empty; name a directory") }
+        try mappingStorageErrors { () throws(StorageError) in try directory.requireUsable() }
         let exists = FileOperations.kind(path) != nil
         let container = exists ? path : FileOperations.directoryOf(missingParents(of: path).last ?? path)
         guard FileOperations.isDirectory(container) else {
@@ -78,6 +79,7 @@ package final class DirectoryBuilder {
             let value = try body(partial)
             for name in try FileOperations.list(scratch) { try FileOperations.removeTree(scratch + "/" + name) }
             try verify()
+            try EtcdMarker.create(in: partial.member)
             try adoptOwnerOfDirectory()
             for entry in entries(from: "member") { try FileOperations.synchronize(partial.path + "/" + entry) }
             try FileOperations.synchronize(partial.path)

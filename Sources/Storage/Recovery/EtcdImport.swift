@@ -15,12 +15,12 @@ struct EtcdImport {
     let database: MVCCDatabase?
     let snapshot: LatestSnapshot?
     let log: EtcdWAL?
-    /// Set if a majority has elected this log (`ImportVote`), which commits all its entries: the term in which to continue.
-    var electedTerm: Term?
+    /// Whether all entries count as committed, as they do once a majority has elected this log (`ImportVote`).
+    var commitsWholeLog = false
 
     /// Returns true if `path` is an etcd data directory or snapshot.
     static func isEtcdData(_ path: String) -> Bool {
-        FileOperations.isDirectory(path) ? FileOperations.isDirectory(path + "/member/snap") : MVCCDatabase.isDatabaseFile(path)
+        FileOperations.isDirectory(path) ? DataDirectory(path: path).holdsEtcdFiles : MVCCDatabase.isDatabaseFile(path)
     }
 
     /// - Parameter skipsDigest: Accepts a snapshot without verifying its SHA-256 digest.
@@ -83,6 +83,10 @@ struct EtcdImport {
         let memberCount: Int
         /// Warnings for the operator.
         let notices: [String]
+        /// The members that a CORRUPT alarm names; 0 stands for any member.
+        let corruptMembers: [UInt64]
+        /// See `ImportVote.Contents.endHash`.
+        let endHash: UInt64
     }
 
     func write(to file: String) throws(StorageError) -> Outcome {
@@ -90,8 +94,9 @@ struct EtcdImport {
         var systemKeys = V2SystemKeys()
         var applied = LogPosition(
             index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)),
-            term: electedTerm ?? Term(max(snapshot?.term ?? 0, database?.term ?? 0)))
-        var notices: [String] = []
+            term: Term(max(snapshot?.term ?? 0, database?.term ?? 0)))
+        var (notices, endHash) = ([String](), UInt64(0))
+        var replay = try database.map { database throws(StorageError) in try EtcdLogReplay(database, log: log) }
         _ = try BackupFile.make(to: file, identity: identity) { (new: StateImport) throws(StorageError) in
             let keys = TreePath("/1")
             for (path, node) in snapshot?.store?.nodes ?? [] {
@@ -109,12 +114,12 @@ struct EtcdImport {
                 while let key = try mappingFormatErrors({ () throws(EtcdFormatError) in try keys.next() }) { try new.add(key) }
                 new.advance(toRevision: keys.revision, compacted: keys.compacted)
             }
-            var replay = database.map(EtcdLogReplay.init)
             if let log { try applyCommitted(log, to: new, &systemKeys, &replay, &applied) }
             let access = try systemKeys.access(v3: replay?.auth ?? V3AuthStore())
             new.set(access)
             let hasV2Keys = try !new.tree.table.children(of: .root).isEmpty
             notices = Self.notices(about: access, hasV2Keys: hasV2Keys, hasV3Keys: new.revision > 1)
+            endHash = Self.hash(revision: new.revision, auth: access.v3)
             try new.finish(at: applied)
         }
         if let log, log.count > 0,
@@ -124,9 +129,14 @@ struct EtcdImport {
                 "\(tail): omitted, but acknowledged writes may be among them. To include those, start the etcd cluster, "
                     + "stop it with SIGTERM, and import again")
         }
+        let alarms = replay?.alarms.raised ?? []
+        if alarms.contains(where: { $0.kind == .noSpace }) {
+            notices.append("etcd's NOSPACE alarm is not imported; if it is raised again, raise or remove --quota-backend-bytes")
+        }
         let member = log.map { systemKeys.member($0.node) }
         return Outcome(
-            name: member?.name, peerURLs: member?.peerURLs ?? [], memberCount: systemKeys.memberCount, notices: notices)
+            name: member?.name, peerURLs: member?.peerURLs ?? [], memberCount: systemKeys.memberCount, notices: notices,
+            corruptMembers: alarms.filter { $0.kind == .corrupt }.map(\.member).sorted(), endHash: endHash)
     }
 
     /// Applies the entries that are known to be committed, as etcd does at startup. etcd persists its v2 store only in snapshots,
@@ -137,7 +147,7 @@ struct EtcdImport {
         _ log: EtcdWAL, to new: StateImport, _ systemKeys: inout V2SystemKeys, _ replay: inout EtcdLogReplay?,
         _ applied: inout LogPosition
     ) throws(StorageError) {
-        let committed = electedTerm == nil ? max(log.commit, applied.index.value) : .max
+        let committed = commitsWholeLog ? .max : max(log.commit, applied.index.value)
         for offset in 0..<log.count {
             let position = log.position(of: offset)
             // A single voter commits an entry by persisting it.
@@ -164,6 +174,8 @@ struct EtcdImport {
                 guard let database, index > database.applied else { continue }
                 let requester = try mappingFormatErrors { () throws(EtcdFormatError) in try log.requester(of: offset) }
                 try replay?.apply(change, by: requester, seed: "\(log.cluster)/\(position.term)/\(index)")
+            case .alarm(let alarm, let isRaised):
+                if let database, index > database.applied { replay?.alarms.set(alarm, isRaised: isRaised) }
             case .nothing: break
             }
         }
@@ -187,7 +199,7 @@ struct EtcdImport {
             switch effect {
             case .auth: break
             case .v2System(let commands) where commands.contains { $0.path.isBelow(TreePath("/2")) }: break
-            case .v2, .v2System, .membership, .mvcc, .nothing: continue
+            case .v2, .v2System, .membership, .mvcc, .alarm, .nothing: continue
             }
             throw .rejected(
                 "entry \(index) of etcd's WAL changes users or roles, and this member does not know whether it was committed: "

@@ -9,9 +9,13 @@ import Storage
 struct EtcdLogReplay {
     /// The users and roles after the requests so far.
     private(set) var auth: V3AuthStore
+    var alarms: EtcdAlarmReplay
     private let database: MVCCDatabase
 
-    init(_ database: MVCCDatabase) { (self.database, auth) = (database, database.auth) }
+    init(_ database: MVCCDatabase, log: EtcdWAL?) throws(StorageError) {
+        (self.database, auth) = (database, database.auth)
+        alarms = try mappingFormatErrors { () throws(EtcdFormatError) in try EtcdAlarmReplay(database, log: log) }
+    }
 
     mutating func apply(_ change: LoggedAuthChange, by requester: LoggedRequester, seed: String) throws(StorageError) {
         guard auth.isRoot(requester.user) else { return }
@@ -19,14 +23,8 @@ struct EtcdLogReplay {
     }
 
     func apply(_ command: MVCCCommand, by requester: LoggedRequester, to new: StateImport) throws(StorageError) {
-        // Under an alarm, the outcome depended on the size of etcd's file.
-        if database.hasAlarms {
-            switch command {
-            case .compact: break
-            case .operation, .grant, .revoke, .checkpoint: throw undecidable
-            }
-        }
-        if try wasAllowed(command, requester, new) { try new.apply(command) }
+        guard let isRejected = alarms.rejects(command) else { throw undecidable }
+        if !isRejected, try wasAllowed(command, requester, new) { try new.apply(command) }
     }
 
     /// etcd's rules became stricter over time. A request is applied if it passes the strictest, and skipped if it fails the most
@@ -66,6 +64,6 @@ struct EtcdLogReplay {
     private var undecidable: StorageError {
         .rejected(
             "\(database.path) does not contain the last entries of the WAL, and only etcd can determine whether they were rejected: "
-                + "start etcd again, change any key with `ETCDCTL_API=3 etcdctl put`, stop it, and retry")
+                + "start etcd again, put or delete any key with `ETCDCTL_API=3 etcdctl`, stop it, and retry")
     }
 }

@@ -24,7 +24,7 @@ package enum ReadOnlyOpen {
                 throw .rejected("\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
             }
             try mappingStorageErrors { () throws(StorageError) in try directory.requireNoRemains() }
-            let hint = FileOperations.exists(directory.member + "/wal") ? ": it belongs to etcd" : ": it has no member/log.db"
+            let hint = directory.holdsEtcdFiles ? ": it belongs to etcd" : ": it has no member/log.db"
             throw .rejected("\(path) is not an etclite data directory\(hint)")
         }
         for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {
@@ -81,6 +81,11 @@ package enum ReadOnlyOpen {
             throw .rejected(
                 "\(path) is neither a backup nor an etcd data directory"
                     + (isMemberDirectory ? "; it looks like the member subdirectory of one, so use its parent directory" : ""))
+        }
+        guard !EtcdMarker.isMarker(path) else {
+            throw .rejected(
+                "\(path) is not a backup: in an etclite data directory, member/snap/db is a marker without data. To make a "
+                    + "backup, run: etcliteutl backup DATA-DIR FILE")
         }
         // Without O_NONBLOCK, opening a FIFO would block until it has a writer.
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)

@@ -19,7 +19,7 @@ package struct Restore: Sendable {
     package var indexBump: UInt64
     /// Compacts the v3 history, as etcd's `--mark-compacted` does. Otherwise only the revisions that the bump skips are rejected.
     package var marksCompacted = false
-    /// Accepts an etcd snapshot without verifying its SHA-256 digest.
+    /// Accepts an etcd snapshot without verifying its SHA-256 digest, and data under a CORRUPT alarm.
     package var skipsDigest = false
     /// True if the operator specified the members of the new cluster. Required to import the directory of a multi-member etcd
     /// cluster.
@@ -58,7 +58,10 @@ package struct Restore: Sendable {
     package func run(_ source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
         let directory = DataDirectory(path: builder.path)
         guard let walDirectory else { return try build(from: source, with: builder) }
-        try mappingStorageErrors { () throws(StorageError) in try WALDirectory(path: walDirectory).requireVacant(for: directory) }
+        try mappingStorageErrors { () throws(StorageError) in
+            try directory.requireUsable(walDirectory: walDirectory)
+            try WALDirectory(path: walDirectory).requireVacant(for: directory)
+        }
         // After a crash between the two steps the directory is complete, and the server moves the log when it starts.
         let report = try build(from: source, with: builder)
         try mappingStorageErrors { () throws(StorageError) in try directory.moveLog(to: walDirectory) }
@@ -77,8 +80,16 @@ package struct Restore: Sendable {
         }
         guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
         let backup = builder.scratch + "/imported.db"
-        let outcome = try mappingStorageErrors { () throws(StorageError) in
-            try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
+        let (outcome, owner) = try mappingStorageErrors { () throws(StorageError) in
+            let etcd = try EtcdImport(source, skipsDigest: skipsDigest)
+            return (try etcd.write(to: backup), etcd.log?.node)
+        }
+        let alarms = outcome.corruptMembers.map { "etcd has a CORRUPT alarm for member \(MemberID($0))" }
+        // A snapshot does not record which member it is from.
+        guard skipsDigest || !outcome.corruptMembers.contains(where: { owner == nil || $0 == owner || $0 == 0 }) else {
+            throw .rejected(
+                "\(alarms.joined(separator: "; ")), so \(source) may hold damaged data. Restore an earlier snapshot, or the data "
+                    + "directory of another member. If this copy is from a sound member, or is the last one, add --skip-hash-check")
         }
         guard outcome.memberCount <= 1 || isMembershipExplicit else {
             throw .rejected(
@@ -92,7 +103,7 @@ package struct Restore: Sendable {
         member.name = name ?? outcome.name
         member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
         var report = try member.restore(backup, with: builder)
-        report.notices = outcome.notices
+        report.notices = outcome.notices + alarms.map { $0 + "; check the restored keys" }
         if outcome.memberCount > 1, !otherMembers.isEmpty {
             report.notices.append("restore the other members from a copy of this same directory, not from their own")
         }

@@ -32,7 +32,7 @@ package struct SavedSnapshot {
     package init(_ path: String, scratchParent: String? = nil) throws(RecoveryError) {
         let suffix = "member/snap/db"
         let directory = DataDirectory(path: path.dropLast(suffix.count) + ".")
-        guard path.hasSuffix(suffix), FileOperations.kind(path) == nil, directory.isInitialised else {
+        guard path.hasSuffix(suffix), directory.isInitialised, !directory.holdsEtcdFiles else {
             (self.path, scratch) = (path, nil)
             return
         }

@@ -5,7 +5,7 @@ import SQLite
 ///
 ///     <data-dir>/                 mode 0700 if created here; an existing mode is kept, as it may grant read access
 ///     ├── member.partial/         an offline command's work directory, until `member` is complete (`DirectoryBuilder`)
-///     ├── etcd-original/          etcd's files from before --import-etcd, which also adds member/import and member/snap
+///     ├── etcd-original/          etcd's files from before --import-etcd, which also adds member/import
 ///     └── member/
 ///         ├── lock                held while a server runs; contains the pid
 ///         ├── log.db  (-wal)      the Raft log: identity, hard state, entries, compaction point
@@ -18,6 +18,7 @@ import SQLite
 ///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`DamageMarker`)
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`ForceMarker`)
+///         ├── snap/db             for scripts that look for etcd's database (`EtcdMarker`)
 ///         ├── reserve             space for starting on a full disk (`BallastFile`)
 ///         └── transfer/           unfinished copies; emptied at start-up
 package final class DataDirectory {
@@ -58,7 +59,7 @@ package final class DataDirectory {
     ///
     /// - Parameter walDirectory: The directory for the log; nil for `member/`.
     package func openForServing(walDirectory: String? = nil) throws(StorageError) -> [String] {
-        if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
+        try requireUsable(walDirectory: walDirectory)
         let wal = walDirectory.map(WALDirectory.init)
         if let wal, !isInitialised, FileOperations.kind(walLinkFile) == nil {
             try wal.requireVacant(for: self)
@@ -68,10 +69,9 @@ package final class DataDirectory {
         if FileOperations.exists(path + "/proxy"), FileOperations.exists(member) {
             throw .rejected("invalid datadir. Both member and proxy directories exist.")
         }
-        let isWALOurs = [wal?.path ?? member, logDirectory].contains { FileOperations.isSame($0, member + "/wal") }
-        if FileOperations.exists(member + "/wal") && !isWALOurs || FileOperations.isDirectory(member + "/snap") {
+        if holdsEtcdFiles {
             throw .rejected(
-                "\(path) belongs to etcd (member/wal or member/snap exists); give etclite its own directory with --data-dir")
+                "\(path) belongs to etcd (it has files in member/wal or member/snap); give etclite its own directory with --data-dir")
         }
         if FileOperations.exists(partialMember) {
             // An empty member would look like a restore that lost all data, and would be in the way of the next attempt.
@@ -126,6 +126,29 @@ package final class DataDirectory {
         throw .rejected(
             "\(found) exists but \(log) is missing or empty, and the member cannot start without its log. Put the files back, "
                 + "restore a backup, or move \(member) away to start as a new member. \(step)")
+    }
+
+    /// SQLite opens paths of up to 512 bytes. The rest is for the names inside the directory.
+    private static let maxPathBytes = 360
+
+    /// Throws unless SQLite can keep databases in this directory, which need not exist. Changes nothing.
+    package func requireUsable(walDirectory: String? = nil) throws(StorageError) {
+        if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
+        for case let path? in [path, walDirectory] where FileSystem.simulated == nil {
+            // Swift has replaced the invalid bytes of an argument, so the path would name another directory.
+            guard !path.unicodeScalars.contains("\u{fffd}") else {
+                throw .rejected("the path \(path) is not valid UTF-8; rename the directory, or choose another")
+            }
+            let absolute = path.hasPrefix("/") ? path : FileOperations.resolved(".") + "/" + path
+            var existing = absolute
+            while existing.count > 1, !FileOperations.exists(existing) { existing = FileOperations.directoryOf(existing) }
+            let bytes = FileOperations.resolved(existing).utf8.count + absolute.utf8.count - existing.utf8.count
+            guard bytes <= Self.maxPathBytes else {
+                throw .rejected(
+                    "the path \(path) is too long for SQLite: it has \(bytes) bytes in full, and the limit is "
+                        + "\(Self.maxPathBytes); choose a shorter one, or bind-mount the directory at one")
+            }
+        }
     }
 
     /// Moves the log of a stopped member to a WAL directory.

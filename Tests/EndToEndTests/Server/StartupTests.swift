@@ -115,6 +115,7 @@ struct StartupTests {
             try FileManager.default.createDirectory(
                 atPath: testDir("etcd/member/\(subdirectory)"), withIntermediateDirectories: true)
         }
+        try Files.write([1], to: testDir("etcd/member/wal/0.wal"))
         let message = try startupError(testDir("etcd"))
         #expect(message.contains("holds files of etcd (member/wal, member/snap)") && message.contains("--data-dir"), "\(message)")
         #expect(Files.names(testDir("etcd/member")) == ["snap", "wal"])

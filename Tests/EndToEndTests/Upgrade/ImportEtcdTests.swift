@@ -60,6 +60,25 @@ struct ImportEtcdTests {
             return ["\((response["header"] as? [String: Any])?["cluster_id"] ?? "")"] + members.sorted()
         }
 
+        func setAlarm(_ alarm: String, _ action: String = "ACTIVATE") throws {
+            let id = (try call("maintenance/status")["header"] as? [String: Any])?["member_id"] ?? ""
+            try call("maintenance/alarm", ["action": action, "alarm": alarm, "memberID": id])
+        }
+
+        var database: String { directory + "/member/snap/db" }
+        var isSetAside: Bool { Files.exists(directory + "/etcd-original") }
+
+        /// Overwrites each occurrence of some bytes in etcd's database.
+        func damage(_ old: some Sequence<UInt8>, with new: some Sequence<UInt8>) throws {
+            let (bytes, old) = (Data(try Files.read(database)), Data(old))
+            var start = 0
+            while let range = bytes.range(of: old, in: start..<bytes.count) {
+                try Files.overwrite(database, at: range.lowerBound, Array(new))
+                start = range.upperBound
+            }
+            try #require(start > 0)
+        }
+
         func isLeader() throws -> Bool {
             let status = try call("maintenance/status")
             return status["leader"] as? String == (status["header"] as? [String: Any])?["member_id"] as? String
@@ -115,7 +134,7 @@ struct ImportEtcdTests {
         }
         #expect(try Program.etcliteutl("check", node.directory).succeeded)
         try node.spawnEtcd()
-        try node.expectRefusal("member/snap")
+        #expect(try node.member.awaitTermination() != .exit(0) && node.member.log.contains("member/snap/db"))
 
         // A lost log is not replaced with etcd's outdated data.
         for name in Files.names(node.directory + "/member") where name.hasPrefix("log.db") {
@@ -137,7 +156,7 @@ struct ImportEtcdTests {
         let node = try Self.etcd(["a"], in: testDir, flags: ["--wal-dir", testDir("wal")])[0]
         let keys = try node.keys()
         try node.stop(SIGKILL)
-        for step in ["import.prepared", "import.set-aside", "import.voted", "backup.copied", "restore.copied", "import.logged"] {
+        for step in ["backup.copied", "import.prepared", "import.set-aside", "import.voted", "backup.copied", "restore.copied", "import.logged"] {
             try node.spawnImport(environment: ["ETCLITE_FAILPOINT": step])
             #expect(try node.member.awaitTermination() == .signal(SIGKILL), "\(step): \(node.member.log)")
         }
@@ -250,6 +269,93 @@ struct ImportEtcdTests {
         #expect(try nodes[0].keys() == keys && nodes[0].membership().count == 2)
         try nodes[1].spawnImport()
         try nodes[1].expectRefusal("does not belong to the imported cluster")
+    }
+
+    @Test("Two members that differ move no files, and the third decides which is imported")
+    func damagedMemberIsOutvoted() throws {
+        let testDir = try TestDirectory()
+        let nodes = try Self.etcd(["a", "b", "c"], in: testDir)
+        try nodes[0].put(0..<5)
+        for node in nodes { _ = try node.keys() }
+        try nodes[2].stop()
+        // The third member lags, and has not compacted.
+        try nodes[0].call("kv/compaction", ["revision": "24", "physical": true])
+        try nodes[0].put(20..<22)
+        let keys = try nodes[1].keys()
+        for node in nodes[...1] { try node.stop() }
+        try nodes[0].damage("/k/17".utf8, with: "/k/71".utf8)
+        for node in nodes[...1] { try node.spawnImport() }
+        for node in nodes[...1] { try node.member.awaitLog("no majority confirms either") }
+        #expect(!nodes[0].isSetAside && !nodes[1].isSetAside)
+        try nodes[2].spawnImport()
+        for node in nodes { #expect(try node.keys() == keys) }
+    }
+
+    @Test("Data under a CORRUPT alarm is neither imported nor restored until the operator decides")
+    func corruptAlarmIsHonoured() throws {
+        let testDir = try TestDirectory()
+        let node = try Self.etcd(["a"], in: testDir)[0]
+        let keys = try node.keys()
+        try node.setAlarm("CORRUPT")
+        #expect(try node.v3.put("/k/rejected", "v") == nil)
+        let save = ["--endpoints", node.member.clientURL, "snapshot", "save", testDir("saved.db")]
+        try #require(try Run("etcdctl", save, environment: ["ETCDCTL_API": "3"]).succeeded)
+        try node.stop()
+        for source in [testDir("saved.db"), node.directory] {
+            let run = try Program.etcliteutl("restore", source, "--data-dir", testDir("new"))
+            #expect(!run.succeeded && run.text.contains("CORRUPT"), "\(run.text)")
+        }
+        let forced = try Program.etcliteutl("restore", testDir("saved.db"), "--data-dir", testDir("new"), "--skip-hash-check")
+        #expect(forced.succeeded && forced.text.contains("CORRUPT"), "\(forced.text)")
+        for flags in [[], ["--force-new-cluster"]] {
+            try node.spawnImport(flags)
+            try node.expectRefusal("etcdctl alarm disarm")
+            try #require(Files.names(node.directory) == ["member"])
+        }
+        try node.spawnEtcd()
+        try node.setAlarm("CORRUPT", "DEACTIVATE")
+        try node.stop()
+        try node.spawnImport()
+        #expect(try node.keys() == keys)
+    }
+
+    @Test("Under NOSPACE, exactly the writes that etcd applied are imported", arguments: [false, true], [false, true])
+    func writesUnderNoSpaceAreReplayedAsInEtcd(isOnlyInWAL: Bool, isDisarmed: Bool) throws {
+        func put(_ key: String) -> [String: Any] { ["request_put": ["key": V3JSONClient.base64(key)]] }
+        let testDir = try TestDirectory()
+        let node = try Node("a", in: testDir)
+        node.flags = ["--initial-cluster", Self.initialCluster([node])]
+        try node.spawnEtcd()
+        try node.put(0..<3)
+        try node.stop()
+        let early = try Files.read(node.database)
+        try node.spawnEtcd()
+        try node.put(3..<4)
+        try node.setAlarm("NOSPACE")
+        try node.call("kv/deleterange", ["key": V3JSONClient.base64("/k/0")])
+        try node.call("kv/txn", ["success": [["request_txn": ["success": [put("/k/nested")]]]]])
+        let delete = ["request_delete_range": ["key": V3JSONClient.base64("/k/1")]]
+        #expect(try node.v3.call("kv/txn", ["success": [delete], "failure": [put("/k/unused")]]) == nil)
+        #expect(try node.v3.put("/k/rejected", "v") == nil && node.v3.call("lease/grant", ["TTL": "600"]) == nil)
+        if isDisarmed { try node.setAlarm("NOSPACE", "DEACTIVATE") }
+        let keys = try node.keys()
+        #expect(keys.map(\.key) == ["/k/1", "/k/2", "/k/3", "/k/nested"])
+        try node.stop()
+        if isOnlyInWAL { try Files.write(early, to: node.database) }
+        try node.spawnImport(["--quota-backend-bytes", "1"])
+        try node.member.awaitReady()
+        #expect(try node.keys() == keys && node.call("lease/leases")["leases"] == nil)
+    }
+
+    @Test("A database that cannot be converted is refused while etcd's files are in place")
+    func failedConversionMovesNothing() throws {
+        let testDir = try TestDirectory()
+        let node = try Self.etcd(["a"], in: testDir)[0]
+        try node.stop()
+        try node.damage([0x0a, 5] + Array("/k/17".utf8), with: [0x0a, 0x7f])
+        try node.spawnImport()
+        try node.expectRefusal("cannot be decoded")
+        #expect(Files.names(node.directory) == ["member"])
     }
 
     @Test("The flag has no effect on an empty directory")

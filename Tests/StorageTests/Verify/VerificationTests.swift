@@ -119,9 +119,10 @@ struct DataDirectoryTests {
         #expect(rejection(path) == nil)
     }
 
-    @Test("An etcd directory is rejected with advice", arguments: ["member/wal", "member/snap"])
+    @Test("An etcd directory is rejected with advice", arguments: ["member/wal/0.wal", "member/snap/db", "member/snap/0.snap"])
     func etcdDirectoryIsRejectedWithAdvice(name: String) throws {
-        try FileOperations.makeDirectories(path + "/" + name)
+        try FileOperations.makeDirectories(FileOperations.directoryOf(path + "/" + name))
+        try Files.write([1], to: path + "/" + name)
         let text = try #require(rejection(path))
         #expect(text.contains("belongs to etcd") && text.contains("--data-dir"))
         #expect(!FileOperations.exists(path + "/member/lock"))

@@ -20,19 +20,19 @@ struct BackupCommand: AsyncParsableCommand {
     @Option(help: "Download the backup from the server at this URL, for example http://127.0.0.1:2379.")
     var endpoint: String?
 
-    @Option(name: .customLong("ca-file"), help: "Verify the server's TLS certificate with this CA bundle.")
+    @Option(name: .customLong("ca-file"), help: "Verify the server's TLS certificate with this CA bundle. Defaults to ETCDCTL_CACERT.")
     var caFile: String?
 
-    @Option(name: .customLong("cert-file"), help: "TLS client certificate to present to the server. Requires --key-file.")
+    @Option(name: .customLong("cert-file"), help: "TLS client certificate to present to the server. Defaults to ETCDCTL_CERT.")
     var certificateFile: String?
 
-    @Option(name: .customLong("key-file"), help: "Private key of the TLS client certificate. Requires --cert-file.")
+    @Option(name: .customLong("key-file"), help: "Private key of the TLS client certificate. Defaults to ETCDCTL_KEY.")
     var keyFile: String?
 
     @Option(
         name: [.customLong("username"), .customShort("u")],
         help:
-            "name:password of a user with the root role, for --endpoint. Defaults to ETCDCTL_USERNAME, which is hidden from other users of the host."
+            "name:password of a user with the root role, for --endpoint. Defaults to ETCDCTL_USER, which is hidden from other users of the host."
     )
     var username: String?
 
@@ -49,24 +49,36 @@ struct BackupCommand: AsyncParsableCommand {
                 endpoint == nil ? "expected a data directory and a backup file" : "expected only a backup file with --endpoint")
         }
         guard endpoint == nil || !treeOnly else { throw ValidationError("--tree-only cannot be used with --endpoint") }
-        guard (certificateFile == nil) == (keyFile == nil) else {
+        guard endpoint == nil || (tls.certificateFile == nil) == (tls.keyFile == nil) else {
             throw ValidationError("--cert-file and --key-file must be used together")
         }
         guard endpoint == nil || credentials?.contains(":") != false else {
-            throw ValidationError("--username and ETCDCTL_USERNAME must have the form name:password")
+            throw ValidationError("--username, ETCDCTL_USER and ETCDCTL_USERNAME must have the form name:password")
         }
     }
 
-    /// Falls back to etcdctl's environment variable, so that one setting serves both tools.
+    /// Falls back to etcdctl's environment variables of either API, so that one setting serves both tools.
+    private func setting(_ flag: String?, or variables: String...) -> String? {
+        ([flag] + variables.map { ProcessInfo.processInfo.environment["ETCDCTL_" + $0] }).compactMap { $0 }.first { !$0.isEmpty }
+    }
+
     private var credentials: String? {
-        [username, ProcessInfo.processInfo.environment["ETCDCTL_USERNAME"]].compactMap { $0 }.first { !$0.isEmpty }
+        guard let user = setting(username, or: "USER", "USERNAME") else { return nil }
+        guard !user.contains(":"), let password = setting(nil, or: "PASSWORD") else { return user }
+        return user + ":" + password
+    }
+
+    private var tls: TLSSettings {
+        var tls = TLSSettings()
+        tls.trustedCAFile = setting(caFile, or: "CACERT", "CA_FILE")
+        tls.certificateFile = setting(certificateFile, or: "CERT", "CERT_FILE")
+        tls.keyFile = setting(keyFile, or: "KEY", "KEY_FILE")
+        return tls
     }
 
     /// Makes the backup, and returns the entries of a directory's log that it omits.
     private func make(_ file: String) async throws -> (BackupManifest, UncommittedTail?) {
         if let endpoint {
-            var tls = TLSSettings()
-            (tls.trustedCAFile, tls.certificateFile, tls.keyFile) = (caFile, certificateFile, keyFile)
             let download = BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials)
             return (try await download.run(to: file, progress: common.progressReporter()), nil)
         }

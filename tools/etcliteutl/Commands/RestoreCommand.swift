@@ -62,7 +62,7 @@ struct RestoreCommand: ParsableCommand {
             """)
     var initialAdvertisePeerUrls: String?
 
-    @Flag(help: "Do not verify the SHA-256 digest of an etcd snapshot.")
+    @Flag(help: "Do not verify the SHA-256 digest of an etcd snapshot, and accept data that etcd marked CORRUPT.")
     var skipHashCheck = false
 
     @Flag(help: "Create a single-member cluster from the data directory of a multi-member etcd cluster.")

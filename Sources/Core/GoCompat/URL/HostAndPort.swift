@@ -30,16 +30,19 @@ package struct HostAndPort: Equatable {
             return (host, text[host.endIndex...])
         }
         guard let end = text.firstIndex(of: "]") else { return nil }
-        return (text[..<end].dropFirst(), text[end...].dropFirst())
+        // A URL escapes the percent sign before the zone of an IPv6 address (RFC 6874).
+        return (text[..<end].dropFirst().replacing("%25", with: "%", maxReplacements: 1), text[end...].dropFirst())
     }
 
     /// Parses a decimal number up to 65535, without a sign.
     package static func port(_ text: some StringProtocol) -> UInt16? { text.utf8.allSatisfy(\.isDigit) ? UInt16(text) : nil }
 
-    /// Whether the host is an IPv4 or IPv6 address.
+    /// Whether the host is an IPv4 or IPv6 address. The latter may have a zone.
     package static func isAddress(_ host: String) -> Bool {
         var scratch = in6_addr()
-        return inet_pton(AF_INET, host, &scratch) == 1 || inet_pton(AF_INET6, host, &scratch) == 1
+        let (address, zone) = (String(host.prefix { $0 != "%" }), host.drop { $0 != "%" })
+        guard zone != "%", zone.utf8.dropFirst().allSatisfy(isHostByte) else { return false }
+        return inet_pton(AF_INET, host, &scratch) == 1 || inet_pton(AF_INET6, address, &scratch) == 1
     }
 
     /// The host as written in a URL, with brackets around an IPv6 address.

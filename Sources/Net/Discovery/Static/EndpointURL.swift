@@ -80,7 +80,9 @@ extension EndpointURL {
         guard let parsed = HostAndPort(url.authority) else { throw url.syntaxError("invalid character or port in host name") }
         let defaultPort = needsPort ? nil : scheme.isEncrypted ? "443" : "80"
         guard let portText = parsed.portText ?? defaultPort, !portText.isEmpty else { throw url.formError }
-        guard let port = HostAndPort.port(portText) else { throw url.portError(portText) }
+        // The digits of a socket are part of its file name.
+        let isFileName = scheme.isSocketFile && portText.allSatisfy { $0.isASCII && $0.isNumber }
+        guard let port = HostAndPort.port(portText) ?? (isFileName ? 0 : nil) else { throw url.portError(portText) }
         guard url.tail.isEmpty else { throw url.pathError }
         return EndpointURL(scheme: scheme, host: parsed.host, port: port, text: "\(scheme.rawValue)://\(url.authority)")
     }

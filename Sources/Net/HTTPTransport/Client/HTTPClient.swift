@@ -116,7 +116,8 @@ package struct HTTPClient: Sendable {
         do {
             switch request.url.address {
             case .host(let host, let port):
-                return try await bootstrap.connect(host: host, port: port, channelInitializer: initialize)
+                return try await bootstrap.resolver(HostAddresses(host, on: eventLoop))
+.connect(host: host, port: port, channelInitializer: initialize)
             case .unixSocket(let path):
                 return try await ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
                     .connect(unixDomainSocketPath: path, channelInitializer: initialize)

@@ -62,7 +62,6 @@ package final class Listener {
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
     private var handshakes = TLSHandshakeTracker<TLSNegotiator>()
-    let sanResolver: SANResolver
     let scheduler: FairScheduler
     private var channels: [any Channel] = []
     private var timer: RepeatedTask?
@@ -80,7 +79,6 @@ package final class Listener {
         self.responder = responder
         self.limits = limits
         self.loop = loop
-        sanResolver = SANResolver(loop: loop)
         scheduler = FairScheduler(loop: loop)
         self.budget =
             budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
@@ -264,7 +262,6 @@ package final class Listener {
         timer?.cancel()
         timer = nil
         sender.stop()
-        sanResolver.stop()
         for connection in connections.all + streams.all { connection.close() }
         for connection in sniffedConnections.all { connection.close() }
     }

@@ -124,6 +124,7 @@ package final class Gateway {
                     if let side = bound.value { try channel.pipeline.syncOperations.addHandler(side) }
                 }
             }
+            .resolver(HostAddresses(remote.host, on: loop))
             .connect(host: remote.host, port: remote.port)
     }
 

@@ -144,7 +144,7 @@ final class AuthEndpoint {
     // MARK: Responses
 
     private func change(_ command: V2AuthCommand, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
-        let client = Requester(user: user, address: request.remoteAddress).client
+        let client = Requester(user: user, address: request.remoteAddress, commonName: request.commonName).client
         replica.changeV2Auth(command, client: client) { [self] result in
             switch result {
             case .done(.done): exchange.respond(.ok, .json) { [clusterLine] in $0.writeBytes(clusterLine) }

@@ -123,8 +123,7 @@ final class KeysEndpoint {
                 return reject(error, timing, on: exchange)
             }
             guard command.isWithinLimits else { return reject(.pathTooLong, timing, on: exchange) }
-            let client =
-                permission.map { Requester(user: $0.user, address: request.remoteAddress).client } ?? request.remoteAddress
+            let client = Requester(user: permission?.user, address: request.remoteAddress, commonName: request.commonName).client
             let token = replica.propose(command, client: client) { [self] result in
                 switch result {
                 case .applied(let event):

@@ -20,7 +20,7 @@ struct BootstrapQuorum: Sendable {
     /// - Throws: `StartupError` when a response forbids bootstrapping; `CancellationError`.
     func waitForQuorum() throws {
         var round = 0
-        while try !hasQuorum(client.wait { await queryOtherMembers() }, isFirst: round == 0) {
+        while try !hasQuorum(client.wait { await queryOtherMembers() }, logsStatus: round % 100 == 0) {
             round += 1
             // Poll fast at first, because members usually start together and clients are waiting; then back off.
             try client.pause(milliseconds: round < 100 ? 20 : 250)
@@ -28,20 +28,19 @@ struct BootstrapQuorum: Sendable {
     }
 
     /// Validates the responses and returns whether they form a quorum.
-    func hasQuorum(_ responses: [(url: String, cluster: RunningCluster)], isFirst: Bool) throws(StartupError) -> Bool {
+    func hasQuorum(_ responses: [(url: String, cluster: RunningCluster)], logsStatus: Bool) throws(StartupError) -> Bool {
         var matching = 0
         for (url, cluster) in responses {
             guard cluster.clusterID == bootstrap.clusterID else {
-                let mismatch =
-                    "the member at \(url) belongs to cluster \(MemberIdentity.text(cluster.clusterID)), not "
-                    + MemberIdentity.text(bootstrap.clusterID)
-                guard cluster.isBootstrapped else {
-                    if isFirst { log(mismatch + ": --initial-cluster or --initial-cluster-token differ") }
-                    continue
+                // The address may still belong to a cluster that is being replaced member by member.
+                if logsStatus {
+                    log(
+                        "the member at \(url) belongs to cluster \(MemberIdentity.text(cluster.clusterID)), not "
+                            + "\(MemberIdentity.text(bootstrap.clusterID)); to bootstrap a cluster with it, use the same "
+                            + "--initial-cluster and --initial-cluster-token; to join its cluster, add this member there and "
+                            + "use --initial-cluster-state existing")
                 }
-                throw .fatal(
-                    mismatch + "; to bootstrap a cluster with it, use the same --initial-cluster and --initial-cluster-token; "
-                        + "to join its cluster, add this member there and use --initial-cluster-state existing")
+                continue
             }
             try requireUnpublished(in: cluster, at: url)
             // With its first entries, this member could win the vote of one that still waits for the imported state.
@@ -52,7 +51,7 @@ struct BootstrapQuorum: Sendable {
             }
             matching += 1
         }
-        if isFirst, matching < requiredResponses {
+        if logsStatus, matching < requiredResponses {
             log("waiting for a majority of the \(bootstrap.members.count) members of the new cluster")
         }
         return matching >= requiredResponses

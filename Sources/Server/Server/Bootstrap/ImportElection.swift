@@ -18,11 +18,70 @@ struct ImportElection {
     let files: InPlaceImport
     let client: PeerClient
     let configuration: ServerConfiguration
-    /// Makes a stored vote visible on the peer port.
+    /// Makes a vote visible on the peer port.
     let publish: (ImportVote) throws -> Void
 
     private let log = Logger(label: "import")
     private var isForced: Bool { configuration.forceNewCluster }
+
+    /// Compares this member's data with that of the others, and sets etcd's files aside once nothing stands against the import.
+    func takeOver() throws {
+        if files.vote.isBinding { return }
+        defer { files.abandon() }
+        if isForced {
+            if ImportComparison(files.vote, others: []).isMarked(files.vote.member) { throw alarmError }
+            return try files.takeOver(with: files.vote)
+        }
+        var (poll, others, isDisputed) = (makePoll(), [ImportVote](), false)
+        try publish(files.vote(answering: []))
+        while true {
+            let fresh = try poll.votes()
+            // A dispute does not end because one side stops responding.
+            others = fresh + others.filter { old in isDisputed && !fresh.contains { $0.member == old.member } }
+            var vote = files.vote(answering: others)
+            try publish(vote)
+            let source = others.compactMap(\.source).first
+            if let source { try requireAdmission(by: source, asking: poll.urls) }
+            let comparison = ImportComparison(vote, others: others)
+            isDisputed = false
+            switch comparison.verdict {
+            case .proceed:
+                if source != nil {
+                    vote.update(with: others)
+                } else if vote.memberIDs.count > 1 {
+                    log.notice(
+                        "other members confirm etcd's data up to revision \(comparison.confirmedRevision) of \(vote.contents.revision)")
+                }
+                return try files.takeOver(with: vote)
+            case .alarmed: throw alarmError
+            case .incomplete:
+                try poll.pause(
+                    silence(of: vote, others)
+                        ?? "waiting for a majority of members with equal data and no CORRUPT alarm; if this lasts, see their logs")
+            case .suspect:
+                let reason = comparison.isMarked(vote.member) ? "is marked CORRUPT by etcd" : "differs from that of the majority"
+                try poll.pause(
+                    "this member's data \(reason), and is not imported; it receives that of the others once a majority has "
+                        + "imported without it. If there is none, start etcd again, and repair the cluster there", level: .warning)
+            case .disputed(let one, let other):
+                isDisputed = true
+                let remedy =
+                    source == nil
+                    ? "Start the import on the remaining members. If that does not decide it, stop all members, compare their keys "
+                        + "in etcd, and import without the damaged one"
+                    : "The latter was imported. If its data is right, replace this member; otherwise, \(files.wayBack)"
+                try poll.pause(
+                    "the data of \(Self.name(one, vote.log.peers)) and \(Self.name(other, vote.log.peers)) differs, and no "
+                        + "majority confirms either; etcd's files are still in place here. \(remedy)", level: .error)
+            }
+        }
+    }
+
+    private var alarmError: StartupError {
+        .fatal(
+            "cannot import: etcd has a CORRUPT alarm for a member that the import needs. etcd's files are unchanged. Start etcd "
+                + "again, check or replace the members in `etcdctl alarm list`, and run: etcdctl alarm disarm")
+    }
 
     /// - Returns: The members to connect to, if this member begins with an empty log.
     /// - Throws: `StartupError`, `StorageError`, or `CancellationError` when a shutdown signal arrives.
@@ -43,7 +102,7 @@ struct ImportElection {
         let source = try elect()
         log.notice(
             source.member == own.member
-                ? "converting this member's data; the cluster continues from its index \(source.index)"
+                ? "importing this member's data; the cluster continues from its index \(source.index)"
                 : "the cluster continues from index \(source.index) of \(Self.name(source.member, source.members)), and sends that state to this member"
         )
         do throws(StorageError) {
@@ -57,47 +116,32 @@ struct ImportElection {
         return source.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
     }
 
-    private func elect() throws -> ImportVote.Source {
-        var urls = Self.urls(of: files.vote.log.peers, besides: files.vote)
+    private func makePoll() -> VotePoll {
+        var urls = VotePoll.urls(of: files.vote.log.peers, besides: files.vote)
         // A member that joined recently may not have received the membership yet.
         if !files.vote.memberIDs.contains(files.vote.member) {
             urls.formUnion((try? configuration.parseInitialCluster())?.members.flatMap(\.peerURLs).map(\.text) ?? [])
         }
-        var others: [ImportVote] = []
-        var (reported, reportedAt) = ("", ContinuousClock.now)
+        return VotePoll(own: files.vote, client: client, urls: urls)
+    }
+
+    private func elect() throws -> ImportVote.Source {
+        var (poll, others) = (makePoll(), [ImportVote]())
         try publish(files.vote)
-        var round = 0
         while true {
-            defer { round += 1 }
-            var vote = files.vote
+            var vote = files.vote(answering: others)
             if isForced { vote.force() } else { vote.update(with: others) }
             if vote != files.vote {
-                if let source = vote.source { try requireAdmission(by: source, asking: urls) }
+                if let source = vote.source { try requireAdmission(by: source, asking: poll.urls) }
                 try files.store(vote)
                 try publish(vote)
             }
             if let source = vote.source { return source }
-            if round > 0 {
-                let status = status(of: vote, others)
-                if status != reported || reportedAt.duration(to: .now) > .seconds(30) {
-                    log.notice("\(status)")
-                    (reported, reportedAt) = (status, .now)
-                }
-                // Poll fast at first, because members usually start together and clients are waiting; then back off.
-                try client.pause(milliseconds: round < 200 ? 20 : 250)
+            if poll.rounds > 0 {
+                try poll.pause(silence(of: vote, others) ?? "waiting for the members to agree on the most recent log")
             }
-            others = try client.wait { [client, urls, vote] in await client.votes(at: urls, besides: vote) }
-            // A log that lags may lack members and addresses.
-            let known = Self.urls(of: others.flatMap(\.log.peers), besides: vote)
-            urls.formUnion(known.subtracting(urls).prefix(max(0, Self.maxURLs - urls.count)))
+            others = try poll.votes()
         }
-    }
-
-    /// Bounds the addresses that other members can make this one poll.
-    private static let maxURLs = 256
-
-    private static func urls(of peers: [ImportVote.Peer], besides own: ImportVote) -> Set<String> {
-        Set(peers.filter { $0.id != own.member }.flatMap(\.peerURLs))
     }
 
     /// Rejects a result that would lose data of this member, or that it has acted on before.
@@ -132,9 +176,10 @@ struct ImportElection {
                     + "its imported data directory, or replace it with a new member"))
     }
 
-    private func status(of vote: ImportVote, _ others: [ImportVote]) -> String {
+    /// Describes the wait for members that do not respond; nil if all do.
+    private func silence(of vote: ImportVote, _ others: [ImportVote]) -> String? {
         let silent = vote.log.peers.filter { peer in peer.id != vote.member && !others.contains { $0.member == peer.id } }
-        guard !silent.isEmpty else { return "waiting for the members to agree on the most recent log" }
+        guard !silent.isEmpty else { return nil }
         if silent.contains(where: { $0.id == vote.candidate }) {
             return "waiting for \(Self.name(vote.candidate, silent)), which has this member's vote and no longer responds. Start "
                 + "it again. If it is lost: \(files.wayBack), and import again without it"
@@ -163,9 +208,47 @@ struct ImportElection {
     }
 }
 
+/// Fetches the votes of the other members in rounds.
+private struct VotePoll {
+    private let own: ImportVote
+    private let client: PeerClient
+    private(set) var urls: Set<String>
+    private(set) var rounds = 0
+    private var reported = (status: "", time: ContinuousClock.now)
+
+    /// Bounds the addresses that other members can make this one poll.
+    private static let maxURLs = 256
+
+    init(own: ImportVote, client: PeerClient, urls: Set<String>) { (self.own, self.client, self.urls) = (own, client, urls) }
+
+    static func urls(of peers: [ImportVote.Peer], besides own: ImportVote) -> Set<String> {
+        Set(peers.filter { $0.id != own.member }.flatMap(\.peerURLs))
+    }
+
+    mutating func votes() throws -> [ImportVote] {
+        rounds += 1
+        let others = try client.wait { [client, urls, own] in await client.votes(at: urls, besides: own) }
+        // A log that lags may lack members and addresses.
+        let known = Self.urls(of: others.flatMap(\.log.peers), besides: own)
+        urls.formUnion(known.subtracting(urls).prefix(max(0, Self.maxURLs - urls.count)))
+        return others
+    }
+
+    /// Waits for the next round, and logs the reason from time to time.
+    mutating func pause(_ status: String, level: Logger.Level = .notice) throws {
+        if status != reported.status || reported.time.duration(to: .now) > .seconds(30) {
+            Logger(label: "import").log(level: level, "\(status)")
+            reported = (status, .now)
+        }
+        // Poll fast at first, because members usually start together and clients are waiting; then back off.
+        try client.pause(milliseconds: rounds < 200 ? 20 : 250)
+    }
+}
+
 extension ServerConfiguration {
-    /// Takes over a directory of etcd, or opens one that was taken over earlier. Returns nil for any other directory.
+    /// Converts a directory of etcd, or opens one that was taken over earlier. Returns nil for any other directory.
     func openImport(in directory: DataDirectory) throws -> InPlaceImport? {
+        if importsEtcd, directory.holdsEtcdFiles { Logger(label: "import").notice("converting etcd's data") }
         do throws(StorageError) {
             return try InPlaceImport.open(directory, isRequested: importsEtcd, walDirectory: walDirectory)
         } catch {

@@ -1,5 +1,6 @@
 import Discovery
 import GoCompat
+import HTTPTransport
 import Logging
 import NIOPosix
 
@@ -74,7 +75,7 @@ extension ServerConfiguration {
             try await NIOThreadPool.singleton.runIfActive {
                 do {
                     let targets = try ServiceDiscovery.targets("etcd-server", suffix: suffix, domain: domain)
-                    return try SRVCluster(targets, name: name, own: own, addresses: HostAddresses.of)
+                    return try SRVCluster(targets, name: name, own: own) { Set(NameLookup.addresses(of: $0).run()) }
                 } catch let error as ServiceDiscovery.ServiceDiscoveryError {
                     let reasons = error.reasons.map { "error querying DNS SRV records for _\($0.service) \($0.reason)" }
                     throw SRVCluster.failure(reasons.joined(separator: "; "))

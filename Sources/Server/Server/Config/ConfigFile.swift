@@ -147,7 +147,11 @@ enum ConfigFile {
             return
         }
         if node.isNull { return }
-        let text = try value(node, of: option, field: "\(structName).\(key)")
+        let text: String
+        do { text = try value(node, of: option, field: "\(structName).\(key)") } catch {
+            guard OptionTable.ownNames.contains(option.name) else { throw error }
+            text = try flagValue(node, of: option)
+        }
         if settings.isGiven(option.name), settings.text(option.name) != text {
             throw .verification("the config file sets \(option.name) twice, with different values. Remove one of them")
         }
@@ -159,6 +163,21 @@ enum ConfigFile {
         let name = key.replacing("_", with: "-")
         return TLSOptions.securityOptions.contains(name)
             || ["transport-sec", "security", "cert-auth", "allowed-", "crl"].contains { name.contains($0) }
+    }
+
+    /// Reads the value of one of etclite's own options as its flag would. etcd's YAML types and messages do not bind those.
+    private static func flagValue(_ node: YAMLNode, of option: Option) throws(StartupError) -> String {
+        if let text = node.scalar?.string, OptionValue.validationError(text, option.kind) == nil { return text }
+        let expected =
+            switch option.kind {
+            case .boolean: "true or false"
+            case .unsigned, .signed: "a whole number without a unit"
+            case .duration: "a duration in s, m or h, such as 90m or 168h"
+            case .choice(let choices): choices.joined(separator: " or ")
+            default: "a single value"
+            }
+        let shown = node.scalar.map { " " + GoFormat.quoted($0.string) } ?? ""
+        throw .verification("invalid value\(shown) for \(option.name) in the config file. Use \(expected)")
     }
 
     /// Converts a node to its command-line form. As in etcd, the YAML type must match the option's.

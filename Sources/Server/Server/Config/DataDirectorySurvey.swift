@@ -10,7 +10,7 @@ struct DataDirectorySurvey {
     let notices: [StartupLogEvent]
 
     /// - Throws: `.fatal` if this version cannot use the directory.
-    init(_ directory: String, walDirectory: String? = nil, importsEtcd: Bool = false, hostEnvironment: HostEnvironment)
+    init(_ directory: String, importsEtcd: Bool = false, hostEnvironment: HostEnvironment)
         throws(StartupError)
     {
         let names = try Self.names(in: directory, hostEnvironment)
@@ -35,8 +35,7 @@ struct DataDirectorySurvey {
         }
         let isImporting = files.contains("import") || names.contains("member.import") && !names.contains("member")
         let holdsOurs = files.contains("log.db") || files.contains("wal-dir") && files.contains("tree.db") || isImporting
-        let isWALOurs = walDirectory.map { FileOperations.isSame($0, directory + "/member/wal") } ?? false
-        let holdsEtcd = files.contains("wal") && !isWALOurs || files.contains("snap")
+        let holdsEtcd = DataDirectory(path: directory).holdsEtcdFiles
         holdsMember = holdsOurs || holdsEtcd
         if holdsEtcd, !holdsOurs, !importsEtcd {
             throw .fatal(

@@ -1,4 +1,5 @@
 import Glibc
+import HTTPTransport
 
 /// The file system, network and clock queries that startup makes. Tests substitute in-memory versions.
 package struct HostEnvironment: Sendable {
@@ -88,12 +89,9 @@ private enum System {
     }
 
     @Sendable static func resolve(_ host: String) -> String? {
-        var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var result: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(host, nil, &hints, &result) == 0, let first = result else { return nil }
-        defer { freeaddrinfo(first) }
-        return numeric(first.pointee.ai_addr, first.pointee.ai_addrlen)
+        // Go prefers IPv4 where it needs one address; the C library prefers IPv6.
+        let addresses = NameLookup.addresses(of: host).run()
+        return addresses.first { !$0.contains(":") } ?? addresses.first
     }
 
     @Sendable static func isLocalAddress(_ address: String) -> Bool {

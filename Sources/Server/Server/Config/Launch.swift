@@ -68,7 +68,7 @@ private struct LaunchAttempt {
             settings, own: configuration.initialAdvertisePeerURLs, hostEnvironment: hostEnvironment)
         notices += identityLines(configuration, settings)
         let survey = try DataDirectorySurvey(
-            configuration.dataDirectory, walDirectory: configuration.walDirectory, importsEtcd: configuration.importsEtcd,
+            configuration.dataDirectory, importsEtcd: configuration.importsEtcd,
             hostEnvironment: hostEnvironment)
         notices += survey.notices
         configuration.proxy.isStored = survey.holdsProxy

@@ -5,6 +5,12 @@ enum OptionTable {
     static let all: [Option] =
         member + clustering + V3DiscoveryOptions.options + history + limits + security + logging + proxy + experimental + legacy
 
+    /// The flags that no etcd has.
+    static let ownNames = Set((history + limits).map(\.name)).subtracting(["max-request-bytes"]).union([
+        "history-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms", "etcd-version",
+        "open-v2-keys", "open-v3-keys",
+    ])
+
     private static let byName: [String: Option] = Dictionary(
         all.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
 

@@ -12,6 +12,7 @@ enum StartupChecks {
 
     /// - Throws: The first error found.
     static func verify(_ settings: Settings) throws(StartupError) {
+        try verifyEncoding(settings)
         try verifyLogging(settings)
         for name in ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"] {
             for url in settings.urls(name) where !url.isBindable {
@@ -57,6 +58,13 @@ enum StartupChecks {
         }
         try verifyLimits(settings)
         try verifyHistory(settings)
+    }
+
+    /// Swift replaces the invalid bytes of arguments and variables, after which a path would name another file.
+    private static func verifyEncoding(_ settings: Settings) throws(StartupError) {
+        for option in settings.nonDefaultOptions where settings.text(option.name).unicodeScalars.contains("\u{fffd}") {
+            throw .verification("the value of --\(option.name) is not valid UTF-8. Choose another name or path")
+        }
     }
 
     private static func verifyHistory(_ settings: Settings) throws(StartupError) {

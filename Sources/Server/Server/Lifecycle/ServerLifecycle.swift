@@ -78,7 +78,11 @@ final class ServerLifecycle: @unchecked Sendable {
             certificates.startPolling()
             reloader.hooks.append { certificates.reload() }
             if configuration.isProxy { return try becomeProxy(handlers, of: proxyPeerURLs()) }
-            let imported = try configuration.openImport(in: directory)
+            let imported = try configuration.openImport(in: directory).map { files in
+                ImportElection(files: files, client: peerClient, configuration: configuration) { vote in
+                    try self.loop.submit { handlers.value.peers.open(ImportVoteHandler(vote, next: BootstrapHandler())) }.wait()
+                }
+            }
             if !directory.isInitialised, imported == nil {
                 // Discover before writing anything: a process that falls back to a proxy must not leave a member directory
                 // behind.
@@ -96,6 +100,7 @@ final class ServerLifecycle: @unchecked Sendable {
             {
                 try ReplicaService.prepareArchive(at: archive)
             }
+            try imported?.takeOver()
             for stray in try directory.openForServing(walDirectory: configuration.walDirectory) {
                 Logger(label: "etcdserver").warning(
                     "found invalid file/dir \(stray) under data dir \(configuration.dataDirectory) (Ignore this if you are upgrading etcd)"
@@ -281,17 +286,12 @@ final class ServerLifecycle: @unchecked Sendable {
 
     // MARK: Replica
 
-    private func openReplica(_ handlers: NIOLoopBound<PortHandlers>, _ imported: InPlaceImport?) throws {
+    private func openReplica(_ handlers: NIOLoopBound<PortHandlers>, _ imported: ImportElection?) throws {
         var settings = ReplicaConfiguration(
             name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: .none)
-        if let imported {
-            let election = ImportElection(files: imported, client: peerClient, configuration: configuration) { vote in
-                try self.loop.submit { handlers.value.peers.open(ImportVoteHandler(vote, next: BootstrapHandler())) }.wait()
-            }
-            settings.joinPeers = try election.run()
-        }
-        let importVote = imported?.vote
+        if let imported { settings.joinPeers = try imported.run() }
+        let importVote = imported?.files.vote
         let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             try LogStore.hasIdentity(directory.log)
         }
@@ -304,6 +304,7 @@ final class ServerLifecycle: @unchecked Sendable {
             settings.isJoining = bootstrap.isJoining
             let members = bootstrap.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
             if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }
+            try EtcdMarker.create(in: directory.member)
         }
         configuration.configure(&settings)
         let log = ReplicaLog()
@@ -339,6 +340,7 @@ final class ServerLifecycle: @unchecked Sendable {
             handlers.value.peers.open(importVote.map { ImportVoteHandler($0, next: peers) } ?? peers)
             try handlers.value.clients.attach(service)
         }.wait()
+        do { try EtcdMarker.create(in: directory.member) } catch { embed.warning("\(error); the next start tries again") }
     }
 
     private func beginHealing(_ handlers: PortHandlers) {
@@ -373,7 +375,7 @@ final class ServerLifecycle: @unchecked Sendable {
             ?? configuration.bootstrapCluster()
         guard bootstrap.members.count > 1 else { return bootstrap }
         try loop.submit { handlers.value.peers.open(PeerHandler(bootstrap, configuration: self.api)) }.wait()
-        try BootstrapQuorum(bootstrap: bootstrap, client: client) { log.info("\($0)") }.waitForQuorum()
+        try BootstrapQuorum(bootstrap: bootstrap, client: client) { log.notice("\($0)") }.waitForQuorum()
         return bootstrap
     }
 

@@ -1,4 +1,6 @@
+import Auth
 import EtcdFormats
+import MVCC
 import Raft
 import Storage
 import V2Store
@@ -34,9 +36,23 @@ extension EtcdImport {
             ImportVote.Peer(id: $0.id.value, name: $0.name, peerURLs: $0.peerURLs)
         }
         let last = log.count > 0 ? log.position(of: log.count - 1) : logStart
+        guard max(last.index, last.term, committed, log.term) < UInt64(Int64.max) / 2 else {
+            throw .corrupted(file: "etcd's WAL", location: "its last entry", reason: "the index or term is out of range")
+        }
         let summary = ImportVote.Log(
             lastTerm: last.term, lastIndex: last.index, committed: committed, applied: database?.applied ?? 0, term: log.term,
             voterSets: voterSets, peers: peers)
         return (ImportVote(cluster: log.cluster, member: log.node, log: summary, memberIDs: members.map(\.id.value)), systemKeys)
+    }
+
+    /// Hashes the revision, the users and the roles. Passwords are left out, because their salts may differ between members.
+    static func hash(revision: Int64, auth: V3AuthStore) -> UInt64 {
+        var records = ["\(revision) \(auth.isEnabled)"]
+        for user in auth.users { records += ["user \(user.name)"] + user.roles.map { "user \(user.name) \($0)" } }
+        for role in auth.roles {
+            records.append("role \(role.name)")
+            records += role.grants.map { "role \(role.name) \($0.kind) \($0.range.start) \($0.range.end)" }
+        }
+        return Set(records).reduce(0) { $0 &+ StateHash.sum(of: Array($1.utf8)) }
     }
 }

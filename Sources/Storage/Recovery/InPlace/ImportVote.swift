@@ -1,6 +1,8 @@
+import EtcdFormats
+
 /// One member's part in electing the *source*: the member whose etcd data becomes the state of the whole cluster.
 ///
-/// A member stores its vote before any peer can read it. See docs/architecture/import.md for the safety argument.
+/// A member stores a binding vote before any peer can read it. See docs/architecture/import.md for the safety argument.
 package struct ImportVote: Codable, Equatable, Sendable {
     /// A member of the etcd cluster.
     package struct Peer: Codable, Equatable, Sendable {
@@ -34,6 +36,19 @@ package struct ImportVote: Codable, Equatable, Sendable {
         }
     }
 
+    /// A summary of etcd's database, for `ImportComparison`.
+    package struct Contents: Codable, Equatable, Sendable {
+        /// The first and the last revision that the database can be read at.
+        package var compacted: Int64 = 0
+        package var revision: Int64 = 0
+        /// The hashes at those two revisions of this member and of the others, as far as this member has them.
+        package var sums: [Int64: RevisionHashes.Sums] = [:]
+        /// Covers the revision, the users and the roles after the last entry of the log.
+        package var endHash: UInt64 = 0
+        /// The members that a CORRUPT alarm names after the last entry; 0 stands for any member.
+        package var corruptMembers: [UInt64] = []
+    }
+
     /// The result of the election.
     package struct Source: Codable, Equatable, Sendable {
         package var member: UInt64
@@ -49,6 +64,9 @@ package struct ImportVote: Codable, Equatable, Sendable {
     package let log: Log
     /// The IDs of the voters and learners after the last entry.
     package let memberIDs: [UInt64]
+    package var contents = Contents()
+    /// False while etcd could still start on this member and extend its log. The election ignores such a vote.
+    package var isBinding = true
     /// The member that this one votes for; at first itself. A vote for another member withdraws this one for good.
     package private(set) var candidate: UInt64
     /// Once this is set, the vote never changes again.
@@ -59,7 +77,7 @@ package struct ImportVote: Codable, Equatable, Sendable {
     }
 
     /// Raft's order of logs (thesis §3.6.1). Among equal logs, the one with the least to replay is first.
-    private var rank: (UInt64, UInt64, UInt64, UInt64) { (log.lastTerm, log.lastIndex, log.applied, member) }
+    var rank: (UInt64, UInt64, UInt64, UInt64) { (log.lastTerm, log.lastIndex, log.applied, member) }
 
     /// Whether this member can still win. The source must be a voter, because it is the only possible first leader.
     private var isRunning: Bool { candidate == member && log.voterSets.last?.contains(member) == true }
@@ -69,6 +87,7 @@ package struct ImportVote: Codable, Equatable, Sendable {
     /// - Parameter others: The votes of other members of this cluster, one for each. They may be outdated.
     package mutating func update(with others: [ImportVote]) {
         guard source == nil else { return }
+        let others = others.filter(\.isBinding)
         if let decided = others.compactMap(\.source).first {
             source = decided
         } else if isRunning, hasMajority(others) {

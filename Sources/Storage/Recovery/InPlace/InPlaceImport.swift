@@ -1,4 +1,5 @@
 import Codec
+import EtcdFormats
 import FoundationEssentials
 import Glibc
 import GoCompat
@@ -12,7 +13,8 @@ import Storage
 ///     ├── member.import/          the new `member/`, until etcd's has been moved
 ///     └── member/
 ///         ├── import              this member's vote, and whether the import has finished
-///         └── snap                a file in the place of etcd's directory, so that etcd fails to start
+///         ├── import.db           etcd's data as a backup, until the import has finished
+///         └── snap/db             keeps etcd from starting (`EtcdMarker`)
 ///
 /// Every step can be repeated after a crash. See docs/architecture/import.md.
 package final class InPlaceImport {
@@ -30,12 +32,13 @@ package final class InPlaceImport {
     private var etcd: EtcdImport?
     /// The members and the removed members after the last entry of etcd's log.
     private var members: [Member] = []
+    private var hashes = RevisionHashes()
+    private var notices: [String] = []
 
     package var vote: ImportVote { record.vote }
     package var isFinished: Bool { record.isFinished }
 
-    /// Starts an import, or continues one. From then on, etcd cannot start on the directory. Changes nothing if it throws
-    /// before that.
+    /// Starts an import, or continues one. etcd's files stay in place until `takeOver`.
     ///
     /// - Parameters:
     ///   - isRequested: Whether a directory of etcd may be taken over.
@@ -45,7 +48,7 @@ package final class InPlaceImport {
         -> InPlaceImport?
     {
         if EtcdImport.isEtcdData(directory.path) {
-            return isRequested ? try InPlaceImport(takingOver: directory, walDirectory: walDirectory) : nil
+            return isRequested ? try InPlaceImport(surveying: directory, walDirectory: walDirectory) : nil
         }
         if FileOperations.exists(directory.importingMember + "/import"), !FileOperations.exists(directory.member) {
             try FileOperations.rename(directory.importingMember, to: directory.member)
@@ -53,12 +56,13 @@ package final class InPlaceImport {
         return FileOperations.exists(directory.importRecord) ? try InPlaceImport(resuming: directory) : nil
     }
 
-    private init(takingOver directory: DataDirectory, walDirectory: String?) throws(StorageError) {
+    private init(surveying directory: DataDirectory, walDirectory: String?) throws(StorageError) {
         self.directory = directory
         let kept = directory.etcdOriginal + "/member"
         guard FileOperations.kind(kept) == nil else {
             throw .rejected("\(kept) is left from an earlier import; move it out of \(directory.path), and start again")
         }
+        try directory.requireUsable(walDirectory: walDirectory)
         guard !directory.isInitialised else {
             throw .rejected(
                 "\(directory.member) holds files of both etcd and etclite; move the outdated ones away, and start again")
@@ -79,22 +83,66 @@ package final class InPlaceImport {
                     + "in --data-dir, and start again")
         }
         if let walDirectory { try WALDirectory(path: walDirectory).requireVacant(for: directory) }
+        record.vote.isBinding = false
+        abandon()
         try requireSpace()
+        do throws(StorageError) {
+            try FileOperations.makeDurableDirectory(directory.importingMember)
+            FileOperations.copyPermissions(from: directory.member, to: directory.importingMember)
+            record.vote.contents = try convert(etcd, in: directory.importingMember)
+        } catch {
+            abandon()
+            throw error
+        }
+    }
 
-        try FileOperations.makeDurableDirectory(directory.importingMember)
-        FileOperations.copyPermissions(from: directory.member, to: directory.importingMember)
-        try FileOperations.replace(directory.importingMember + "/snap", with: Self.explanation)
+    /// Converts etcd's data as if this member were the source. Only a conversion finds everything that can refuse one.
+    private func convert(_ etcd: EtcdImport, in member: String) throws(StorageError) -> ImportVote.Contents {
+        for name in FileOperations.names(in: member) where name.hasPrefix(Self.backupName) {
+            try FileOperations.remove(member + "/" + name)
+        }
+        var etcd = etcd
+        etcd.commitsWholeLog = true
+        let outcome = try etcd.write(to: member + "/" + Self.backupName)
+        notices = outcome.notices
+        if let database = etcd.database {
+            hashes = try mappingFormatErrors { () throws(EtcdFormatError) in try database.revisionHashes() }
+        }
+        return ImportVote.Contents(
+            compacted: hashes.compacted, revision: hashes.latest, endHash: outcome.endHash, corruptMembers: outcome.corruptMembers)
+    }
+
+    private static let backupName = "import.db"
+    /// Bounds the hashes that other members can make this one publish.
+    private static let maxSums = 256
+
+    /// Returns this member's vote with the hashes that the others need to compare their data with it.
+    package func vote(answering others: [ImportVote]) -> ImportVote {
+        var answer = record.vote
+        for revision in ([answer] + others).flatMap({ [$0.contents.compacted, $0.contents.revision] })
+        where answer.contents.sums[revision] == nil && answer.contents.sums.count < Self.maxSums {
+            answer.contents.sums[revision] = hashes.sums(at: revision)
+        }
+        return answer
+    }
+
+    /// Removes what an import has written, unless etcd's files have moved. All of it is derived from them.
+    package func abandon() {
+        if directory.holdsEtcdFiles { try? FileOperations.removeTree(directory.importingMember) }
+    }
+
+    /// Sets etcd's files aside. From then on etcd cannot start on the directory, which makes the vote binding.
+    package func takeOver(with vote: ImportVote) throws(StorageError) {
+        record.vote = vote
+        record.vote.isBinding = true
+        try EtcdMarker.create(in: directory.importingMember)
         try Self.write(record, to: directory.importingMember + "/import")
         try FileOperations.makeDurableDirectory(directory.etcdOriginal)
         Failpoint.hit("import.prepared")
-        try FileOperations.rename(directory.member, to: kept)
+        try FileOperations.rename(directory.member, to: directory.etcdOriginal + "/member")
         Failpoint.hit("import.set-aside")
         try FileOperations.rename(directory.importingMember, to: directory.member)
     }
-
-    private static let explanation =
-        "This data directory belongs to etclite. This file keeps etcd from starting on it.\n"
-        + "etcd's data from before the import is in ../etcd-original/member.\n"
 
     private init(resuming directory: DataDirectory) throws(StorageError) {
         self.directory = directory
@@ -129,6 +177,8 @@ package final class InPlaceImport {
         guard found.log == vote.log, found.member == vote.member else {
             throw .rejected("etcd's files in \(directory.etcdOriginal) changed during the import; \(wayBack)")
         }
+        try removeStateDatabase()
+        _ = try convert(etcd, in: directory.member)
         (self.etcd, members) = (etcd, systemKeys.members + systemKeys.removedMembers)
     }
 
@@ -147,7 +197,7 @@ package final class InPlaceImport {
         Failpoint.hit("import.voted")
     }
 
-    /// Creates the member's databases. The source converts etcd's data. Any other member gets an empty log, so that it receives
+    /// Creates the member's databases. The source restores its converted data. Any other member gets an empty log, so that it receives
     /// the source's state as a Raft snapshot.
     ///
     /// - Parameter clusterVersion: The initial cluster version. Without one, it would be the lowest until all members run, and some
@@ -156,29 +206,25 @@ package final class InPlaceImport {
     package func finish(from source: ImportVote.Source, clusterVersion: String?) throws(StorageError) -> [String] {
         let identity = Identity(
             member: MemberID(vote.member), cluster: MemberID(vote.cluster), origin: "imported from etcd at index \(source.index)")
-        var notices: [String] = []
         try directory.prepareNewLog()
         if source.member == vote.member {
-            notices = try convert(as: identity, source, clusterVersion)
+            try restore(as: identity, source, clusterVersion)
         } else {
             try LogStore.join(directory.log, identity: identity)
         }
         Failpoint.hit("import.logged")
         try markFinished()
-        return notices
+        return source.member == vote.member ? notices : []
     }
 
-    private func convert(as identity: Identity, _ source: ImportVote.Source, _ clusterVersion: String?) throws(StorageError)
-        -> [String]
-    {
-        guard var etcd else { preconditionFailure("the import was not resumed") }
+    /// Without a log, a state database is the remains of an interrupted `finish`.
+    private func removeStateDatabase() throws(StorageError) {
         for suffix in ["", "-wal", "-shm", "-journal", "-checkpoint"] {
             try FileOperations.remove(directory.stateDatabase + suffix)
         }
-        etcd.electedTerm = Term(source.term)
-        let backup = directory.transfer + "/etcd.db"
-        defer { try? FileOperations.remove(backup) }
-        let notices = try etcd.write(to: backup).notices
+    }
+
+    private func restore(as identity: Identity, _ source: ImportVote.Source, _ clusterVersion: String?) throws(StorageError) {
         var members = members
         for position in members.indices {
             let isKept = source.members.contains { $0.id == members[position].id.value }
@@ -186,16 +232,16 @@ package final class InPlaceImport {
             if members[position].id == identity.member { members[position].isLearner = false }
         }
         var options = BackupFile.RestoreOptions(identity: identity, members: members)
-        options.clusterVersion = clusterVersion
-        _ = try BackupFile.restore(backup, into: directory, as: options)
-        return notices
+        (options.clusterVersion, options.minTerm) = (clusterVersion, Term(source.term))
+        _ = try BackupFile.restore(directory.member + "/" + Self.backupName, into: directory, as: options)
     }
 
     private func markFinished() throws(StorageError) {
         try FileOperations.synchronize(FileOperations.directoryOf(directory.log))
+        try FileOperations.remove(directory.member + "/" + Self.backupName)
         record.isFinished = true
         try Self.write(record, to: directory.importRecord)
-        etcd = nil
+        (etcd, hashes) = (nil, RevisionHashes())
     }
 
     /// Whether this member has received none of the source's state yet.

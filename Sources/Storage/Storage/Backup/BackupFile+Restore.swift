@@ -14,6 +14,8 @@ extension BackupFile {
         package var marksCompacted = false
         /// Replaces the cluster version of the backup.
         package var clusterVersion: String?
+        /// The lowest term in which the member may start.
+        package var minTerm: Term = 0
 
         package init(identity: Identity, members: [Member], indexesSkipped: UInt64 = 0) {
             self.identity = identity
@@ -77,7 +79,7 @@ extension BackupFile {
         // In a directory that is in use, the log's identity is what marks the state database as complete.
         for path in [directory.stateDatabase, directory.member] { try FileOperations.synchronize(path) }
         try LogStore.create(
-            directory.log, identity: options.identity, hardState: HardState(term: old.applied.term, commit: old.applied.index),
+            directory.log, identity: options.identity, hardState: HardState(term: max(old.applied.term, options.minTerm), commit: old.applied.index),
             start: old.applied == .origin ? .origin : ChainLink(position: old.applied, checksum: 0))
         return buffer.state
     }

@@ -1,0 +1,115 @@
+import Foundation
+import TestCertificates
+import Testing
+
+@Suite("Scripts, paths and settings that were made for etcd", .blocking)
+struct DeploymentTests {
+    @Test func startedAndRestoredMembersHaveAMarkerThatIsNoBackup() throws {
+        let testDir = try TestDirectory()
+        let marker = testDir("data/member/snap/db")
+        let server = try Server(testDir("data"))
+        try Files.copy(marker, to: testDir("copy.db"))
+        for command in [["snapshot", "status"], ["restore", "--skip-hash-check", "--data-dir", testDir("new")]] {
+            let run = try Run(Program.offlineTool, command + [testDir("copy.db")])
+            #expect(!run.succeeded && run.text.contains("is not a backup"), "\(run.text)")
+        }
+        #expect(try Program.etcliteutl("snapshot", "restore", marker, "--data-dir", testDir("new")).succeeded)
+        #expect(Files.exists(testDir("new/member/snap/db")))
+        try server.stop()
+        Files.remove(marker)
+        try server.restart()
+        #expect(eventually { Files.exists(marker) })
+    }
+
+    @Test(.enabled(if: Program.isInstalled("etcd"), "needs etcd"))
+    func etcdDoesNotStartOnOurDirectory() throws {
+        let testDir = try TestDirectory()
+        let member = try ManualMember("a", in: testDir)
+        try member.spawn([member])
+        try member.awaitReady()
+        member.kill()
+        try member.spawn(bootstrapFlags: ["--initial-cluster", "a=" + member.peerURL], program: "etcd")
+        #expect(try member.awaitTermination() != .exit(0) && member.log.contains("member/snap/db"))
+        try member.spawn([member])
+        try member.awaitReady()
+    }
+
+    @Test func emptyDirectoriesOfEtcdAreNoObstacle() throws {
+        let testDir = try TestDirectory()
+        for name in ["snap", "wal"] {
+            try FileManager.default.createDirectory(atPath: testDir("data/member/" + name), withIntermediateDirectories: true)
+        }
+        try Server(testDir("data"), flags: ["--import-etcd"]).stop()
+    }
+
+    @Test(arguments: [#"caf\351"#, String(repeating: String(repeating: "x", count: 99) + "/", count: 6)], [false, true])
+    func unusablePathIsRefusedBeforeAnythingIsCreated(name: String, isVariable: Bool) throws {
+        let testDir = try TestDirectory()
+        let member = try ManualMember("a", in: testDir)
+        let path = #""$(printf "$1")""#
+        let script =
+            "cd \(testDir.path); " + (isVariable ? "export ETCD_DATA_DIR=\(path); exec $0" : "exec $0 --data-dir \(path)")
+            + " --listen-peer-urls \(member.peerURL) --listen-client-urls \(member.clientURL) --advertise-client-urls \(member.clientURL)"
+        let run = try Run("sh", ["-c", script, Program.server, name], seconds: 20)
+        #expect(run.termination == .exit(1) && run.text.contains(name.hasPrefix("x") ? "too long" : "not valid UTF-8"), "\(run.text)")
+        #expect(Files.names(testDir.path).isEmpty)
+    }
+
+    @Test func digitsOfASocketNameAreNoPort() throws {
+        let testDir = try TestDirectory()
+        let (client, peer) = ("unix://localhost:2379012345", "unix://localhost:2380012345")
+        let flags = [
+            "--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
+            "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer,
+        ]
+        let child = try Child("env", ["-C", testDir.path, Program.server] + flags, output: testDir("log"))
+        _ = eventually { child.text.contains("ready to serve") || child.termination != nil }
+        let put = try Run("env", ["-C", testDir.path, Program.client, "--endpoints", client, "put", "k", "v"])
+        #expect(put.succeeded, "\(put.text) \(child.text)")
+    }
+
+    @Test(arguments: [
+        ("io-threads: 65", "between 0 and 64"), ("history-retention: 7d", "such as 90m or 168h"),
+        ("history-max-bytes: 10GB", "without a unit"), ("auto-heal: maybe", "true or false"),
+    ])
+    func ownSettingsInAConfigFileAreReadAsFlags(line: String, advice: String) throws {
+        let testDir = try TestDirectory()
+        try Files.write(Array(line.utf8), to: testDir("config.yml"))
+        let run = try Run(Program.server, ["--config-file", testDir("config.yml")])
+        #expect(!run.succeeded && run.text.contains(advice), "\(run.text)")
+    }
+
+    @Test func clusterIsRebuiltMemberByMember() throws {
+        let testDir = try TestDirectory()
+        let members = try ["a", "b", "c"].map { try ManualMember($0, in: testDir) }
+        for member in members { try member.spawn(members, token: "old") }
+        for member in members { try member.awaitReady() }
+        for member in members {
+            member.kill()
+            member.deleteData()
+            try member.spawn(members, token: "new")
+            if member === members[0] { try member.awaitLog("belongs to cluster") }
+        }
+        for member in members { try member.awaitReady() }
+    }
+
+    @Test func certificateIsNamedInTheHistoryAndServesABackup() throws {
+        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let member = try EncryptedMember("a", in: testDir)
+        try member.trust(authority)
+        try member.certify(by: authority)
+        try authority.issue("root@example").write(to: member.certificates, as: "client")
+        member.flags = member.tlsFlags() + member.tlsFlags("peer-")
+        try member.start()
+        let variables = ["ETCDCTL_CACERT": "/ca.pem", "ETCDCTL_CERT": "/client.pem", "ETCDCTL_KEY": "/client-key.pem"]
+            .mapValues { member.certificates + $0 }
+        func ctl(_ words: String...) throws -> Run { try Run(Program.client, ["--endpoints", member.url] + words, environment: variables) }
+        #expect(try ctl("put", "k", "v").succeeded && member.curl("/v2/keys/old", ["-XPUT", "-dvalue=v"], as: "client").succeeded)
+        for key in ["k", "/old"] {
+            let history = try ctl("history", key).text
+            #expect(history.contains(",CN=root%40example"), "\(history)")
+        }
+        let backup = try Program.etcliteutl("backup", "--endpoint", member.url, testDir("saved.db"), environment: variables)
+        #expect(backup.succeeded, "\(backup.text)")
+    }
+}
