@@ -118,7 +118,8 @@ let targets: [Target] = [
         ]
             + nio + ["CYAML", "CZlib", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.
-    module("CLI/ProcessStart"),
+    .target(name: "CArguments", path: "Sources/CLI/CArguments"),
+    module("CLI/ProcessStart", ["CArguments"]),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),
     module(
         "Testing/Simulation", ["CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History"]),
@@ -194,7 +195,7 @@ let targets: [Target] = [
     tests(
         "ServerTests",
         [
-            "GoCompat", "TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "ProcessStart", "PeerTransport", "Codec",
+            "GoCompat", "TestCertificates", "Server", "ClientAPI", "Discovery", "TLS", "PeerTransport", "Codec",
             logging,
         ] + nio),
     tests(
@@ -206,7 +207,8 @@ let targets: [Target] = [
     tests(
         "RecoveryTests",
         [
-            "EtcdFormats", "Presentation", "TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC",
+            "EtcdFormats", "Presentation", "TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft",
+            "V2Store", "MVCC",
             "Codec",
         ]),
     tests(

@@ -46,7 +46,7 @@ private enum Boundaries {
                 "V2Store", "Manual", "InspectProto", "GRPCTransport",
             ],
             "Manual": [], "Presentation": ["History", "MVCC"],
-            "ProcessStart": [], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
+            "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
         ]
     ) { first, _ in first }
 

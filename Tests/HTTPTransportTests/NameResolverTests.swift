@@ -35,7 +35,8 @@ struct NameResolverTests {
     private let server = NameServer()
 
     private func rejection(
-        _ hosts: [String], from address: String = "192.0.2.1", by resolver: NameResolver, within timeout: TimeAmount = .seconds(60)
+        _ hosts: [String], from address: String = "192.0.2.1", by resolver: NameResolver,
+        within timeout: TimeAmount = .seconds(60)
     ) async throws -> String? {
         let pem = try TestAuthority().issue("x", hosts: hosts).certificate
         let info = try CertificateInfo(#require(NIOSSLCertificate.fromPEMBytes(Array(pem.utf8)).first), in: nil)
@@ -69,12 +70,15 @@ struct NameResolverTests {
     }
 
     @Test func lookupsOfOneCertificateAreLimited() async throws {
-        let reason = try await rejection((0..<100).map { "host\($0).test" }, from: "192.0.2.2", by: NameResolver(run: server.answer))
+        let reason = try await rejection(
+            (0..<100).map { "host\($0).test" }, from: "192.0.2.2", by: NameResolver(run: server.answer))
         #expect(reason?.hasPrefix(#"tls: "192.0.2.2" does not match any of DNSNames ["host0.test" "#) == true)
         #expect(server.queries.withLockedValue { $0 } == NameResolver.maxCertificateNames + 1)
     }
 
-    @Test(arguments: [("a.svc.test", true), ("a.b.svc.test", true), ("exact.test", true), ("svc.test", false), ("asvc.test", false)])
+    @Test(arguments: [
+        ("a.svc.test", true), ("a.b.svc.test", true), ("exact.test", true), ("svc.test", false), ("asvc.test", false),
+    ])
     func anyNameOfTheAddressMayMatchTheCertificate(name: String, isAdmitted: Bool) async throws {
         let resolver = NameResolver { $0 == .names(of: "192.0.2.1") ? ["other.test", name] : [] }
         let reason = try await rejection(["*.svc.test", "Exact.test"], by: resolver)

@@ -9,7 +9,8 @@ struct ImportComparisonTests {
         -> ImportVote
     {
         let log = ImportVote.Log(
-            lastTerm: 2, lastIndex: UInt64(revisions.upperBound), committed: 0, applied: 0, term: 2, voterSets: [[1, 2, 3]], peers: [])
+            lastTerm: 2, lastIndex: UInt64(revisions.upperBound), committed: 0, applied: 0, term: 2, voterSets: [[1, 2, 3]],
+            peers: [])
         var vote = ImportVote(cluster: 7, member: member, log: log, memberIDs: [1, 2, 3])
         (vote.contents.compacted, vote.contents.revision) = (revisions.lowerBound, revisions.upperBound)
         vote.contents.corruptMembers = alarms

@@ -13,7 +13,7 @@ enum Main {
         // An ignored SIGCHLD is inherited, and makes the kernel discard the exit status of every child.
         signal(SIGCHLD, SIG_DFL)
         guard let arguments = ProcessArguments.all else {
-            StandardDescriptors.writeError("etclite: " + ProcessArguments.unavailableMessage)
+            StandardDescriptors.writeError("etclite: the command line is empty; pass the name of the program as its first word\n")
             exit(1)
         }
         let environment = ProcessInfo.processInfo.environment

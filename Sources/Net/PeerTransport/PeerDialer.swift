@@ -68,7 +68,8 @@ enum PeerDialer {
     }
 
     private static func connect(
-        _ bootstrap: ClientBootstrap, to url: HTTPURL, for purpose: Handshake.Purpose, on loop: any EventLoop, _ limits: PeerLimits
+        _ bootstrap: ClientBootstrap, to url: HTTPURL, for purpose: Handshake.Purpose, on loop: any EventLoop,
+        _ limits: PeerLimits
     ) -> EventLoopFuture<any Channel> {
         switch url.address {
         case .unixSocket(let path): return bootstrap.connect(unixDomainSocketPath: path)

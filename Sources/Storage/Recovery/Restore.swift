@@ -89,7 +89,8 @@ package struct Restore: Sendable {
         guard skipsDigest || !outcome.corruptMembers.contains(where: { owner == nil || $0 == owner || $0 == 0 }) else {
             throw .rejected(
                 "\(alarms.joined(separator: "; ")), so \(source) may hold damaged data. Restore an earlier snapshot, or the data "
-                    + "directory of another member. If this copy is from a sound member, or is the last one, add --skip-hash-check")
+                    + "directory of another member. If this copy is from a sound member, or is the last one, add --skip-hash-check"
+            )
         }
         guard outcome.memberCount <= 1 || isMembershipExplicit else {
             throw .rejected(

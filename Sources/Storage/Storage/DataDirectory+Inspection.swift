@@ -16,7 +16,13 @@ extension DataDirectory {
         let path = member + "/lock"
         var status = stat()
         guard stat(path, &status) == 0 else { return FileOperations.isAbsent(path) ? .unlocked : .unknown }
-        guard let list = FileOperations.readSystemFile("/proc/locks") else { return .unknown }
+        guard let list = FileOperations.readSystemFile("/proc/locks") else {
+            // Without /proc, that risk is smaller than taking a running member for a stopped one.
+            let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+            guard descriptor >= 0 else { return .unknown }
+            defer { close(descriptor) }
+            return flock(descriptor, LOCK_SH | LOCK_NB) == 0 ? .unlocked : errno == EWOULDBLOCK ? .process(nil) : .unknown
+        }
         // `3: FLOCK  ADVISORY  WRITE 4409 fe:00:16220347 0 EOF`. The device is ignored, because overlay file systems report a
         // different one.
         let isHeld = list.split(separator: "\n").contains { line in

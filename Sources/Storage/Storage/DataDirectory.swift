@@ -71,7 +71,8 @@ package final class DataDirectory {
         }
         if holdsEtcdFiles {
             throw .rejected(
-                "\(path) belongs to etcd (it has files in member/wal or member/snap); give etclite its own directory with --data-dir")
+                "\(path) belongs to etcd (it has files in member/wal or member/snap); give etclite its own directory with --data-dir"
+            )
         }
         if FileOperations.exists(partialMember) {
             // An empty member would look like a restore that lost all data, and would be in the way of the next attempt.

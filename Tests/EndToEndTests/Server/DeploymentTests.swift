@@ -51,8 +51,21 @@ struct DeploymentTests {
             "cd \(testDir.path); " + (isVariable ? "export ETCD_DATA_DIR=\(path); exec $0" : "exec $0 --data-dir \(path)")
             + " --listen-peer-urls \(member.peerURL) --listen-client-urls \(member.clientURL) --advertise-client-urls \(member.clientURL)"
         let run = try Run("sh", ["-c", script, Program.server, name], seconds: 20)
-        #expect(run.termination == .exit(1) && run.text.contains(name.hasPrefix("x") ? "too long" : "not valid UTF-8"), "\(run.text)")
+        #expect(
+            run.termination == .exit(1) && run.text.contains(name.hasPrefix("x") ? "too long" : "not valid UTF-8"), "\(run.text)")
         #expect(Files.names(testDir.path).isEmpty)
+    }
+
+    @Test(.enabled(if: (try? Run("unshare", ["-m", "true"]))?.succeeded == true, "needs a mount namespace"))
+    func memberStartsWithoutProc() throws {
+        let testDir = try TestDirectory()
+        let member = try ManualMember("a", in: testDir)
+        let script = "#!/bin/sh\nexec unshare -m sh -c 'mount -t tmpfs none /proc && exec \"$@\"' sh \(Program.server) \"$@\"\n"
+        try Files.write(Array(script.utf8), to: testDir("start"))
+        chmod(testDir("start"), 0o700)
+        try member.spawn(bootstrapFlags: ["--initial-cluster", "a=" + member.peerURL], program: testDir("start"))
+        try member.awaitReady()
+        #expect(try member.client().put("/k", "v").isSuccess)
     }
 
     @Test func digitsOfASocketNameAreNoPort() throws {
@@ -103,10 +116,12 @@ struct DeploymentTests {
         try member.start()
         let variables = ["ETCDCTL_CACERT": "/ca.pem", "ETCDCTL_CERT": "/client.pem", "ETCDCTL_KEY": "/client-key.pem"]
             .mapValues { member.certificates + $0 }
-        func ctl(_ words: String...) throws -> Run { try Run(Program.client, ["--endpoints", member.url] + words, environment: variables) }
-        #expect(try ctl("put", "k", "v").succeeded && member.curl("/v2/keys/old", ["-XPUT", "-dvalue=v"], as: "client").succeeded)
-        for key in ["k", "/old"] {
-            let history = try ctl("history", key).text
+        func ctl(_ words: String...) throws -> Run {
+            try Run(Program.client, ["--endpoints", member.url] + words, environment: variables)
+        }
+        #expect(
+            try ctl("put", "k", "v").succeeded && member.curl("/v2/keys/old", ["-XPUT", "-dvalue=v"], as: "client").succeeded)
+        for history in [try ctl("history", "k").text, try ctl("history", "--v2", "/old").text] {
             #expect(history.contains(",CN=root%40example"), "\(history)")
         }
         let backup = try Program.etcliteutl("backup", "--endpoint", member.url, testDir("saved.db"), environment: variables)

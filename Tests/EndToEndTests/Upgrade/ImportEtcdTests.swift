@@ -156,7 +156,10 @@ struct ImportEtcdTests {
         let node = try Self.etcd(["a"], in: testDir, flags: ["--wal-dir", testDir("wal")])[0]
         let keys = try node.keys()
         try node.stop(SIGKILL)
-        for step in ["backup.copied", "import.prepared", "import.set-aside", "import.voted", "backup.copied", "restore.copied", "import.logged"] {
+        for step in [
+            "backup.copied", "import.prepared", "import.set-aside", "import.voted", "backup.copied", "restore.copied",
+            "import.logged",
+        ] {
             try node.spawnImport(environment: ["ETCLITE_FAILPOINT": step])
             #expect(try node.member.awaitTermination() == .signal(SIGKILL), "\(step): \(node.member.log)")
         }

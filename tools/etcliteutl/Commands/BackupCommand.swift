@@ -20,7 +20,9 @@ struct BackupCommand: AsyncParsableCommand {
     @Option(help: "Download the backup from the server at this URL, for example http://127.0.0.1:2379.")
     var endpoint: String?
 
-    @Option(name: .customLong("ca-file"), help: "Verify the server's TLS certificate with this CA bundle. Defaults to ETCDCTL_CACERT.")
+    @Option(
+        name: .customLong("ca-file"), help: "Verify the server's TLS certificate with this CA bundle. Defaults to ETCDCTL_CACERT."
+    )
     var caFile: String?
 
     @Option(name: .customLong("cert-file"), help: "TLS client certificate to present to the server. Defaults to ETCDCTL_CERT.")

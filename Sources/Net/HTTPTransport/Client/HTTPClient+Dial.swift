@@ -34,7 +34,7 @@ extension HTTPClient {
             switch url.address {
             case .host(let host, let port):
                 bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1).resolver(HostAddresses(host, on: eventLoop))
-.connect(host: host, port: port)
+                    .connect(host: host, port: port)
             case .unixSocket(let path): bootstrap.connect(unixDomainSocketPath: path)
             }
         guard let handshakeDone else { return connected }

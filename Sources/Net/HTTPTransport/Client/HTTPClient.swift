@@ -117,7 +117,7 @@ package struct HTTPClient: Sendable {
             switch request.url.address {
             case .host(let host, let port):
                 return try await bootstrap.resolver(HostAddresses(host, on: eventLoop))
-.connect(host: host, port: port, channelInitializer: initialize)
+                    .connect(host: host, port: port, channelInitializer: initialize)
             case .unixSocket(let path):
                 return try await ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
                     .connect(unixDomainSocketPath: path, channelInitializer: initialize)

@@ -45,7 +45,8 @@ package enum NameLookup: Hashable, Sendable {
 
     private static func pointerRecords(_ address: [UInt8]) -> [String] {
         let labels: [String] =
-            address.count == 4 ? address.map { String($0) } : address.flatMap { [$0 >> 4, $0 & 15] }.map { String($0, radix: 16) }
+            address.count == 4
+            ? address.map { String($0) } : address.flatMap { [$0 >> 4, $0 & 15] }.map { String($0, radix: 16) }
         let query = labels.reversed().joined(separator: ".") + (address.count == 4 ? ".in-addr.arpa" : ".ip6.arpa")
         var names: [String] = []
         withUnsafeMutablePointer(to: &names) { names in

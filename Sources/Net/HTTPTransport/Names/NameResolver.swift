@@ -36,7 +36,9 @@ package final class NameResolver: Sendable {
             if let count = state.waiters[lookup]?.count {
                 guard count < Self.maxWaiters else { return [] }
             } else {
-                guard state.waiters.count < Self.maxLookups, startThread({ self.complete(lookup, since: start) }) else { return [] }
+                guard state.waiters.count < Self.maxLookups, startThread({ self.complete(lookup, since: start) }) else {
+                    return []
+                }
             }
             state.waiters[lookup, default: []].append(promise)
             return nil
@@ -75,7 +77,9 @@ package struct HostAddresses: Resolver, Sendable {
     private func addresses(_ family: NIOBSDSocket.ProtocolFamily, _ port: Int) -> EventLoopFuture<[SocketAddress]> {
         // A later tick, so that the connector has issued both queries before it gets an answer.
         all.flatMap { [all] texts in
-            all.eventLoop.submit { texts.compactMap { try? SocketAddress(ipAddress: $0, port: port) }.filter { $0.protocol == family } }
+            all.eventLoop.submit {
+                texts.compactMap { try? SocketAddress(ipAddress: $0, port: port) }.filter { $0.protocol == family }
+            }
         }
     }
 }

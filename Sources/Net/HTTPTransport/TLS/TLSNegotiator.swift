@@ -107,7 +107,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
             phase = .resolvingNames(socket)
             let bound = NIOLoopBound(self, eventLoop: listener.loop)
             let timeout = TimeAmount.seconds(Int64(listener.limits.handshakeTimeoutSeconds))
-            NameResolver.certificates.admit(info, from: address ?? "", within: timeout, on: listener.loop).whenComplete { result in
+            NameResolver.certificates.admit(info, from: address ?? "", within: timeout, on: listener.loop).whenComplete {
+                result in
                 let negotiator = bound.value
                 guard case .resolvingNames(let socket) = negotiator.phase, let context = negotiator.context else { return }
                 switch result {

@@ -50,7 +50,9 @@ final class V3Caller {
 
     /// The `client` field of a log entry. Never empty, because that denotes the cluster itself.
     var client: [UInt8] {
-        Requester(user: (identity ?? v2Identity)?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address, commonName: commonName).client
+        Requester(
+            user: (identity ?? v2Identity)?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address, commonName: commonName
+        ).client
     }
 
     /// Held by a JSON call until it ends, if their number is limited.

@@ -50,19 +50,22 @@ struct ImportElection {
                     vote.update(with: others)
                 } else if vote.memberIDs.count > 1 {
                     log.notice(
-                        "other members confirm etcd's data up to revision \(comparison.confirmedRevision) of \(vote.contents.revision)")
+                        "other members confirm etcd's data up to revision \(comparison.confirmedRevision) of \(vote.contents.revision)"
+                    )
                 }
                 return try files.takeOver(with: vote)
             case .alarmed: throw alarmError
             case .incomplete:
                 try poll.pause(
                     silence(of: vote, others)
-                        ?? "waiting for a majority of members with equal data and no CORRUPT alarm; if this lasts, see their logs")
+                        ?? "waiting for a majority of members with equal data and no CORRUPT alarm; if this lasts, see their logs"
+                )
             case .suspect:
                 let reason = comparison.isMarked(vote.member) ? "is marked CORRUPT by etcd" : "differs from that of the majority"
                 try poll.pause(
                     "this member's data \(reason), and is not imported; it receives that of the others once a majority has "
-                        + "imported without it. If there is none, start etcd again, and repair the cluster there", level: .warning)
+                        + "imported without it. If there is none, start etcd again, and repair the cluster there", level: .warning
+                )
             case .disputed(let one, let other):
                 isDisputed = true
                 let remedy =

@@ -76,7 +76,9 @@ enum GatewayProgram {
 
     /// Whether a connection to `host` can arrive at a socket of the same port that is bound to `listener` (CVE-2020-15114).
     static func reaches(_ host: String, listenerOn listener: String) -> Bool {
-        func resolve(_ name: String) -> [String] { NameLookup.addresses(of: name).run().map { String($0.trimmingPrefix("::ffff:")) } }
+        func resolve(_ name: String) -> [String] {
+            NameLookup.addresses(of: name).run().map { String($0.trimmingPrefix("::ffff:")) }
+        }
         // Linux connects the unspecified address to the loopback address.
         let targets = resolve(host).map { ["0.0.0.0": "127.0.0.1", "::": "::1"][$0] ?? $0 }
         let bound = listener.isEmpty ? ["::"] : resolve(listener)

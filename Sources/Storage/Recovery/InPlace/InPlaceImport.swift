@@ -109,7 +109,8 @@ package final class InPlaceImport {
             hashes = try mappingFormatErrors { () throws(EtcdFormatError) in try database.revisionHashes() }
         }
         return ImportVote.Contents(
-            compacted: hashes.compacted, revision: hashes.latest, endHash: outcome.endHash, corruptMembers: outcome.corruptMembers)
+            compacted: hashes.compacted, revision: hashes.latest, endHash: outcome.endHash, corruptMembers: outcome.corruptMembers
+        )
     }
 
     private static let backupName = "import.db"

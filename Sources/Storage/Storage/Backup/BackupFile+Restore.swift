@@ -79,7 +79,8 @@ extension BackupFile {
         // In a directory that is in use, the log's identity is what marks the state database as complete.
         for path in [directory.stateDatabase, directory.member] { try FileOperations.synchronize(path) }
         try LogStore.create(
-            directory.log, identity: options.identity, hardState: HardState(term: max(old.applied.term, options.minTerm), commit: old.applied.index),
+            directory.log, identity: options.identity,
+            hardState: HardState(term: max(old.applied.term, options.minTerm), commit: old.applied.index),
             start: old.applied == .origin ? .origin : ChainLink(position: old.applied, checksum: 0))
         return buffer.state
     }
