@@ -100,7 +100,7 @@ final class APIServer: Sendable {
 extension String {
     /// The body of an HTTP response.
     var body: String {
-        guard let end = range(of: "\n\n") else { return "" }
+        guard let end = firstRange(of: "\n\n") else { return "" }
         return String(self[end.upperBound...])
     }
 
