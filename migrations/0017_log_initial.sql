@@ -21,7 +21,7 @@ CREATE TABLE hard_state(
 CREATE TABLE log(
     "index"   INTEGER PRIMARY KEY,
     term      INTEGER NOT NULL,
-    kind      INTEGER NOT NULL,    -- 0 empty, 1 v2 store, 2 membership, 3 v2 auth, 4 v3 store, 5 v3 auth
+    kind      INTEGER NOT NULL,    -- 0 empty, 1 v2 store, 2 membership, 3 v2 auth, 4 v3 store, 5 v3 auth, 6 clock step
     version   INTEGER NOT NULL,    -- of the payload format
     operation INTEGER NOT NULL,    -- the view "entries" has the names
     path      TEXT NOT NULL,
@@ -61,7 +61,7 @@ CREATE VIEW entries AS
 SELECT "index",
        term,
        CASE kind WHEN 0 THEN 'empty' WHEN 1 THEN 'keys' WHEN 2 THEN 'membership' WHEN 3 THEN 'access'
-           WHEN 4 THEN 'revisions' WHEN 5 THEN 'rangeAccess'
+           WHEN 4 THEN 'revisions' WHEN 5 THEN 'rangeAccess' WHEN 6 THEN 'clock'
            ELSE 'kind ' || kind END AS kind,
        CASE kind
            WHEN 1 THEN CASE operation
@@ -83,6 +83,7 @@ SELECT "index",
                WHEN 5 THEN 'revokeRole' WHEN 6 THEN 'addRole' WHEN 7 THEN 'deleteRole' WHEN 8 THEN 'grantRange'
                WHEN 9 THEN 'revokeRange' WHEN 10 THEN 'enable' WHEN 11 THEN 'disable' WHEN 12 THEN 'logIn'
                ELSE 'operation ' || operation END
+           WHEN 6 THEN 'step'
            ELSE '' END AS operation,
        path,
        value,

@@ -19,7 +19,8 @@ CREATE TABLE state(
     lease_clock     INTEGER NOT NULL DEFAULT 0,  -- milliseconds; advances only while there is a leader
     timeline        INTEGER NOT NULL DEFAULT 0,  -- distinguishes histories with the same cluster ID; 0 until assigned
     skipped_from    INTEGER NOT NULL DEFAULT 0,  -- the first revision that a restore skipped; 0 if none
-    skipped_until   INTEGER NOT NULL DEFAULT 0   -- the first revision after the skipped ones
+    skipped_until   INTEGER NOT NULL DEFAULT 0,  -- the first revision after the skipped ones
+    ttl_clock_offset INTEGER NOT NULL DEFAULT 0  -- the v2 TTL clock minus the time of day, in nanoseconds
 ) STRICT;
 
 CREATE TABLE members(
@@ -40,7 +41,7 @@ CREATE TABLE nodes(
     value       TEXT NOT NULL,
     created     INTEGER NOT NULL,  -- createdIndex
     modified    INTEGER NOT NULL,  -- modifiedIndex
-    expiration  INTEGER,           -- nanoseconds since 1970 UTC
+    expiration  INTEGER,           -- nanoseconds since 1970 UTC, plus state.ttl_clock_offset
     value_index INTEGER,           -- if not NULL, the value is in change_values
     PRIMARY KEY (parent, name)
 ) STRICT, WITHOUT ROWID;
@@ -195,11 +196,11 @@ SELECT parent || '/' || name AS path,
        created,
        modified,
        CASE WHEN expiration IS NOT NULL
-           THEN (expiration - CAST(strftime('%s', 'now') AS INTEGER) * 1000000000 + 999999999) / 1000000000 END AS ttl,
+           THEN (expiration - ttl_clock_offset - CAST(strftime('%s', 'now') AS INTEGER) * 1000000000 + 999999999) / 1000000000 END AS ttl,
        CASE WHEN expiration IS NOT NULL
-           THEN strftime('%Y-%m-%dT%H:%M:%S', expiration / 1000000000, 'unixepoch')
-               || printf('.%09dZ', expiration % 1000000000) END AS expiration
-FROM nodes;
+           THEN strftime('%Y-%m-%dT%H:%M:%S', (expiration - ttl_clock_offset) / 1000000000, 'unixepoch')
+               || printf('.%09dZ', (expiration - ttl_clock_offset) % 1000000000) END AS expiration
+FROM nodes CROSS JOIN state;
 
 CREATE VIEW history AS
 SELECT "index",

@@ -5,7 +5,9 @@ CREATE TABLE segment(
     cluster_id TEXT NOT NULL,
     member_id  TEXT NOT NULL,
     timeline   INTEGER NOT NULL,  -- as state.timeline in tree.db, after the last entry
-    max_time   INTEGER NOT NULL   -- of all entries; their times are not monotonic
+    max_time   INTEGER NOT NULL,  -- of all entries; their times are not monotonic
+    min_time   INTEGER NOT NULL,  -- of the entries that have a time
+    clock_steps INTEGER NOT NULL  -- the number of entries that step the time of day
 ) STRICT;
 
 -- The state before the first entry, and after each flush. Replay must reproduce these rows.
@@ -50,7 +52,7 @@ CREATE TABLE changes(
     created             INTEGER,              -- NULL: the key was removed
     modified            INTEGER,
     version             INTEGER,              -- v3: the version. v2: 1 for a directory, else 0
-    expiry              INTEGER,              -- v3: the lease. v2: nanoseconds since 1970 UTC. NULL: none
+    expiry              INTEGER,              -- v3: the lease. v2: as nodes.expiration in tree.db. NULL: none
     previous_created    INTEGER,              -- NULL: the key did not exist
     previous_modified   INTEGER,
     previous_version    INTEGER,

@@ -106,7 +106,8 @@ final class TestMember: Sendable {
                 record.onEvent?($0)
             },
             log: { record.logEvents.append($0) },
-            clock: { record.time }, clockReceived: { time, _ in record.receivedTimes.append(time) },
+            clock: { record.time.map { ClockReading(.leader, systemTime: 1, ttlTime: 2, time: $0) } },
+            clockReceived: { time, _ in record.receivedTimes.append(time.time) },
             snapshotOffered: { _, _ in record.offerRejection },
             snapshotReceived: { header, from, path, reply in
                 record.snapshots.append(PeerRecorder.Snapshot(header: header, from: from, path: path))

@@ -150,7 +150,9 @@ struct DamagedArchiveTests {
         try apply(damage, to: ArchivingMember.segment(31, 45))
         let named = damage == .missing ? "entries 31 to 45 are missing, between 2023-11-14T22:13:50" : "log-00000000000000"
         let (text, problems) = (try restore(to: nil), try RestoreVerification(scratch("archive")).problems)
-        #expect(text.contains(named) && problems.contains { $0.contains(named) }, "\(text) \(problems)")
+        // The last page may belong to the key index, without which the right state is restored.
+        #expect(text.contains(named) || damage == .halfPage && text.isEmpty, "\(text)")
+        #expect(problems.contains { $0.contains(named) }, "\(text) \(problems)")
         #expect(try restore(to: 30).isEmpty != isForeign(damage))
     }
 

@@ -32,7 +32,7 @@ extension KeyState {
         case .v2:
             return contents + [
                 ("createdIndex", JSONValue(created)), ("modifiedIndex", JSONValue(modified)),
-                ("expiration", expiration.flatMap(TimeText.json)),
+                ("expiration", expirationTime.flatMap(TimeText.json)),
             ]
         case .v3:
             return contents + [

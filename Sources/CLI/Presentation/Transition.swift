@@ -48,7 +48,7 @@ package struct Transition {
         guard let state, let display else { return "(none)" }
         var text = state.isDirectory ? "(directory)" : display.summary
         if state.lease != 0 { text += " [lease \(GoFormat.lease(state.lease))]" }
-        if let expiration = state.expiration { text += " [expires \(TimeText.seconds(expiration))]" }
+        if let expiration = state.expirationTime { text += " [expires \(TimeText.seconds(expiration))]" }
         return text
     }
 }

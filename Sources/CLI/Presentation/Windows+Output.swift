@@ -39,6 +39,22 @@ extension [RetainedWindow] {
     package var json: JSONValue { .array(map(\.json)) }
 }
 
+extension UnclearTime {
+    package var message: String {
+        let problem =
+            switch reason {
+            case .ambiguous: "that time is ambiguous, because the cluster's clock was set"
+            case .beforeFirstEntry:
+                "that time is before the first recorded entry: the cluster did not exist, or its clock was wrong"
+            case .pastEnd: "that time is long after the last entry of this source, which may lack later changes"
+            case .clocksDiffer: "that time is ambiguous, because this host's clock differs from the cluster's"
+            }
+        let names = choices.map { areRevisions ? "@\($0)" : "index \($0)" }.joined(separator: " or ")
+        return problem + (choices.isEmpty ? "" : ". It may mean \(names)")
+            + "; check with the history command, and name \(areRevisions ? "a revision" : "an index") instead"
+    }
+}
+
 extension HistoryError {
     /// The message for an operator, which ends with what to do next.
     package var message: String {
@@ -51,6 +67,7 @@ extension HistoryError {
         case .notYet(let last):
             "that moment is beyond the retained history, which ends at \(last.text); "
                 + "name an earlier one (a plain number is a log index, and @N is a revision)"
+        case .unclearTime(let unclear): unclear.message
         case .unreadable(let reason):
             "the history cannot be read: \(reason); ask another member, or check an archive with `etcliteutl verify`"
         }

@@ -4,7 +4,8 @@ import V2Store
 /// Encodes a v2 store command as an entry payload, version 1.
 ///
 /// The operation, path and value have their own fields. `options` is empty if there is nothing else. Otherwise it is a flags byte
-/// followed by the flagged fields, in this order: expiration (word), previous value (string), previous index (varint).
+/// followed by the flagged fields, in this order: TTL clock offset (word), expiration (word), previous value (string),
+/// previous index (varint).
 package enum CommandCodec {
     package static let version: UInt8 = 1
 
@@ -15,7 +16,8 @@ package enum CommandCodec {
         static let expiration: UInt8 = 8
         static let previousValue: UInt8 = 16
         static let previousIndex: UInt8 = 32
-        static let known: UInt8 = 63
+        static let ttlClockOffset: UInt8 = 64
+        static let known: UInt8 = 127
     }
 
     package static func encode(_ command: Command, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {
@@ -37,6 +39,10 @@ package enum CommandCodec {
         command.isDirectory = flags & Flag.directory != 0
         command.isRecursive = flags & Flag.recursive != 0
         command.isRefresh = flags & Flag.refresh != 0
+        if flags & Flag.ttlClockOffset != 0 {
+            guard let word = reader.readWord() else { return nil }
+            command.ttlClockOffset = Int64(bitPattern: word)
+        }
         if flags & Flag.expiration != 0 {
             guard let word = reader.readWord() else { return nil }
             command.expiration = Int64(bitPattern: word)
@@ -55,13 +61,22 @@ package enum CommandCodec {
     /// Whether the payload may enter the log: it can be decoded, and its path respects the limits for new entries.
     package static func isProposable(_ payload: EntryPayload) -> Bool { decode(payload)?.isWithinLimits ?? false }
 
-    /// Returns the same command as if it had been proposed at `time`. Its expiration shifts by the same amount.
-    package static func shifted(_ payload: EntryPayload, to time: Int64) -> EntryPayload {
+    /// The `ttlClockOffset` of the command that has these options.
+    package static func ttlClockOffset(inOptions options: [UInt8]) -> Int64 {
+        var reader = ByteReader(options)
+        guard let flags = reader.readByte(), flags & Flag.ttlClockOffset != 0 else { return 0 }
+        return Int64(bitPattern: reader.readWord() ?? 0)
+    }
+
+    /// Returns the same command, with the same TTL, as if it had been proposed at `time`.
+    package static func shifted(_ payload: EntryPayload, to time: Int64, ttlClockOffset: Int64 = 0) -> EntryPayload {
         var shifted = payload
         shifted.time = time
-        guard var command = decode(payload), let expiration = command.expiration else { return shifted }
-        let sum = expiration.addingReportingOverflow(time &- payload.time)
-        command.expiration = sum.overflow ? .max : sum.partialValue
+        guard var command = decode(payload) else { return shifted }
+        let old = Int128(payload.time) + Int128(command.ttlClockOffset)
+        let new = Int128(time) + Int128(ttlClockOffset)
+        command.expiration = command.expiration.map { Int64(clamping: Int128($0) + new - old) }
+        command.ttlClockOffset = ttlClockOffset
         shifted.options = options(of: command)
         return shifted
     }
@@ -74,9 +89,11 @@ package enum CommandCodec {
         if command.expiration != nil { flags |= Flag.expiration }
         if command.previousValue != nil { flags |= Flag.previousValue }
         if command.previousIndex != 0 { flags |= Flag.previousIndex }
+        if command.ttlClockOffset != 0 { flags |= Flag.ttlClockOffset }
         guard flags != 0 else { return [] }
         var writer = ByteWriter()
         writer.write(flags)
+        if command.ttlClockOffset != 0 { writer.write(UInt64(bitPattern: command.ttlClockOffset)) }
         if let expiration = command.expiration { writer.write(UInt64(bitPattern: expiration)) }
         if let value = command.previousValue { writer.write(value) }
         if command.previousIndex != 0 { writer.writeVarint(command.previousIndex) }

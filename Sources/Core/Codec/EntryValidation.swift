@@ -13,6 +13,7 @@ extension EntryPayload {
         case .access: V2AuthCodec.decode(self) != nil
         case .revisions: MVCCCodec.decode(self) != nil
         case .rangeAccess: V3AuthCodec.decode(self) != nil
+        case .clock: ClockCodec.decode(self) != nil
         case nil: false
         }
     }

@@ -14,6 +14,8 @@ package enum EntryKind: UInt8, Sendable {
     case revisions = 4
     /// A change to v3 users, roles or permissions: `V3AuthCodec`.
     case rangeAccess = 5
+    /// A step of the time of day: `ClockCodec`.
+    case clock = 6
 }
 
 /// The content of a log entry: a kind, a version, and fields that are readable in a SQLite shell without this program.
@@ -36,7 +38,7 @@ package struct EntryPayload: Equatable, Sendable {
         get { fields.options }
         set { fields = ByteFields(path, value, newValue, client) }
     }
-    /// The proposer's wall clock, in nanoseconds since 1970 UTC. It is the only time that apply may use.
+    /// The cluster's time of day at the proposal, in nanoseconds since 1970 UTC. It is the only time that apply may use.
     package var time: Int64
     /// The address of the requesting client, such as `127.0.0.1:4711`. Empty for internal entries.
     package var client: [UInt8] {

@@ -4,8 +4,7 @@ package enum Moment: Equatable, Sendable {
     case index(UInt64)
     /// The state after the entry that made this v3 revision or v2 index.
     case revision(Int64)
-    /// The state before the first entry with a later time, in nanoseconds since 1970 UTC. Entry times are not monotonic, so this
-    /// is the last state that contains nothing later.
+    /// The state before the first entry with a later time, in nanoseconds since 1970 UTC. See `TimeSearch`.
     case time(Int64)
 }
 
@@ -51,6 +50,7 @@ package enum HistoryError: Error, Equatable, Sendable {
     case notRetained([RetainedWindow])
     /// The index or revision is later than this last position.
     case notYet(HistoryPosition)
+    case unclearTime(UnclearTime)
     /// A file cannot be read; the text names it.
     case unreadable(String)
 }

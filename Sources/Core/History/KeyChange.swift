@@ -70,8 +70,10 @@ package struct KeyState: Hashable, Sendable {
     package var lease: Int64
     /// v2 only.
     package var isDirectory: Bool
-    /// v2 only: nanoseconds since 1970 UTC.
+    /// v2 only: nanoseconds on the TTL clock.
     package var expiration: Int64?
+    /// The TTL clock minus the time of day when this state was recorded; 0 without an expiration.
+    package private(set) var ttlClockOffset: Int64 = 0
 
     package init(
         value: [UInt8], created: Int64, modified: Int64, version: Int64 = 0, lease: Int64 = 0, isDirectory: Bool = false,
@@ -84,6 +86,15 @@ package struct KeyState: Hashable, Sendable {
     package init(_ state: KeyValue) {
         self.init(
             value: state.value, created: state.created, modified: state.modified, version: state.version, lease: state.lease)
+    }
+
+    /// `expiration` in nanoseconds since 1970 UTC.
+    package var expirationTime: Int64? { expiration.map { Int64(clamping: Int128($0) - Int128(ttlClockOffset)) } }
+
+    package func with(ttlClockOffset: Int64) -> KeyState {
+        var state = self
+        if expiration != nil { state.ttlClockOffset = ttlClockOffset }
+        return state
     }
 
     /// Whether the two states differ at most in their counters.

@@ -9,7 +9,7 @@ package struct Command: Equatable, Sendable {
         case compareAndSwap = 5
         case delete = 6
         case compareAndDelete = 7
-        /// Removes every node that expires at or before the time of the entry (etcd's SYNC).
+        /// Removes every node that expires at or before `expiration`, or without one the time of the entry (etcd's SYNC).
         case expire = 8
     }
 
@@ -23,8 +23,10 @@ package struct Command: Equatable, Sendable {
     package var isRecursive = false
     /// Keeps the value, renews the TTL and notifies no watcher. Never set for `create` and `createInOrder`.
     package var isRefresh = false
-    /// Absolute time in nanoseconds since 1970 UTC, computed by the member that received the request.
+    /// A time on the TTL clock in nanoseconds, computed by the member that received the request.
     package var expiration: Int64?
+    /// The TTL clock minus the time of the entry. It is 0 unless the time of day has ever been stepped.
+    package var ttlClockOffset: Int64 = 0
     /// The `prevValue` condition, or nil if there is none.
     package var previousValue: [UInt8]?
     /// The `prevIndex` condition, or zero if there is none.

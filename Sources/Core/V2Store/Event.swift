@@ -44,4 +44,12 @@ package struct Event: Equatable, Sendable {
         self.time = time
         self.isRefresh = isRefresh
     }
+
+    /// Converts the expirations from the TTL clock to the time of day, as clients see them.
+    package mutating func convertExpirations(ttlClockOffset: Int64) {
+        guard ttlClockOffset != 0 else { return }
+        let previousTime = previous?.expirationTime(ttlClockOffset: ttlClockOffset)
+        node.expiration = node.expirationTime(ttlClockOffset: ttlClockOffset)
+        previous?.expiration = previousTime
+    }
 }

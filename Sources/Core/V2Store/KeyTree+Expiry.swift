@@ -1,5 +1,5 @@
 extension KeyTree {
-    /// Removes every node that expires at or before `time`. This is the time of the log entry, not of a local clock, so all
+    /// Removes every node that expires at or before `time`. This comes from the log entry, not from a local clock, so all
     /// members remove the same nodes at the same log index.
     ///
     /// - Returns: One event per removed node, each with its own index, ordered by expiration and then path. A directory is

@@ -7,7 +7,7 @@ package struct TreeNode: Equatable, Sendable {
     package var created: UInt64
     /// The v2 index of its last set, create, update or compareAndSwap.
     package var modified: UInt64
-    /// The expiration time in nanoseconds since 1970 UTC, or nil if the node has no TTL.
+    /// The expiration time in nanoseconds on the TTL clock (in an `Event`: since 1970 UTC), or nil if the node has no TTL.
     package var expiration: Int64?
 
     package init(isDirectory: Bool, value: [UInt8] = [], created: UInt64, modified: UInt64, expiration: Int64? = nil) {
@@ -16,5 +16,10 @@ package struct TreeNode: Equatable, Sendable {
         self.created = created
         self.modified = modified
         self.expiration = expiration
+    }
+
+    /// `expiration` as a time of day.
+    package func expirationTime(ttlClockOffset: Int64) -> Int64? {
+        expiration.map { Int64(clamping: Int128($0) - Int128(ttlClockOffset)) }
     }
 }

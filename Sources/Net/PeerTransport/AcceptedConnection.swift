@@ -143,8 +143,8 @@ final class AcceptedConnection: ChannelDuplexHandler {
         case .ping: answerPing(body)
         case .time:
             var reader = ByteReader(body, from: 1)
-            guard let time = reader.readWord(), reader.isAtEnd else { return failConnection("malformed time frame") }
-            links.handlers.clockReceived(Int64(bitPattern: time), member)
+            guard let time = ClockReading(from: &reader), reader.isAtEnd else { return failConnection("malformed time frame") }
+            links.handlers.clockReceived(time, member)
         case .diskSpaceAvailable: links.handlers.event(.diskSpaceAvailable(member))
         case .addresses:
             guard let addresses = AcceptedConnection.parseAddresses(body) else {

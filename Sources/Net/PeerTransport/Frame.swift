@@ -14,7 +14,7 @@ enum FrameKind: UInt8, Sendable {
     case snapshotReply = 7
     case snapshotChunk = 8
     case snapshotEnd = 9
-    /// The leader's wall clock, nanoseconds since 1970 UTC.
+    /// The sender's `ClockReading`.
     case time = 10
     /// The sender's peer URLs: a count byte followed by the URLs.
     case addresses = 11

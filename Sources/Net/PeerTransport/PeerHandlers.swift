@@ -11,10 +11,10 @@ package struct PeerHandlers {
     package var event: (PeerEvent) -> Void
     /// Receives log events, with repetitions suppressed.
     package var log: (PeerLogEvent) -> Void
-    /// Returns the cluster time to broadcast; nil while this member is not its source.
-    package var clock: () -> Int64?
-    /// Delivers a peer's cluster time. It was correct when sent, so it may be stale but is never ahead.
-    package var clockReceived: (Int64, MemberID) -> Void
+    /// Returns the clocks to broadcast, if any.
+    package var clock: () -> ClockReading?
+    /// Delivers a peer's clocks. They may be stale, but are never ahead.
+    package var clockReceived: (ClockReading, MemberID) -> Void
     /// Decides whether to receive a snapshot that a peer offers: nil accepts, otherwise the reason for rejecting it.
     package var snapshotOffered: (SnapshotHeader, MemberID) -> String?
     /// Delivers the path of a complete, checksummed and fsynced snapshot. The owner must use or remove the file, and must call
@@ -25,7 +25,7 @@ package struct PeerHandlers {
     package init(
         accept: @escaping (Handshake) -> HandshakeRejection?, received: @escaping ([PeerMessage], MemberID) -> Void,
         event: @escaping (PeerEvent) -> Void, log: @escaping (PeerLogEvent) -> Void,
-        clock: @escaping () -> Int64? = { nil }, clockReceived: @escaping (Int64, MemberID) -> Void = { _, _ in },
+        clock: @escaping () -> ClockReading? = { nil }, clockReceived: @escaping (ClockReading, MemberID) -> Void = { _, _ in },
         snapshotOffered: @escaping (SnapshotHeader, MemberID) -> String?,
         snapshotReceived: @escaping (SnapshotHeader, MemberID, String, @escaping (String?) -> Void) -> Void
     ) {

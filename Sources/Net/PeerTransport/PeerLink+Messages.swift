@@ -79,7 +79,7 @@ extension PeerLink {
     /// Sends the cluster time ahead of all later messages.
     func sendTime() {
         guard let open, let time = links.handlers.clock() else { return }
-        open.write(Frame.wrap(.time) { $0.write(UInt64(bitPattern: time)) })
+        open.write(Frame.wrap(.time) { time.write(to: &$0) })
         open.flush()
     }
 

@@ -35,18 +35,21 @@ extension Inspect {
         private let lease: Int64?
         private let dir: Bool?
         private let expiration: Int64?
+        private let ttlClockOffset: Int64?
 
         init(_ state: KeyState) {
             (value, created, modified, expiration) = (Data(state.value), state.created, state.modified, state.expiration)
             version = state.version == 0 ? nil : state.version
             lease = state.lease == 0 ? nil : state.lease
+            ttlClockOffset = state.ttlClockOffset == 0 ? nil : state.ttlClockOffset
             dir = state.isDirectory ? true : nil
         }
 
         var state: KeyState {
             KeyState(
                 value: Array(value), created: created, modified: modified, version: version ?? 0, lease: lease ?? 0,
-                isDirectory: dir ?? false, expiration: expiration)
+                isDirectory: dir ?? false, expiration: expiration
+            ).with(ttlClockOffset: ttlClockOffset ?? 0)
         }
     }
 
@@ -62,7 +65,7 @@ extension Inspect {
         private let before: State?
         private let after: State?
 
-        init(_ change: KeyChange) {
+        package init(_ change: KeyChange) {
             (key, index, revision, time) = (Data(change.key), change.index, change.revision, change.time)
             (user, client, action) = (change.user.map { Data($0) }, Data(change.client), Action(change.action))
             (before, after) = (change.before.map(State.init), change.after.map(State.init))

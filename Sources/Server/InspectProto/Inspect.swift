@@ -91,7 +91,12 @@ package enum Inspect {
         /// The other members, if the caller may list them.
         package let peers: [Peer]
 
-        package init(cluster: UInt64, member: UInt64, peers: [Peer]) {
+        /// The cluster's time of day and its TTL clock while the request was served, in nanoseconds.
+        package let time: Int64
+        package let ttlTime: Int64
+
+        package init(cluster: UInt64, member: UInt64, peers: [Peer], time: Int64, ttlTime: Int64) {
+            (self.time, self.ttlTime) = (time, ttlTime)
             (self.cluster, self.member, self.peers) = (cluster, member, peers)
         }
     }
@@ -143,7 +148,7 @@ package enum Inspect {
     /// The body of an error response.
     package struct Failure: Codable, Error, Sendable {
         package enum Reason: String, Codable, Sendable {
-            case invalid, denied, notRetained, notYet
+            case invalid, denied, notRetained, notYet, unclearTime
             /// The same request may succeed in a moment.
             case busy
             /// Another member may have an answer.
@@ -156,6 +161,7 @@ package enum Inspect {
         package var windows: [Window]?
         /// With `notYet`.
         package var current: Position?
+        package var unclearTime: UnclearTime?
 
         package init(_ reason: Reason, _ message: String) { (self.reason, self.message) = (reason, message) }
 
@@ -169,6 +175,9 @@ package enum Inspect {
             case .notYet(let last):
                 self.init(.notYet, "the query reaches beyond the last entry")
                 current = Position(last)
+            case .unclearTime(let unclear):
+                self.init(.unclearTime, "the time names no single state; name a log index")
+                unclearTime = unclear
             case .unreadable(let text): self.init(.unavailable, text)
             }
         }

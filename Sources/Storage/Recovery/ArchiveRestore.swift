@@ -1,4 +1,5 @@
 import History
+import Presentation
 import Storage
 
 /// A point-in-time restore from an archive. Creating it only chooses the state, so that the operator can see that first.
@@ -84,11 +85,17 @@ extension HistoryDirectory {
     /// Resolves a moment to a state that can be restored.
     fileprivate func position(at moment: Moment, in space: KeySpace) throws(RecoveryError) -> HistoryPosition {
         let position: HistoryPosition
-        do throws(HistoryError) { position = try history.position(at: history.index(at: moment, in: space)) } catch {
+        do throws(HistoryError) {
+            position = try history.position(at: history.index(at: moment, in: space))
+            if case .time(let time) = moment, position.index == windows.last?.end.index, unreadableAfterEnd.isEmpty {
+                try TimeSearch.require(time, isNear: position)
+            }
+        } catch {
             switch error {
             case .notRetained: throw refusal("the archive does not have the state at that moment")
             case .notYet(let last):
                 throw refusal("the archive ends before that moment, at \(last.label) and revision \(last.revision)")
+            case .unclearTime(let unclear): throw refusal(unclear.message)
             case .unreadable(let reason): throw refusal(reason)
             }
         }
@@ -97,9 +104,6 @@ extension HistoryDirectory {
         }
         guard restorable.contains(where: { $0.contains(position.index) }) else {
             throw refusal("\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
-        }
-        if case .time(let time) = moment, time < .max, position.time == 0 {
-            throw refusal("the cluster did not exist at that time")
         }
         guard position.index > 0 else { throw refusal("the first entry has index 1") }
         return position

@@ -127,7 +127,7 @@ extension TreeNode {
     fileprivate init(_ state: KeyState) {
         self.init(
             isDirectory: state.isDirectory, value: state.value, created: UInt64(clamping: state.created),
-            modified: UInt64(clamping: state.modified), expiration: state.expiration)
+            modified: UInt64(clamping: state.modified), expiration: state.expirationTime)
     }
 }
 

@@ -184,6 +184,7 @@ extension LogListing.Line {
         command = CommandCodec.decode(payload)
         switch EntryKind(rawValue: payload.kind) {
         case .empty: (kind, operation) = ("empty", "")
+        case .clock: (kind, operation) = ("clock", "step")
         case .keys:
             kind = "keys"
             operation = Command.Operation(rawValue: payload.operation).map { "\($0)" } ?? "operation \(payload.operation)"

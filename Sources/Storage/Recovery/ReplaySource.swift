@@ -1,5 +1,6 @@
 import Codec
 import History
+import Presentation
 import Raft
 import Storage
 import V2Store
@@ -64,7 +65,6 @@ struct ReplaySource {
             throw .rejected(
                 "--to @\(revision): the committed entries end at @\(reached.revision(of: space)); choose that or an earlier one")
         }
-        if case .time = moment, reached.time == 0 { throw .rejected("--to: the cluster did not exist then; choose a later time") }
         guard !isExact || reached.index == limit else {
             throw .rejected("--to \(limit): that entry is not known to be committed; choose an index up to \(reached.index)")
         }
@@ -78,28 +78,43 @@ struct ReplaySource {
             guard index <= last else { throw .rejected("--to \(index): the last log index is \(last); choose an earlier one") }
             return (index, true)
         }
-        var searched = log.compactionPoint.position.index
-        if log.compactionPoint != .origin {
-            do throws(HistoryError) {
-                let index = try history.history.index(at: moment, in: space)
-                guard case .time = moment, index == history.windows.last?.end.index else { return (index, true) }
-                searched = max(searched, Index(index))
-            } catch {
-                switch error {
-                case .notYet: break
-                case .notRetained: throw unreachable("that moment")
-                case .unreadable(let reason): throw .rejected("\(reason); give --to as a log index, or move that file away")
-                }
+        do throws(HistoryError) {
+            if case .time(let time) = moment { return (try index(atTime: time), false) }
+            return log.compactionPoint == .origin ? (.max, false) : (try history.history.index(at: moment, in: space), true)
+        } catch {
+            switch error {
+            case .notYet: return (.max, false)
+            case .notRetained: throw unreachable("that moment")
+            case .unclearTime(let unclear): throw .rejected("--to: \(unclear.message)")
+            case .unreadable(let reason): throw .rejected("\(reason); give --to as a log index, or move that file away")
             }
         }
-        guard case .time(let time) = moment else { return (.max, false) }
-        var limit = searched.value
-        guard searched < (try log.last()) else { return (limit, false) }
-        try log.visit(from: log.link(at: searched)) { (entry: LogEntry, _: UInt32) in
-            if entry.payload.time <= time { limit = entry.index.value }
-            return entry.payload.time <= time
+    }
+
+    /// Searches the history and the log after it, or only the log if that was never compacted.
+    private func index(atTime time: Int64) throws(HistoryError) -> UInt64 {
+        let recorded = log.compactionPoint == .origin ? nil : history.history
+        let recordedEnd = recorded?.windows.last?.end.index ?? 0
+        let start = max(log.compactionPoint.position.index, Index(recordedEnd))
+        var steps = try recorded?.clockSteps() ?? []
+        var tail: [HistoryPosition] = []
+        do throws(StorageError) {
+            if start < (try log.last()) {
+                try log.visit(from: log.link(at: start)) { (entry: LogEntry, _: UInt32) in
+                    if let step = ClockStep(entry) { steps.append(step) }
+                    tail.append(HistoryPosition(index: entry.index.value, time: entry.payload.time, revision: 0, keysIndex: 0))
+                    return true
+                }
+            }
+        } catch { throw .unreadable(error.description) }
+        let found = try TimeSearch.index(at: time, steps: steps, last: tail.last?.index ?? start.value) {
+            (search) throws(HistoryError) in
+            try recorded?.addTimes(to: &search)
+            if start.value > recordedEnd, let first = tail.first(where: { $0.time != 0 }) { search.startWindow(at: first) }
+            for entry in tail { search.addEntry(entry.index, time: entry.time) }
         }
-        return (limit, false)
+        guard let found else { throw .notRetained(history.windows) }
+        return found
     }
 
     private func requireStart(_ replay: HistoryReplay, upTo limit: UInt64) throws(StorageError) {

@@ -97,10 +97,19 @@ package final class StoreView {
         let last = lastIndex(in: space)
         if let moment, moment != .latest {
             let index = try changes(in: space).index(at: moment, in: space)
-            guard case .time = moment, index >= last else { return index }
+            guard case .time(let time) = moment, index >= last else { return index }
+            if kind == .archive, store?.staleness == nil { try TimeSearch.require(time, isNear: current(in: space)) }
         }
         guard let staleness = store?.staleness else { return last }
         throw .unreadable("\(staleness). The last readable state is that of index \(last); name that index to read it")
+    }
+
+    /// Resolves the moment after which changes are listed, which may be before the first entry.
+    package func index(since moment: Moment, in space: KeySpace) throws(HistoryError) -> UInt64 {
+        do { return try index(at: moment, in: space) } catch {
+            guard let index = error.initialIndex else { throw error }
+            return index
+        }
     }
 
     /// Visits the recorded entries after `start` and up to `end`, in order, until `body` returns false.

@@ -37,40 +37,14 @@ struct ClusterTimeTests {
         #expect(try cluster.stopAndFindViolations() == [])
     }
 
-    /// Offsets `clock_gettime(CLOCK_REALTIME)` by the number of seconds in the file named by `TEST_CLOCK`.
-    private static let shim = """
-        #define _GNU_SOURCE
-        #include <dlfcn.h>
-        #include <stdio.h>
-        #include <stdlib.h>
-        #include <time.h>
-
-        int clock_gettime(clockid_t clock, struct timespec *time) {
-            static int (*real)(clockid_t, struct timespec *);
-            if (!real) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
-            int result = real(clock, time);
-            const char *path = getenv("TEST_CLOCK");
-            FILE *file = clock == CLOCK_REALTIME && path ? fopen(path, "r") : NULL;
-            if (file) {
-                long seconds = 0;
-                if (fscanf(file, "%ld", &seconds) == 1) time->tv_sec += seconds;
-                fclose(file);
-            }
-            return result;
-        }
-        """
-
     @Test("TTLs are unaffected when one member's wall clock is stepped by an hour", arguments: [3600, -3600])
     func wallClockStepDoesNotAffectTTLs(seconds: Int) throws {
         try Program.skipUnlessInstalled("clang")
         let testDir = try TestDirectory()
-        try Files.write(Array(Self.shim.utf8), to: testDir("shim.c"))
-        let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("shim.so"), testDir("shim.c"), "-ldl"])
-        try #require(compiled.succeeded, "\(compiled.text)")
+        let clock = try WrongClock()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         let skewed = try cluster["a"]
-        skewed.environment = ["LD_PRELOAD": testDir("shim.so"), "TEST_CLOCK": testDir("clock")]
-        try Files.write(Array("0".utf8), to: testDir("clock"))
+        skewed.environment = clock.environment
         try cluster.start()
         let others = cluster.followers(of: skewed)
         let sentAt = monotonicSeconds
@@ -89,7 +63,7 @@ struct ClusterTimeTests {
         try expectAlive("at first")
 
         // Step the clock while the member is running, whichever member is the leader.
-        try Files.write(Array("\(seconds)".utf8), to: testDir("clock"))
+        try clock.set(seconds: seconds)
         #expect(try skewed.client().put("/stepped", "1").isSuccess)
         try expectAlive("stepped")
 

@@ -39,7 +39,7 @@ struct RevertTests {
         #expect(eventually { watch.text == "PUT\n/app/a\n1\nPUT\n/app/b\n2\nDELETE\n/app/d\n\n" }, "\(watch.text)")
 
         #expect(try store.revert("/app/", "--to", to, "--yes").text.contains("Nothing to write"))
-        #expect(run.text.contains("To undo it, revert with --to \(beforeRevert)."))
+        #expect(try run.text.contains("--to \(beforeRevert) --until \(store.index()) /app/"))
         #expect(try store.revert("/app/", "--to", beforeRevert, "--yes").succeeded)
         #expect(try store.values() == wrong)
     }
@@ -177,7 +177,7 @@ struct RevertTests {
         let store = try RevertFixture()
         for lease in ["1", "2", "3"] {
             try #require(try store.v3.call("lease/grant", ["ID": lease, "TTL": "3600"]) != nil)
-            try #require(try store.v3.put("/app/\(lease)", "v", lease: lease) != nil)
+            try #require(try store.v3.put("/app/k\(lease)", "v", lease: lease) != nil)
         }
         let to = try store.index()
         try store.ctl("del", "/app/", "--prefix")
@@ -185,11 +185,11 @@ struct RevertTests {
         let run = try store.revert(["/app/", "--to", to], answering: "y") { try store.ctl("lease", "revoke", "3") }
         #expect(run.termination == .exit(0) && run.text.contains("its lease 0000000000000002 is gone"), "\(run.text)")
         #expect(run.text.contains("1 restored, 2 skipped as expired"), "\(run.text)")
-        #expect(try store.values() == ["/app/1": "v"])
+        #expect(try store.values() == ["/app/k1": "v"])
 
         #expect(try store.revert("/app/", "--to", to, "--restore-expired", "--yes").succeeded)
         try store.ctl("lease", "revoke", "1")
-        #expect(try store.values() == ["/app/2": "v", "/app/3": "v"])
+        #expect(try store.values() == ["/app/k2": "v", "/app/k3": "v"])
     }
 
     @Test func userRevertsOnlyWhatTheyMayReadAndWrite() throws {

@@ -9,14 +9,24 @@ final class RevertFixture {
     let v3: V3JSONClient
 
     /// - Parameter isSlow: Delays each commit, so that a test can act while a revert of many keys is under way.
-    init(flags: [String] = [], isSlow: Bool = false) throws {
+    init(flags: [String] = [], isSlow: Bool = false, environment: [String: String] = [:]) throws {
         testDir = try TestDirectory()
         server = try Server(
-            testDir("data"), flags: flags, environment: isSlow ? ["ETCLITE_FAILPOINT": "log.append.before-commit:50ms"] : [:])
+            testDir("data"), flags: flags,
+            environment: isSlow ? ["ETCLITE_FAILPOINT": "log.append.before-commit:50ms"] : environment)
         (v2, v3) = (server.client(), V3JSONClient(port: server.port))
     }
 
     private var connection: [String] { ["--endpoints", "http://127.0.0.1:\(server.port)", "--command-timeout", "60s"] }
+
+    private var planEnvironment: [String: String] { ["TMPDIR": testDir(".")] }
+
+    /// The paths of the plans that reverts have left.
+    func plans() throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: testDir(".")).filter { $0.hasPrefix("etclite-revert-") }.map {
+            testDir($0)
+        }
+    }
 
     /// Runs a v3 command that must succeed, and returns its output.
     @discardableResult
@@ -26,11 +36,14 @@ final class RevertFixture {
         return run.text
     }
 
-    func revert(_ arguments: [String]) throws -> Run { try Run(Program.client, ["revert"] + connection + arguments) }
+    func revert(_ arguments: [String]) throws -> Run {
+        try Run(Program.client, ["revert"] + connection + arguments, environment: planEnvironment)
+    }
     func revert(_ arguments: String...) throws -> Run { try revert(arguments) }
 
     func startRevert(_ arguments: [String]) throws -> Child {
-        try Child(Program.client, ["revert"] + connection + arguments, output: testDir("revert.log"))
+        try Child(
+            Program.client, ["revert"] + connection + arguments, environment: planEnvironment, output: testDir("revert.log"))
     }
 
     /// Runs a revert, calls `atPrompt` once it asks, and then answers.
@@ -38,7 +51,8 @@ final class RevertFixture {
         let signal = testDir("answer-\(UUID().uuidString)")
         let script = #"(while [ ! -e "$0" ] && [ -d "${0%/*}" ]; do sleep 0.05; done; echo \#(answer)) | "$@""#
         let child = try Child(
-            "sh", ["-c", script, signal, Program.client, "revert"] + connection + arguments, output: signal + ".log")
+            "sh", ["-c", script, signal, Program.client, "revert"] + connection + arguments, environment: planEnvironment,
+            output: signal + ".log")
         guard eventually(within: 60, { child.text.contains("[y/N]") }) else { throw Failure("no question: \(child.text)") }
         try atPrompt()
         try Files.write([], to: signal)
@@ -49,7 +63,8 @@ final class RevertFixture {
     /// Runs the command that an earlier revert printed for finishing it.
     func resume(from output: String) throws -> Run {
         guard let match = output.firstMatch(of: /credentials and: etclitectl (revert .*)/) else { throw Failure(output) }
-        return try Run("sh", ["-c", "\"$0\" \(match.1) --yes --command-timeout 60s", Program.client])
+        return try Run(
+            "sh", ["-c", "\"$0\" \(match.1) --yes --command-timeout 60s", Program.client], environment: planEnvironment)
     }
 
     /// The present log index.

@@ -1,3 +1,5 @@
+import Codec
+import Raft
 import Testing
 
 @testable import ReplicaCore
@@ -6,33 +8,44 @@ import Testing
 struct ClusterClockTests {
     private let host = FakeHost()
     private let second: Int64 = 1_000_000_000
+    private let voters = [MemberID(1), MemberID(2), MemberID(3)]
 
-    @Test("A follower's clock follows the leader's in both directions, and a delayed message does not set it back")
-    func followerClockTracksLeaderAndIgnoresDelayedMessages() {
-        let clock = ClusterClock(host, notBefore: 0)
-        let start = clock.now
-        for difference: Int64 in [3600, -3600] {
-            let leaderTime = start + difference * second
-            clock.synchronize(leaderTime, from: UInt64(bitPattern: difference))
-            #expect(clock.now == leaderTime)
-            // A message that was delayed by five seconds.
-            clock.synchronize(leaderTime - 5 * second, from: UInt64(bitPattern: difference))
-            #expect(clock.now == leaderTime)
+    @Test func followerClockTracksLeaderAndIgnoresDelayedAndInvalidReadings() {
+        let clock = ClusterClock(host, lastTime: 0, ttlClockOffset: 0)
+        for (difference, leader) in zip([Int64(3600), -3600], voters) {
+            let expected = host.systemTime + difference * second
+            for time in [expected, expected - 5 * second, .min, -1, 0, .max] {
+                clock.handle(
+                    ClockReading(.leader, systemTime: time, ttlTime: time, time: time &- 7), from: leader, isLeader: false)
+                #expect(clock.ttlNow == expected && clock.now == expected - 7)
+            }
         }
-        let before = clock.now
-        for invalid in [Int64.min, -1, 0, .max] { clock.synchronize(invalid, from: 3) }
-        #expect(clock.now == before)
     }
 
-    @Test("The clock starts no earlier than the newest entry, and advances from there")
-    func clockStartsNoEarlierThanNewestEntry() {
-        #expect(ClusterClock(host, notBefore: 0).now == host.systemTime)
+    @Test func onlyTheTTLClockStartsNoEarlierThanTheLastEntry() {
         let ahead = host.systemTime + 3600 * second
-        let clock = ClusterClock(host, notBefore: ahead)
-        #expect(clock.now == ahead)
+        let clock = ClusterClock(host, lastTime: ahead, ttlClockOffset: 5)
         host.monotonic += second
-        #expect(clock.now == ahead + second)
+        #expect(clock.ttlNow == ahead + second + 5 && clock.now == host.systemTime)
     }
 
-    @Test func clockIgnoresEntryTimeThatWouldOverflowIt() { #expect(ClusterClock(host, notBefore: .max).now < .max / 2) }
+    @Test func timeOfDayFollowsTheMajorityAndTheTTLClockDoesNot() {
+        let clock = ClusterClock(host, lastTime: 0, ttlClockOffset: 0)
+        let (own, other) = (host.systemTime, host.systemTime - 3600 * second)
+        clock.correct(as: voters[0], voters: voters)
+        // Both readings took a minute to arrive.
+        let reading = ClockReading(
+            .follower, systemTime: other - 60 * second, ttlTime: own - 60 * second, time: own - 60 * second)
+        for (peer, expected) in [(voters[1], own), (voters[2], other)] {
+            clock.handle(reading, from: peer, isLeader: true)
+            clock.correct(as: voters[0], voters: voters)
+            #expect(clock.now == expected && clock.ttlNow == own)
+        }
+        #expect(clock.systemOffset == 3600 * second && clock.systemOffset(of: voters[1]) == 0)
+    }
+
+    @Test(arguments: [Int64.min, .max])
+    func storedValuesDoNotOverflowTheClocks(value: Int64) {
+        #expect(ClusterClock(host, lastTime: value, ttlClockOffset: value).now == host.systemTime)
+    }
 }

@@ -102,6 +102,8 @@ struct RecordingTests {
             let later = retained.first { model[$0].position.time > time }
             var expected = retained.last
             if let later { expected = member.recorded.contains(later) ? later - 1 : nil }
+            let isBeforeFirstEntry = !retained.contains { $0 < later ?? .max && model[$0].position.time != 0 }
+            if isBeforeFirstEntry, time < .max { expected = nil }
             #expect((try? history.index(at: .time(time), in: .v3)) == expected, "time \(time)")
         }
     }

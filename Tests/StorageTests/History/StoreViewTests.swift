@@ -213,6 +213,10 @@ struct StoreViewTests {
             #expect(paged.count == Set(expected.map(\.key)).count)
             for time in expected.map(\.time) where time >= window.start.time {
                 let later = expected.first { $0.time > time }
+                if window.start.time == 0, later?.index == expected.first?.index {
+                    #expect(throws: HistoryError.self) { try view.index(at: .time(time), in: space) }
+                    continue
+                }
                 #expect(try view.index(at: .time(time), in: space) == later.map { $0.index - 1 } ?? window.end.index)
             }
             #expect(throws: HistoryError.self) { try view.index(at: .index(end - 1), in: space) }

@@ -40,9 +40,10 @@ struct HistoryCommand: ParsableCommand {
             var shortfall: HistoryError?
             if let since {
                 do throws(HistoryError) {
-                    start = try view.index(at: since, in: space)
+                    start = try view.index(since: since, in: space)
                     try source.windows.require(after: start, upTo: end)
                 } catch {
+                    if case .unclearTime = error { throw error }
                     shortfall = error
                     if start == 0 { windows.removeAll { !$0.starts(after: since, in: space) } }
                 }
@@ -109,7 +110,7 @@ struct DiffCommand: ParsableCommand {
     func run() throws {
         try target.read(common) { view in
             let space = target.space { view.mentions($0.keys(below: prefix)) }
-            let (start, end) = try ordered(view.index(at: from, in: space), view.index(at: to, in: space), "--from", "--to")
+            let (start, end) = try ordered(view.index(since: from, in: space), view.index(at: to, in: space), "--from", "--to")
             var remaining: KeySelection? = space.keys(below: prefix)
             while let keys = remaining {
                 let page = try view.changes(in: space).differences(of: keys, after: start, upTo: end, limit: Self.pageLimit)

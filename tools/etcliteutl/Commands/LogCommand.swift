@@ -149,7 +149,7 @@ private struct EntryJSON: Encodable {
         dir = command?.isDirectory
         recursive = command?.isRecursive
         refresh = command?.isRefresh
-        expiration = command?.expiration.map(TimestampFormat.format)
+        expiration = command?.expiration.map { TimestampFormat.format($0 &- (command?.ttlClockOffset ?? 0)) }
         prevValue = command?.previousValue.map { String(decoding: $0, as: UTF8.self) }
         prevIndex = command.flatMap { $0.previousIndex == 0 ? nil : $0.previousIndex }
     }

@@ -53,7 +53,7 @@ struct KeyQueries {
             GoFormat.size(Int64(state.value.count)), "created @\(state.created)", "modified @\(state.modified)",
             scope.space == .v3 ? "version \(state.version)" : nil,
             state.lease == 0 ? nil : "lease " + GoFormat.lease(state.lease),
-            state.expiration.map { "expires " + TimeText.seconds($0) },
+            state.expirationTime.map { "expires " + TimeText.seconds($0) },
         ]
         return JSONValue(fields: [
             ("facts", JSONValue(facts.compactMap { $0 }.joined(separator: " · "))), ("text", JSONValue(display.text)),

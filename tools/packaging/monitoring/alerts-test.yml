@@ -179,6 +179,14 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'etclite_clock_offset_seconds{job="bad"}', values: -30x30}
+      - {series: 'etclite_clock_offset_seconds{job="good"}', values: 0.1x30}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteClockOffset",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'etclite_backup_age_seconds{job="bad"}', values: 200000x1600}
       - {series: 'etcd_server_proposals_applied_total{job="bad"}', values: 0+1x1600}
       - {series: 'etclite_backup_age_seconds{job="good"}', values: 200000x1600}

@@ -125,6 +125,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The member left a gap in the archive. Run etcliteutl verify, since another member may have filled it.
+      - alert: EtcliteClockOffset
+        expr: abs(etclite_clock_offset_seconds) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A member's system clock differs from the cluster's time. Check the time synchronization of the hosts.
       - alert: EtcliteBackupOld
         expr: etclite_backup_age_seconds > 2 * 86400 and changes(etcd_server_proposals_applied_total[1d]) > 0
         for: 1d

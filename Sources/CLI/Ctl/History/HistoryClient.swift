@@ -1,3 +1,4 @@
+import FoundationEssentials
 import History
 import InspectProto
 import MVCC
@@ -31,6 +32,17 @@ final class HistoryClient {
     /// The endpoints that have not been asked yet.
     private var candidates: [V3.Endpoint] = []
     private let console: Console
+    /// The nanoseconds by which the cluster's time of day is certainly ahead of this host's, or behind it if negative.
+    private var clockDifference: Int128 = 0
+    private var ttlReading = (time: Int64(0), at: ContinuousClock.now)
+
+    private static let maxClockDifference: Int128 = 5_000_000_000
+    private static var systemTime: Int128 { Int128(Date().timeIntervalSince1970 * 1e9) }
+
+    /// The cluster's TTL clock in nanoseconds.
+    var ttlNow: Int64 {
+        Int64(clamping: Int128(ttlReading.time) + Int128((ContinuousClock.now - ttlReading.at) / .nanoseconds(1)))
+    }
 
     init(_ invocation: V3.Invocation, space: KeySpace) async throws {
         (self.space, console) = (space, invocation.console)
@@ -42,7 +54,11 @@ final class HistoryClient {
 
     /// Advances `now` to the present.
     func refresh() async throws {
+        let sentAt = Self.systemTime
         let (status, endpoint): (Inspect.Status, _) = try await connection.callAny(statusPath, Inspect.Request())
+        let time = Int128(status.origin.time)
+        clockDifference = time - min(max(time, sentAt), Self.systemTime)
+        ttlReading = (status.origin.ttlTime, .now)
         (members, problems, now) = ([], [], status.current.position)
         candidates = connection.otherEndpoints(than: endpoint, status.origin)
         add(Member(endpoint: endpoint, status: status))
@@ -147,6 +163,26 @@ final class HistoryClient {
 
     /// Resolves a moment. A time after the last entry gives `now`.
     func position(at moment: Moment) async throws -> HistoryPosition {
+        guard case .time(let time) = moment, moment != .latest, abs(clockDifference) > Self.maxClockDifference else {
+            return try await recordedPosition(at: moment)
+        }
+        // Nothing tells which of the two clocks is right, so the time must mean the same on both.
+        let recorded = try? await recordedPosition(at: moment)
+        let corrected = try? await recordedPosition(at: .time(Int64(clamping: Int128(time) + clockDifference)))
+        guard recorded != corrected else { return try await recordedPosition(at: moment) }
+        throw HistoryError.unclearTime(
+            UnclearTime(.clocksDiffer, choices: [recorded, corrected].compactMap { $0?.index }.sorted()))
+    }
+
+    /// Resolves the moment after which changes are listed, which may be before the first entry.
+    func index(since moment: Moment) async throws -> UInt64 {
+        do { return try await position(at: moment).index } catch let error as HistoryError {
+            guard let index = error.initialIndex else { throw error }
+            return index
+        }
+    }
+
+    private func recordedPosition(at moment: Moment) async throws -> HistoryPosition {
         var asked = 0
         while true {
             if asked == members.count { await askAllMembers() }
@@ -159,6 +195,7 @@ final class HistoryClient {
                 if found.position.index <= now.index { return found.position }
                 if case .time = moment { return now }
             } catch {
+                if let unclear = error.unclearTime { throw HistoryError.unclearTime(unclear) }
                 if error.reason != .notRetained, error.reason != .notYet { try note(error) }
                 guard error.reason == .notYet, asked == 1 else { continue }
             }
@@ -209,6 +246,18 @@ final class HistoryClient {
             (page, after, isFiltered) = (page.followed(by: later), upTo, isFiltered || response.isFiltered)
         }
         return page
+    }
+
+    /// Passes all pages of `differences` to `body`.
+    func visitDifferences(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyDifference]) async throws -> Void
+    ) async throws {
+        var remaining: KeySelection? = keys
+        while let selection = remaining {
+            let page = try await differences(of: selection, after: start, upTo: end)
+            remaining = page.next.map(keys.resuming)
+            try await body(page.differences)
+        }
     }
 
     private static func invalidResponse(_ member: Member) -> CommandError {

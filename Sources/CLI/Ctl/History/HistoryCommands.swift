@@ -42,7 +42,7 @@ enum HistoryCommands {
     {
         var start: UInt64? = 0
         if let since {
-            do { start = try await client.position(at: since).index } catch HistoryError.notRetained { start = nil }
+            do { start = try await client.index(since: since) } catch HistoryError.notRetained { start = nil }
         }
         guard start ?? 0 <= end.index else { throw CommandError(v3: "--since is later than --until; exchange them") }
         var isCovered: Bool {
@@ -68,7 +68,7 @@ enum HistoryCommands {
             throw CommandError(v3: "diff needs --from, such as --from '10m ago'", status: CommandError.badUsage)
         }
         let client = try await HistoryClient(invocation, space: keys.space)
-        let start = try await client.position(at: from).index
+        let start = try await client.index(since: from)
         let end = if let to { try await client.position(at: to).index } else { client.now.index }
         guard start <= end else { throw CommandError(v3: "--from is later than --to; exchange them") }
         var (remaining, isEmpty) = (Optional(keys), true)

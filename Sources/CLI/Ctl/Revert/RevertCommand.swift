@@ -1,11 +1,11 @@
-import FoundationEssentials
 import GoCompat
 import History
+import InspectProto
 import MVCC
 import Presentation
 
 /// `etclitectl revert`: shows a preview, asks, and undoes changes. See "Undoing changes" in docs/history.md.
-struct RevertCommand {
+final class RevertCommand {
     static let command = Command(
         name: "revert", usage: "Undoes the changes to the keys with a prefix", argumentsUsage: "[options] <prefix> --to <when>",
         description: """
@@ -14,17 +14,18 @@ struct RevertCommand {
             <when> is \(Moment.syntax).
 
             Keys that changed after --until are conflicts, and are left alone. The exit status is then 1, except with --dry-run.
-            Keys whose lease is gone, or whose TTL has run out, are skipped.
+            Keys whose lease is gone, or whose TTL has run out, are skipped, and so are the keys of locks and elections.
             """,
         flags: [
             Flag("to", kind: .string(), usage: "the moment to go back to (required)"),
             Flag("until", kind: .string(), usage: "undo only the changes up to this moment (default: the moment of the preview)"),
             Flag("deleted-only", kind: .bool, usage: "only bring back keys that are absent now"),
-            Flag("force", kind: .bool, usage: "also overwrite keys that changed after --until"),
+            Flag("force", kind: .bool, usage: "also overwrite keys that changed after --until, and change the keys of locks"),
             Flag("force-until", kind: .string(), usage: "like --force, but keep the keys that changed after this moment"),
             Flag("restore-expired", kind: .bool, usage: "restore keys whose lease or TTL has ended, without a lease or TTL"),
             Flag("exact", kind: .bool, usage: "revert only the key with exactly this name"),
             Flag("prefix", kind: .bool, usage: "revert the keys with this prefix (the default)"),
+            Flag("plan", kind: .string(), usage: "read the old values from this file, which an unfinished revert has left"),
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "revert a node of the v2 key tree and its descendants"),
@@ -35,6 +36,8 @@ struct RevertCommand {
     private let pass: RevertPass
     private let to: HistoryPosition
     private let until: HistoryPosition
+    /// Nil until the revert is confirmed, unless it continues an earlier one.
+    private var plan: RevertPlan?
 
     private var console: Console { invocation.console }
     private var flags: ParsedFlags { invocation.flags }
@@ -54,11 +57,9 @@ struct RevertCommand {
             let client = ClusterClient(
                 endpoints: connection.gateway.endpoints.map(\.url), http: connection.gateway.http, options: options,
                 console: invocation.console, authorization: connection.authorization)
-            try await command.run { V2RevertWriter(client, timeout: connection.queryTimeout, now: now) }
+            try await command.run { V2RevertWriter(client, timeout: connection.queryTimeout) { command.history.ttlNow } }
         }
     }
-
-    private static func now() -> Int64 { Int64(Date().timeIntervalSince1970 * 1000) * 1_000_000 }
 
     private init(_ invocation: V3.Invocation) async throws {
         let flags = invocation.flags
@@ -69,19 +70,38 @@ struct RevertCommand {
             throw CommandError(v3: "revert needs --to, such as --to '10m ago'", status: CommandError.badUsage)
         }
         let history = try await HistoryClient(invocation, space: keys.space)
-        (self.invocation, self.history) = (invocation, history)
-        self.to = try await history.position(at: to)
-        self.until = if let until { try await history.position(at: until) } else { history.now }
-        guard self.to.index <= self.until.index else {
-            throw CommandError(v3: "--until is \(self.until.text), before --to at \(self.to.text); name a later --until")
+        let plan = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
+        let (start, end): (HistoryPosition, HistoryPosition)
+        if let plan {
+            (start, end) = (plan.header.to.position, plan.header.until.position)
+            guard plan.header.subject == RevertPlan.Subject(history, keys), to == .index(start.index), until == .index(end.index)
+            else {
+                throw CommandError(
+                    v3: "\(plan.path) is for another cluster, prefix, --to or --until; run the command as it was printed")
+            }
+        } else {
+            start = try await history.position(at: to)
+            end = if let until { try await history.position(at: until) } else { history.now }
+            guard start.index <= end.index else {
+                throw CommandError(v3: "--until is \(end.text), before --to at \(start.text); name a later --until")
+            }
+            try await history.require(after: start.index, upTo: history.now.index)
         }
-        try await history.require(after: self.to.index, upTo: history.now.index)
         var options = RevertPlanner.Options(
-            lastOverwritableIndex: flags.bool("force") ? history.now.index : self.until.index,
-            isDeletedOnly: flags.bool("deleted-only"), restoresExpired: flags.bool("restore-expired"))
-        if let forceUntil { options.lastOverwritableIndex = try await history.position(at: forceUntil).index }
-        pass = RevertPass(
-            history: history, keys: keys, to: self.to.index, until: self.until.index, options: options, now: Self.now)
+            lastOverwritableIndex: flags.bool("force") ? history.now.index : end.index,
+            isDeletedOnly: flags.bool("deleted-only"), restoresExpired: flags.bool("restore-expired"),
+            changesLocks: flags.bool("force") || forceUntil != nil)
+        if case .index(let index) = forceUntil, index <= history.now.index {
+            // The history may have lost it since the plan was saved.
+            options.lastOverwritableIndex = index
+        } else if let forceUntil {
+            options.lastOverwritableIndex = try await history.position(at: forceUntil).index
+        }
+        (self.invocation, self.history, self.to, self.until, self.plan) = (invocation, history, start, end, plan)
+        pass = RevertPass(source: RevertSource(history: history, keys: keys, to: start.index, until: end.index), options: options)
+        {
+            invocation.console.errorLine("Warning: " + $0)
+        }
     }
 
     private static func keys(_ invocation: V3.Invocation) throws(CommandError) -> KeySelection {
@@ -96,33 +116,61 @@ struct RevertCommand {
     private func run(_ makeWriter: () -> some RevertWriter) async throws {
         let (isJSON, isDryRun) = (try invocation.printsJSON(), flags.bool("dry-run"))
         var writer = makeWriter()
-        if isJSON, isDryRun { return try await printJSON { try await pass.preview(&writer, report: $0) } }
+        if isJSON, isDryRun { return try await printJSON { try await pass.preview(plan, &writer, report: $0) } }
         if !isJSON || !flags.bool("yes") {
-            let preview = try await printPreview(&writer) { isJSON ? console.err($0) : console.out($0) }
+            let preview = try await printPreview(&writer) { [console] in isJSON ? console.err($0) : console.out($0) }
             if isDryRun { return }
             guard preview[.planned] > 0 else {
-                if isJSON { try await printJSON { try await pass.preview(&writer, report: $0) } }
+                if isJSON { try await printJSON { try await pass.preview(plan, &writer, report: $0) } }
+                await releasePlan(after: preview)
                 return try requireComplete(preview)
             }
             if !flags.bool("yes") { try confirm() }
         }
+        let saved = if let plan { plan } else { try await RevertPlan.save(pass.source, to: to, until: until) }
+        plan = saved
         console.errorLine("If this is interrupted, finish it with the same credentials and: \(resumeCommand)")
         writer = makeWriter()
-        let previewed = history.now.index
         let report = RevertReport(isJSON ? .json : .result, print: console.out)
         do {
             if isJSON {
-                try await printJSON(report) { try await pass.write(&writer, report: $0) }
+                try await printJSON(report) { try await pass.write(saved, &writer, report: $0) }
             } else {
-                try await pass.write(&writer, report: report)
+                try await pass.write(saved, &writer, report: report)
                 let writes =
-                    history.space == .v3 && writer.writeCount > 0 ? " (\(Self.count(writer.writeCount, "transaction")))" : ""
-                console.line("Done: \(report.summary)\(writes). To undo it, revert with --to \(previewed).")
+                    history.space == .v3 && writer.revisions.count > 0
+                    ? " (\(Self.count(writer.revisions.count, "transaction")))" : ""
+                console.line("Done: \(report.summary)\(writes).")
+                await printUndoCommands(for: writer.revisions)
             }
         } catch {
             throw interruption(error, after: report)
         }
+        await releasePlan(after: report)
         try requireComplete(report)
+    }
+
+    private func printUndoCommands(for revisions: [Int64]) async {
+        guard let ranges = try? await UndoRanges.find(revisions, of: pass.source.keys, in: history) else {
+            return console.line("The history does not show all of its writes, so there is no command for undoing it.")
+        }
+        if ranges.count > 1 { console.line("Other clients wrote in between, so undoing it takes \(ranges.count) commands.") }
+        for range in ranges.reversed() {
+            console.line("To undo it, run: " + commandLine(to: range.to, until: range.until, given("v2", "exact")))
+        }
+    }
+
+    /// Removes the plan, unless another run needs it or it has the last copy of a skipped value.
+    private func releasePlan(after report: RevertReport) async {
+        guard let plan else { return }
+        var isNeeded = report[.conflict] + report[.tooLarge] > 0
+        if !isNeeded, report[.expired] + report[.lock] > 0 {
+            do {
+                try await history.refresh()
+                try await history.require(after: to.index, upTo: history.now.index)
+            } catch { isNeeded = true }
+        }
+        if isNeeded || !plan.remove() { console.errorLine("The old values stay in \(plan.path). Remove it when you are done.") }
     }
 
     private func printPreview(_ writer: inout some RevertWriter, to print: @escaping (String) -> Void) async throws
@@ -130,7 +178,7 @@ struct RevertCommand {
     {
         print("Undoing the \(history.space.name) changes after \(to.text), up to \(until.text).\n")
         let report = RevertReport(.preview, print: print)
-        try await pass.preview(&writer, report: report)
+        try await pass.preview(plan, &writer, report: report)
         print(
             (report[.planned] == 0 ? "Nothing to write" : "Preview") + (report.summary.isEmpty ? "" : ": ") + report.summary
                 + ".\n")
@@ -173,7 +221,7 @@ struct RevertCommand {
                     + "then run: \(resumeCommand)")
         }
         guard report[.conflict] > 0 else { return }
-        let force = commandLine(["v2", "exact", "restore-expired"].filter(flags.bool).map { "--" + $0 } + ["--force"])
+        let force = commandLine(given("v2", "exact", "restore-expired") + ["--force"])
         throw CommandError(
             v3: "\(Self.count(report[.conflict], "conflict")) left alone. `etclitectl history` shows the later changes. "
                 + "To preview overwriting them, run: \(force)")
@@ -191,14 +239,20 @@ struct RevertCommand {
     /// The command with log indexes for all moments, so that a later run undoes the same changes and no others.
     private var resumeCommand: String {
         let limit = pass.options.lastOverwritableIndex
-        let options = ["v2", "exact", "deleted-only", "restore-expired"].filter(flags.bool).map { "--" + $0 }
-        return commandLine(options + (limit > until.index ? ["--force-until", "\(limit)"] : []))
+        let options = given("v2", "exact", "deleted-only", "restore-expired")
+        return commandLine(options + (pass.options.changesLocks ? ["--force-until", "\(limit)"] : []))
     }
 
+    private func given(_ names: String...) -> [String] { names.filter(flags.bool).map { "--" + $0 } }
+
     private func commandLine(_ options: [String]) -> String {
+        commandLine(to: to.index, until: until.index, options + (plan.map { ["--plan", $0.path] } ?? []))
+    }
+
+    private func commandLine(to: UInt64, until: UInt64, _ options: [String]) -> String {
         let endpoints = history.connection.gateway.endpoints.map(\.text).joined(separator: ",")
         let words =
-            ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to.index)", "--until", "\(until.index)"] + options
+            ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to)", "--until", "\(until)"] + options
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
         return (words + (key.hasPrefix("-") ? ["--", key] : [key])).map(SafeText.shellQuoted).joined(separator: " ")
     }

@@ -12,13 +12,15 @@ struct RevertPlanner {
         var isDeletedOnly = false
         /// Whether a key whose lease or TTL has ended is restored without it, instead of being skipped.
         var restoresExpired = false
+        var changesLocks = false
     }
 
     private let options: Options
-    /// The v2 directories whose descendants may still follow, outermost first: those to remove, and the expired ones.
+    private let lost: LostDirectories
+    /// The steps of the v2 directories whose descendants may still follow, outermost first.
     private var openDirectories: [RevertStep] = []
 
-    init(_ options: Options) { self.options = options }
+    init(_ options: Options, lost: LostDirectories = LostDirectories()) { (self.options, self.lost) = (options, lost) }
 
     /// Returns the steps that are due, in order.
     ///
@@ -26,38 +28,55 @@ struct RevertPlanner {
     ///   - undone: The key's changes after `--to` and up to `--until`.
     ///   - later: The key's last change after `--until`.
     ///   - liveLeases: Includes the key's lease at `--to`, if that still exists.
-    ///   - now: Nanoseconds since 1970 UTC.
+    ///   - now: The cluster's TTL clock in nanoseconds.
     mutating func add(_ undone: KeyDifference, later: KeyChange?, liveLeases: Set<Int64>, now: Int64) -> [RevertStep] {
         var due: [RevertStep] = []
         while let directory = openDirectories.last, !KeySelection(subtree: directory.key).range.contains(undone.key) {
             openDirectories.removeLast()
-            if directory.status == .planned { due.append(directory) }
+            if Self.isDeferred(directory) { due.append(directory) }
         }
-        let hasExpired = undone.before.map { isExpired(undone.key, $0, liveLeases, now) } ?? false
+        guard !KeyState.isReverted(undone.after, to: undone.before) else { return due }
+        var undone = undone
+        if let end = inheritedExpiration(of: undone, now: now), end < undone.before?.expiration ?? .max {
+            undone.before?.expiration = end
+        }
+        let hasExpired =
+            undone.before.map { $0.lease != 0 && !liveLeases.contains($0.lease) || $0.expiration ?? .max <= now } ?? false
         guard let step = makeStep(undone, later: later, hasExpired: hasExpired) else { return due }
-        let isDeferred = step.status == .planned && step.removesDirectory
-        let isExpiredDirectory = step.status == .expired && step.target?.isDirectory == true && step.current?.isDirectory != true
-        if isDeferred || isExpiredDirectory { openDirectories.append(step) }
-        return isDeferred ? due : due + [step]
+        if Self.isDeferred(step) || step.target?.isDirectory == true { openDirectories.append(step) }
+        return Self.isDeferred(step) ? due : due + [step]
     }
+
+    private static func isDeferred(_ step: RevertStep) -> Bool { step.status == .planned && step.removesDirectory }
 
     /// Returns the steps that were held back, after the last key.
     mutating func finish() -> [RevertStep] {
         defer { openDirectories = [] }
-        return openDirectories.reversed().filter { $0.status == .planned }
+        return openDirectories.reversed().filter(Self.isDeferred)
     }
 
-    /// The contents of an expired directory count as expired: writing them would create it again, without a TTL.
-    private func isExpired(_ key: [UInt8], _ state: KeyState, _ liveLeases: Set<Int64>, _ now: Int64) -> Bool {
-        state.lease != 0 && !liveLeases.contains(state.lease) || state.expiration.map { $0 <= now } ?? false
-            || openDirectories.contains { $0.status == .expired && KeySelection(subtree: $0.key).contains(key) }
+    /// The time at which a v2 node would have vanished with a directory that does not come back.
+    private func inheritedExpiration(of undone: KeyDifference, now: Int64) -> Int64? {
+        guard !lost.expirations.isEmpty || !lost.isComplete || !openDirectories.isEmpty else { return nil }
+        var end: Int64?
+        for path in LostDirectories.ancestors(of: undone.key) {
+            if let step = openDirectories.last(where: { $0.key == path }) {
+                if step.status == .expired, step.current?.isDirectory != true { return 0 }
+                // A restored directory takes its contents along, unless it has expired again during the revert.
+                if step.status == .planned || step.status == .alreadyReverted {
+                    return step.current == nil && step.target?.expiration ?? .max <= now ? 0 : end
+                }
+            }
+            if let expiration = lost.expirations[path] { end = min(end ?? .max, expiration) }
+        }
+        return !lost.isComplete && undone.last.action == .expire ? 0 : end
     }
 
     private func makeStep(_ undone: KeyDifference, later: KeyChange?, hasExpired: Bool) -> RevertStep? {
-        guard !KeyState.isReverted(undone.after, to: undone.before) else { return nil }
         let current = later == nil ? undone.after : later?.after
         var step = RevertStep(key: undone.key, current: current, target: undone.before, laterChange: later)
         if options.isDeletedOnly, step.target == nil || undone.after != nil && current != nil { return nil }
+        let isLock = step.isLock
         if hasExpired, options.restoresExpired {
             step.target?.lease = 0
             step.target?.expiration = nil
@@ -65,6 +84,7 @@ struct RevertPlanner {
         }
         if KeyState.isReverted(current, to: step.target) { return step.with(.alreadyReverted) }
         if hasExpired, !options.restoresExpired { return step.with(.expired) }
+        if isLock, !options.changesLocks { return step.with(.lock) }
         if options.isDeletedOnly, current != nil { return step.with(.conflict) }
         if let later, later.index > options.lastOverwritableIndex, !isHalfReplaced(undone, later) {
             return step.with(.conflict)

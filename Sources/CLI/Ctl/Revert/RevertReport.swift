@@ -39,7 +39,7 @@ final class RevertReport {
         var parts = verbs.map { verb, past in (actions[verb] ?? 0, form == .preview ? "to \(verb)" : past) }
         parts += [
             (self[.alreadyReverted], "already reverted"), (self[.conflict], self[.conflict] == 1 ? "conflict" : "conflicts"),
-            (self[.expired], "skipped as expired"), (self[.tooLarge], "too large"),
+            (self[.expired], "skipped as expired"), (self[.tooLarge], "too large"), (self[.lock], "skipped as locks"),
         ]
         return parts.filter { $0.0 > 0 }.map { "\($0) \($1)" }.joined(separator: ", ")
     }
@@ -58,6 +58,7 @@ extension RevertStep {
         case .planned, .written, .alreadyReverted:
             let notes = [
                 losesExpiry ? "without its lease or TTL, which has ended" : nil, later.map { "overwrites the \($0)" },
+                isLock ? "it belongs to a lock or an election" : nil,
                 removesDirectory ? "only if the directory is empty by then" : nil,
             ]
             (label, detail) = (action, ([transition] + notes.compactMap { $0 }).joined(separator: "; "))
@@ -66,7 +67,11 @@ extension RevertStep {
             (label, detail) = ("conflict", "left alone: " + (later.map { "changed later (\($0))" } ?? reason))
         case .expired:
             let lease = target?.lease ?? 0
-            (label, detail) = ("skip", lease == 0 ? "its TTL has run out" : "its lease \(GoFormat.lease(lease)) is gone")
+            (label, detail) = (
+                "skip",
+                lease == 0 ? "its TTL, or that of its directory, has run out" : "its lease \(GoFormat.lease(lease)) is gone"
+            )
+        case .lock: (label, detail) = ("skip", "it belongs to a lock or an election; only --force changes it")
         case .tooLarge: (label, detail) = ("skip", "the guarded write is larger than the server accepts")
         }
         return label + String(repeating: " ", count: 10 - label.count) + KeyFormat.format(key) + "  " + detail

@@ -14,6 +14,8 @@ struct RevertStep: Equatable, Sendable {
         case expired
         /// The guarded write exceeds the server's request size.
         case tooLarge
+        /// The key belongs to a lock or an election.
+        case lock
     }
 
     let key: [UInt8]
@@ -33,12 +35,24 @@ struct RevertStep: Equatable, Sendable {
         return step
     }
 
+    /// Whether the key is, or would become, a claim on a lock or an election. etcd's recipes name those `NAME/LEASE`, in hexadecimal.
+    ///
+    /// Removing a claim gives the lock a second owner, and restoring one gives it an owner that will never release it.
+    var isLock: Bool {
+        [current?.lease ?? 0, target?.lease ?? 0].contains { lease in
+            lease != 0
+                && [String(lease, radix: 16), String(UInt64(bitPattern: lease), radix: 16)].contains {
+                    key.reversed().starts(with: "/\($0)".utf8.reversed())
+                }
+        }
+    }
+
     /// Whether a v2 directory has to go, which is possible only after its children have.
     var removesDirectory: Bool { current?.isDirectory == true && target?.isDirectory != true }
 }
 
 extension KeyState {
-    /// A restored v2 TTL is rounded to seconds and passes through the client's clock, so its end is not exactly the old one.
+    /// A restored v2 TTL is rounded to seconds and takes time to arrive, so its end is not exactly the old one.
     private static let expirationToleranceNanoseconds: Int64 = 5_000_000_000
 
     /// Whether a key in state `current` needs no write to be back at `target`.

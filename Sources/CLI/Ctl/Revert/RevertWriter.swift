@@ -9,6 +9,6 @@ protocol RevertWriter {
     mutating func write(_ step: RevertStep, report: (RevertStep) -> Void) async throws
     /// Writes the steps that are still pending.
     mutating func finish(report: (RevertStep) -> Void) async throws
-    /// The number of transactions or single writes that changed keys.
-    var writeCount: Int { get }
+    /// The v3 revisions or v2 indexes of the transactions or single writes that changed keys.
+    var revisions: [Int64] { get }
 }

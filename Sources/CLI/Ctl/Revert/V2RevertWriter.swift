@@ -10,9 +10,9 @@ struct V2RevertWriter: RevertWriter {
 
     private var client: ClusterClient
     private let timeout: Duration
-    /// Nanoseconds since 1970 UTC.
+    /// The cluster's TTL clock in nanoseconds.
     private let now: () -> Int64
-    private(set) var writeCount = 0
+    private(set) var revisions: [Int64] = []
 
     init(_ client: ClusterClient, timeout: Duration, now: @escaping () -> Int64) {
         (self.client, self.timeout, self.now) = (client, timeout, now)
@@ -70,7 +70,7 @@ struct V2RevertWriter: RevertWriter {
     {
         let request = ClusterRequest(method: method, path: "/v2/keys", key: key, query: query, form: form, isAtMostOnce: true)
         guard let response = try await send(request) else { return false }
-        writeCount += 1
+        revisions.append(Int64(clamping: response.node.modifiedIndex))
         if query["dir"] != nil, response.previous?.isDirectory == false {
             throw CommandError(
                 v3:

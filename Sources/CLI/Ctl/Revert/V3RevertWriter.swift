@@ -14,7 +14,7 @@ struct V3RevertWriter: RevertWriter {
     private var batcher = TransactionBatcher()
     /// Whether each lease existed when the server was last asked.
     private var knownLeases: [Int64: Bool] = [:]
-    private(set) var writeCount = 0
+    private(set) var revisions: [Int64] = []
 
     init(_ gateway: V3.Gateway, timeout: Duration, restoresExpired: Bool) {
         (self.gateway, self.timeout, self.restoresExpired) = (gateway, timeout, restoresExpired)
@@ -53,7 +53,7 @@ struct V3RevertWriter: RevertWriter {
             return
         }
         guard response.succeeded else { return try await handleChangedKeys(in: batch, response, report) }
-        writeCount += 1
+        revisions.append(response.header.revision)
         for step in batch { report(step.with(.written)) }
     }
 

@@ -6,7 +6,9 @@ import V2Store
 /// The parts of the state that the event loop needs at startup and after a snapshot is installed.
 package struct AppliedState: Sendable {
     package var position: LogPosition
-    /// Nanoseconds since 1970 UTC.
+    /// The TTL clock minus the time of day, as of the last applied step.
+    package var ttlClockOffset: Int64 = 0
+    /// The time of the last applied entry, in nanoseconds since 1970 UTC.
     package var newestTime: Int64
     package var keysIndex: UInt64
     package var earliestExpiration: Int64?
@@ -59,7 +61,9 @@ package struct AppliedRequest: Sendable {
 /// The results of consecutive applied entries, in order.
 package struct AppliedBatch: Sendable {
     package var upTo: LogPosition
-    /// The time of the newest entry, in nanoseconds since 1970 UTC.
+    /// The TTL clock minus the time of day, as of the last applied step.
+    package var ttlClockOffset: Int64 = 0
+    /// The time of the last entry that had one, in nanoseconds since 1970 UTC.
     package var newestTime: Int64
     package var keysIndex: UInt64
     /// The time taken to apply the batch.

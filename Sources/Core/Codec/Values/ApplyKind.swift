@@ -45,7 +45,7 @@ package enum ApplyKind: Int, CaseIterable, Sendable {
             case .logIn?: self = .authenticate
             case nil: return nil
             }
-        case .empty?, .membership?, .access?, nil: return nil
+        case .empty?, .clock?, .membership?, .access?, nil: return nil
         }
     }
 

@@ -50,6 +50,8 @@ package struct StoreStatistics: Equatable, Sendable {
 
 /// The replica's counters for `/metrics`; totals since the process started.
 package struct ReplicaCounters: Sendable {
+    /// The system time minus the cluster's time of day, for this member and the connected peers.
+    package var clockOffsets: [(member: UInt64, nanoseconds: Int64)] = []
     /// Each time that this member learned of a leader, after another one or after none.
     package var leaderChanges: UInt64 = 0
     package var proposalsPending: UInt64 = 0

@@ -19,9 +19,11 @@ package struct ReplicaStatus: Sendable {
     package var writeStall: Unavailable?
     /// For example `3.4.0`; empty until the cluster has agreed on a version.
     package var clusterVersion = ""
-    /// The replica's wall clock, from which TTLs are computed, in nanoseconds since 1970 UTC. Immune to steps of the system
-    /// clock.
+    /// The cluster's time of day, in nanoseconds since 1970 UTC.
     package var now: Int64 = 0
+    package var ttlClockOffset: Int64 = 0
+    /// The TTL clock, which is immune to steps of the system time.
+    package var ttlNow: Int64 { now + ttlClockOffset }
     package var electionTimeoutMilliseconds: UInt64 = 1000
 
     package init() {}

@@ -1,50 +1,104 @@
+import Codec
 import DequeModule
+import Raft
 
-/// A wall clock that is immune to steps of the system time, so that setting the date cannot end a TTL early. It reads the system
-/// time once and then advances with the boot time, which also counts while the host is suspended.
+/// A member's view of the cluster's two clocks, in nanoseconds. See "Time" in docs/architecture/api.md.
 ///
-/// It starts no earlier than the newest log entry, so time does not go back across a restart either.
+/// The TTL clock advances with the boot time, which also counts while the host is suspended, so setting the date ends no TTL. The
+/// time of day is the TTL clock minus an offset, which the leader changes when the members' system clocks are set.
 final class ClusterClock {
     private let timers: any ReplicaTimers
-    private var startWall: Int64
-    private let startBootTime: Int64
-    /// The leader's time at `startBootTime`, as estimated from each of its recent time messages.
-    private var offsets: Deque<Int64> = []
-    private var source: UInt64 = 0
+    /// The TTL clock minus the boot time.
+    private var ttlBase: Int64 = 0
+    /// The TTL clock minus the time of day.
+    private(set) var ttlClockOffset: Int64 = 0
+    /// The member whose clocks these are or follow; nil while they are estimated from the system time.
+    private var source: MemberID?
+    /// `ttlBase` according to each recent reading of `source`.
+    private var samples: Deque<Int64> = []
+    /// Each peer's system time minus this host's boot time.
+    private var peerBases: [MemberID: Int64] = [:]
 
-    private static let maxOffsets = 32
-    /// The year 2116. A later time from a peer or from the log is ignored: the clock would overflow.
-    private static let maxTime = Int64.max / 2
+    private static let maxSamples = 32
+    /// Up to the year 2116. Other times, from a peer, the log or the host, could overflow.
+    private static let validTimes: ClosedRange<Int64> = 1...Int64.max / 2 - 1
+    /// The error of the time of day from which it is stepped.
+    private static let maxError: Int64 = 250_000_000
+    /// A peer's clock is known less precisely than this host's, so it counts only if it differs by more.
+    private static let maxPeerError: Int64 = 1_000_000_000
 
-    /// `notBefore`: nanoseconds since 1970 UTC.
-    init(_ timers: any ReplicaTimers, notBefore: Int64) {
+    init(_ timers: any ReplicaTimers, lastTime: Int64, ttlClockOffset: Int64) {
         self.timers = timers
-        startWall = max(timers.systemTime, notBefore < Self.maxTime ? notBefore : 0)
-        startBootTime = timers.bootTime
+        estimate(lastTime: lastTime, ttlClockOffset: ttlClockOffset, voters: [])
     }
 
-    /// Nanoseconds since 1970 UTC.
-    var now: Int64 { startWall + (timers.bootTime - startBootTime) }
+    var ttlNow: Int64 { ttlBase + timers.bootTime }
+    /// Since 1970 UTC.
+    var now: Int64 { ttlNow - ttlClockOffset }
+    var isEstimated: Bool { source == nil }
 
-    /// Advances the clock to `time` if another member's clock was ahead.
-    func advance(to time: Int64) {
-        let now = now
-        if time > now, time < Self.maxTime { startWall += time - now }
+    /// Continues after a downtime, whose length only the system clocks tell. The TTL clock does not go back behind the last entry.
+    func estimate(lastTime: Int64, ttlClockOffset offset: Int64, voters: [MemberID]) {
+        let (base, bootTime) = (agreedBase(of: voters, nearest: systemBase), timers.bootTime)
+        let time = Self.clamped(Int128(base + bootTime))
+        let continued = max(time, Self.validTimes.contains(lastTime) ? lastTime : 0)
+        let ttlTime = Self.clamped(Int128(continued) + Int128(offset))
+        ttlBase = ttlTime - bootTime
+        ttlClockOffset = ttlTime - (continued - time > Self.maxError ? time : continued)
     }
 
-    /// Synchronizes with another member's clock; this clock may go back as a result.
-    ///
-    /// A time message may have been delayed, so the highest of the recent estimates is used. This clock then lags the other by
-    /// the latency of the fastest message.
-    func synchronize(_ time: Int64, from source: UInt64) {
-        let difference = time.subtractingReportingOverflow(timers.bootTime - startBootTime)
-        // A peer's value is untrusted.
-        guard time > 0, time < Self.maxTime, !difference.overflow else { return }
-        if source != self.source { offsets.removeAll() }
-        self.source = source
-        if offsets.count == Self.maxOffsets { offsets.removeFirst() }
-        offsets.append(difference.partialValue)
-        startWall = offsets.max() ?? startWall
+    /// On the leader, steps the time of day if it differs from the system clocks.
+    func correct(as leader: MemberID, voters: [MemberID]) {
+        source = leader
+        let current = ttlBase - ttlClockOffset
+        let agreed = agreedBase(of: voters, nearest: current)
+        if abs(agreed - current) > Self.maxError { ttlClockOffset = ttlBase - agreed }
     }
 
+    func reading(isLeader: Bool) -> ClockReading {
+        let (base, bootTime) = (systemBase, timers.bootTime)
+        return ClockReading(
+            isEstimated ? .estimate : isLeader ? .leader : .follower, systemTime: base + bootTime, ttlTime: ttlBase + bootTime,
+            time: ttlBase + bootTime - ttlClockOffset)
+    }
+
+    /// Records a peer's system time, and adopts its clocks if they are the leader's or better than an estimate.
+    func handle(_ reading: ClockReading, from peer: MemberID, isLeader: Bool) {
+        guard [reading.systemTime, reading.ttlTime, reading.time].allSatisfy(Self.validTimes.contains) else { return }
+        let bootTime = timers.bootTime
+        if reading.source == .leader && !isLeader || reading.source != .estimate && isEstimated {
+            if source != peer { samples.removeAll() }
+            if samples.count == Self.maxSamples { samples.removeFirst() }
+            samples.append(reading.ttlTime - bootTime)
+            // The highest sample is from the message with the least delay.
+            (source, ttlBase, ttlClockOffset) = (peer, samples.max() ?? ttlBase, reading.ttlTime - reading.time)
+        }
+        // A shared TTL clock tells how long the message took.
+        let delay = reading.source == .estimate ? 0 : ttlBase + bootTime - reading.ttlTime
+        peerBases[peer] = Self.clamped(Int128(reading.systemTime) + Int128(delay)) - bootTime
+    }
+
+    /// A peer's system time minus the time of day, as of its last reading.
+    func systemOffset(of peer: MemberID) -> Int64? { peerBases[peer].map { $0 - (ttlBase - ttlClockOffset) } }
+
+    var systemOffset: Int64 { systemBase - (ttlBase - ttlClockOffset) }
+
+    /// The system time minus the boot time. A pause between reading the two makes it too low, so it is read twice.
+    private var systemBase: Int64 {
+        func read() -> Int64 { Self.clamped(Int128(timers.systemTime)) - timers.bootTime }
+        return max(read(), read())
+    }
+
+    /// The median of the system clocks; of two middle ones, that which is nearer to `current`.
+    private func agreedBase(of voters: [MemberID], nearest current: Int64) -> Int64 {
+        let own = systemBase
+        let bases = (voters.compactMap { peerBases[$0] } + [own]).sorted()
+        let (low, high) = (bases[(bases.count - 1) / 2], bases[bases.count / 2])
+        let median = abs(low - current) <= abs(high - current) ? low : high
+        return abs(median - own) > Self.maxPeerError ? median : own
+    }
+
+    private static func clamped(_ time: Int128) -> Int64 {
+        min(max(Int64(clamping: time), validTimes.lowerBound), validTimes.upperBound)
+    }
 }

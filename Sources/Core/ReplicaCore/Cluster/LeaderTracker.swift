@@ -3,7 +3,7 @@ import Raft
 /// Tracks the current leader and when it became known, and classifies request timeouts.
 struct LeaderTracker {
     private(set) var current: MemberID = .none
-    /// The time at which the leader became known, in nanoseconds since 1970 UTC.
+    /// The time at which the leader became known, in nanoseconds on the TTL clock.
     private(set) var since: Int64 = 0
     /// The same time on the monotonic clock.
     private(set) var sinceMonotonic: Int64 = 0

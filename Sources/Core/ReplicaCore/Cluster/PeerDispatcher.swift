@@ -60,11 +60,10 @@ package final class PeerDispatcher: ReplicaComponent {
         }
     }
 
-    /// The time to send to peers. Only the leader's clock counts, so that a TTL means the same on all members and under the next
-    /// leader.
-    package var leaderTime: Int64? { raft.isLeading && !disk.isStopping ? clock.now : nil }
+    /// The clocks to send to peers.
+    package var clockReading: ClockReading? { disk.isStopping ? nil : clock.reading(isLeader: raft.isEstablishedLeader) }
 
-    package func handleLeaderTime(_ time: Int64, from member: MemberID) {
-        if !disk.isStopping, !raft.isLeading { clock.synchronize(time, from: member.value) }
+    package func handleClockReading(_ reading: ClockReading, from member: MemberID) {
+        if !disk.isStopping { clock.handle(reading, from: member, isLeader: raft.isLeading) }
     }
 }

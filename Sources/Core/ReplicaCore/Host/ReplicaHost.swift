@@ -130,7 +130,7 @@ package protocol PeerNetwork: AnyObject {
     /// Queues a message until `flush`. It may be lost.
     func send(_ message: PeerMessage)
     func flush()
-    /// Sends `PeerDispatcher.leaderTime` to all peers now, in addition to the periodic time messages.
+    /// Sends `PeerDispatcher.clockReading` to all peers now, in addition to the periodic time messages.
     func broadcastTime()
     func broadcastDiskSpaceAvailable()
     func logRejectedEntry(from member: MemberID, at index: Index)

@@ -34,7 +34,6 @@ package struct StoredReplica {
     let isDiverged: Bool
 
     /// - Parameters:
-    ///   - state: Its `newestTime` also covers the entries that are not applied.
     ///   - durable: The index up to which the state database survives a power failure.
     ///   - isDiverged: Whether an earlier run has called `ReplicaFiles.recordDivergence`.
     package init(member: MemberID, cluster: MemberID, log: Log, state: AppliedState, durable: Index, isDiverged: Bool) {

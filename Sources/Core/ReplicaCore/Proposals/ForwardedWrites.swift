@@ -38,7 +38,7 @@ final class ForwardedWrites: ReplicaComponent {
     }
 
     /// A follower stamps proposals with a clock that follows the leader's. One that has just started and has not received the
-    /// leader's time may be an hour off, and its entries would drag the clocks of all members along.
+    /// leader's time may be an hour off, as may a proposal from before a step.
     private func correctingTimestamps(_ payloads: [EntryPayload]) -> [EntryPayload] {
         guard raft.isLeading else { return payloads }
         let now = clock.now
@@ -49,7 +49,7 @@ final class ForwardedWrites: ReplicaComponent {
             return age.overflow || age.partialValue.magnitude > maxAge.magnitude
         }
         guard payloads.contains(where: isImplausible) else { return payloads }
-        return payloads.map { isImplausible($0) ? CommandCodec.shifted($0, to: now) : $0 }
+        return payloads.map { isImplausible($0) ? CommandCodec.shifted($0, to: now, ttlClockOffset: clock.ttlClockOffset) : $0 }
     }
 
     // MARK: Result relay

@@ -4,11 +4,11 @@ import V2Store
 /// Removes expired v2 keys, on the leader.
 ///
 /// Keys expire in slices of one entry each, because many keys with the same expiration would otherwise block other requests for
-/// seconds. The apply thread computes where a slice ends, and the entry expires everything up to its timestamp.
+/// seconds. The apply thread computes where a slice ends, and the entry expires everything up to there.
 final class KeyExpiry: ReplicaComponent {
     let context: ReplicaContext
     private let proposals: Proposals
-    /// The next expiration in nanoseconds since 1970 UTC.
+    /// The next expiration in nanoseconds on the TTL clock.
     var earliest: Int64?
     /// Whether a slice is in flight. It stays in flight until its entry is applied or the leader changes.
     private var isExpiring = false
@@ -23,7 +23,7 @@ final class KeyExpiry: ReplicaComponent {
     /// leader's clock had advanced.
     func expire() {
         guard raft.isEstablishedLeader, !disk.isFull else { return }
-        let now = clock.now
+        let now = clock.ttlNow
         guard !isExpiring, let earliest, earliest <= now else { return }
         isExpiring = true
         stateQueue.findExpirySlice(upTo: now)
@@ -31,8 +31,9 @@ final class KeyExpiry: ReplicaComponent {
 
     func proposeSlice(upTo time: Int64) {
         guard raft.isEstablishedLeader, !disk.isFull, !disk.isStopping else { return endSlice() }
-        proposals.addToBatch(
-            CommandCodec.encode(Command(.expire, .root), time: time, client: [], request: proposals.newRequest()))
+        var command = Command(.expire, .root)
+        (command.expiration, command.ttlClockOffset) = (time, clock.ttlClockOffset)
+        proposals.addToBatch(CommandCodec.encode(command, time: clock.now, client: [], request: proposals.newRequest()))
     }
 
     func endSlice() { isExpiring = false }

@@ -33,6 +33,8 @@ package final class Writes: ReplicaComponent {
             return .completed
         }
         let request = proposals.newRequest()
+        var command = command
+        command.ttlClockOffset = clock.ttlClockOffset
         proposals.propose(CommandCodec.encode(command, time: clock.now, client: client, request: request), .v2(completion))
         return .proposal(request)
     }

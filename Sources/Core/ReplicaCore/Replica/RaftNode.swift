@@ -79,7 +79,7 @@ package final class RaftNode {
         let leader = leader
         guard leader != leaderTracker.current else { return false }
         if leader != .none { metrics.counters.leaderChanges += 1 }
-        return leaderTracker.update(leader, wall: clock.now, monotonic: timers.monotonic)
+        return leaderTracker.update(leader, wall: clock.ttlNow, monotonic: timers.monotonic)
     }
 
     /// Classifies the timeout of a request that began at `start`. Times are monotonic nanoseconds.

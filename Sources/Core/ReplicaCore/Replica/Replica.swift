@@ -16,6 +16,7 @@ package final class Replica: ReplicaComponent {
     let pipeline: CommitPipeline
     let relay: ForwardedWrites
     let expiry: KeyExpiry
+    let clockSteps: ClockSteps
     let startup: Startup
     let diskMonitor: DiskMonitor
     package let membership: Membership
@@ -47,6 +48,7 @@ package final class Replica: ReplicaComponent {
         v3Watches = V3Watches(context, state: stored.state)
         leases = Leases(context, stored.state, membership, proposals, reads)
         expiry = KeyExpiry(context, proposals, earliest: stored.state.earliestExpiration)
+        clockSteps = ClockSteps(context, proposals, ttlClockOffset: stored.state.ttlClockOffset)
         accounts = Accounts(context, stored.state.authStore, membership, proposals)
         memberChanges = MemberChanges(context, membership, proposals, reads, accounts)
         alarms = Alarms(context, membership, memberChanges)
@@ -125,6 +127,7 @@ package final class Replica: ReplicaComponent {
     }
 
     private func tick(at now: Int64) {
+        clockSteps.stepIfDue()
         leases.failTimedOut(at: now)
         proposals.failTimedOut(at: now)
         reads.failTimedOut(at: now)
@@ -166,7 +169,6 @@ package final class Replica: ReplicaComponent {
         leadership.handleLeaderChange()
         guard raft.isLeading else { return leases.stopLeading() }
         expiry.endSlice()
-        network.broadcastTime()
     }
 
     /// Handles the messages of the worker threads.
@@ -213,7 +215,6 @@ package final class Replica: ReplicaComponent {
     private func handleApplied(_ batch: AppliedBatch) {
         raft.applied = batch.upTo
         pipeline.recordProgress(applied: batch.upTo.index)
-        clock.advance(to: batch.newestTime)
         metrics.count(batch)
         proposals.reportSlowEntries(of: batch)
         membership.handleApplied(batch)
@@ -230,6 +231,7 @@ package final class Replica: ReplicaComponent {
         relay.handleApplied(batch)
         let requests = raft.machine.wantsAppliedRequests ? batch.requests(of: context.proposer) : []
         raft.step(.applied(batch.upTo, requests: requests, members: batch.members))
+        clockSteps.handleApplied(time: batch.newestTime, ttlClockOffset: batch.ttlClockOffset)
         proposals.proposeIfDelayed()
         if raft.isEstablishedLeader { startup.handleCaughtUp() }
         startup.publishIfReady()
@@ -244,7 +246,7 @@ package final class Replica: ReplicaComponent {
         raft.applied = state.position
         expiry.earliest = state.earliestExpiration
         pipeline.recordProgress(applied: state.position.index)
-        clock.advance(to: state.newestTime)
+        clockSteps.handleApplied(time: state.newestTime, ttlClockOffset: state.ttlClockOffset)
         if state.clusterVersion != membership.state.clusterVersion { membership.update(clusterVersion: state.clusterVersion) }
         reads.handleInstalled(state)
         snapshots.handleInstalled(state)

@@ -29,7 +29,7 @@ final class ReplicaContext {
         firstNumber = host.run >> 1
         let incarnation = UInt64(max(0, host.timers.systemTime) / 1_000_000)
         work = DeferredWork(network: host.network)
-        clock = ClusterClock(host.timers, notBefore: stored.state.newestTime)
+        clock = ClusterClock(host.timers, lastTime: stored.state.newestTime, ttlClockOffset: stored.state.ttlClockOffset)
         disk = DiskState(isQuarantined: stored.isDiverged)
         let machine = stored.makeMachine(
             configuration, now: host.timers.monotonicMilliseconds, incarnation: incarnation,

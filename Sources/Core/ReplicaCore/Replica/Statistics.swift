@@ -8,7 +8,7 @@ package final class Statistics: ReplicaComponent {
     private let reads: Reads
     private let v2Watches: V2Watches
     private let v3Watches: V3Watches
-    /// Nanoseconds since 1970 UTC.
+    /// On the TTL clock.
     private let startTime: Int64
 
     init(
@@ -21,7 +21,7 @@ package final class Statistics: ReplicaComponent {
         self.reads = reads
         self.v2Watches = v2Watches
         self.v3Watches = v3Watches
-        startTime = context.clock.now
+        startTime = context.clock.ttlNow
     }
 
     package var appliedIndex: UInt64 { raft.applied.index.value }
@@ -34,8 +34,8 @@ package final class Statistics: ReplicaComponent {
         status.clusterID = context.cluster.value
         status.name = context.configuration.name
         status.leader = raft.leader.value
-        status.leaderSince = raft.leaderTracker.since
-        status.startTime = startTime
+        status.leaderSince = raft.leaderTracker.since == 0 ? 0 : raft.leaderTracker.since - clock.ttlClockOffset
+        status.startTime = startTime - clock.ttlClockOffset
         status.term = raft.term.value
         status.commitIndex = raft.committed.value
         status.appliedIndex = appliedIndex
@@ -43,7 +43,7 @@ package final class Statistics: ReplicaComponent {
         status.keysIndex = reads.keysIndex
         status.isLeader = raft.isLeading
         status.writeStall = disk.stallReason
-        status.now = clock.now
+        (status.now, status.ttlClockOffset) = (clock.now, clock.ttlClockOffset)
         status.electionTimeoutMilliseconds = context.configuration.electionMilliseconds
         return status
     }
@@ -65,6 +65,9 @@ package final class Statistics: ReplicaComponent {
         result.proposalsPending = UInt64(proposals.count)
         result.stateBytes = stateQueue.storeBytes.total
         result.pinnedWALBytes = pinnedWALBytes
+        let peers = (raft.configuration.voters + raft.configuration.learners).filter { network.isConnected($0) }
+        result.clockOffsets = [(context.id.value, clock.systemOffset)]
+        for peer in peers { if let offset = clock.systemOffset(of: peer) { result.clockOffsets.append((peer.value, offset)) } }
         let watches = v3Watches.counts
         result.mvcc.watchStreams = watches.streams
         result.mvcc.watches = watches.watches

@@ -12,6 +12,10 @@ extension PrometheusHandler {
         for member in replica.members {
             page.writeString("etcd_network_known_peers{\(localLabel)\"\(String(member.id, radix: 16))\"} 1\n")
         }
+        page.writeMetric(
+            "etclite_clock_offset_seconds", .gauge,
+            replica.counters.clockOffsets.map { ("member", String($0.member, radix: 16), "\(Double($0.nanoseconds) / 1e9)") },
+            help: "A member's system time minus the cluster's time of day, in seconds.")
         guard !peers.isEmpty else { return }
         func write(_ name: String, _ kind: MetricKind, by label: String, help: String, _ value: (PeerRecord) -> UInt64) {
             page.writeMetricHeader(name, kind, help: help)

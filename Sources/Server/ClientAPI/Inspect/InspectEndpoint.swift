@@ -111,11 +111,11 @@ final class InspectEndpoint {
     }
 
     private func origin(withPeers: Bool) -> Inspect.Origin {
-        let own = replica.origin
+        let own = replica.status
         let peers = replica.members.filter { withPeers && $0.id != own.memberID }
         return Inspect.Origin(
             cluster: own.clusterID, member: own.memberID,
-            peers: peers.map { Inspect.Peer(member: $0.id, clientURLs: $0.clientURLs) })
+            peers: peers.map { Inspect.Peer(member: $0.id, clientURLs: $0.clientURLs) }, time: own.now, ttlTime: own.ttlNow)
     }
 
     // MARK: Traffic
@@ -154,7 +154,7 @@ final class InspectEndpoint {
     private static func reject(_ exchange: HTTPExchange, _ failure: Inspect.Failure) {
         let status: HTTPStatus =
             switch failure.reason {
-            case .invalid, .notYet: .badRequest
+            case .invalid, .notYet, .unclearTime: .badRequest
             case .denied: .unauthorized
             case .notRetained: .gone
             case .busy, .unavailable: .serviceUnavailable

@@ -53,7 +53,7 @@ final class KeysEndpoint {
         do throws(V2Error) {
             guard path.isWithinLimits else { throw .pathTooLong }
             parameters = try Self.parameters(of: request, query: query)
-            operation = try KeysQuery.operation(request.verb, path, parameters) { replica.status.now }
+            operation = try KeysQuery.operation(request.verb, path, parameters) { replica.status.ttlNow }
         } catch {
             return reject(error, on: exchange)
         }
@@ -196,7 +196,7 @@ extension KeysEndpoint {
                 return succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)
             }
         }
-        let encoder = ListingWriter(now: replica.status.now)
+        let encoder = ListingWriter(now: replica.status.v2Time)
         let accessVersion = replica.authVersion
         let token = replica.read(path, recursive: recursive, quorum: quorum, encoder: encoder) { [self] result in
             // A lagging member may have applied a permission change, and later writes, while the read waited.
@@ -211,7 +211,7 @@ extension KeysEndpoint {
                 metrics.end(timing)
                 // A listing is cached for later requests, so it gets its own buffer.
                 var body = ByteBufferAllocator().buffer(capacity: 256 + listed.count * 160)
-                body.writeGetResult(.directory(node, listed), at: path, now: status.now)
+                body.writeGetResult(.directory(node, listed), at: path, now: status.v2Time)
                 if node?.expiration == nil, listed.allSatisfy({ $0.node.expiration == nil }) {
                     replica.cacheListing(body, path: path, recursive: recursive)
                 }
@@ -260,7 +260,7 @@ extension KeysEndpoint {
         case .found(let getResult):
             metrics.end(timing)
             resetScratch()
-            scratch.writeGetResult(getResult, at: path, now: status.now)
+            scratch.writeGetResult(getResult, at: path, now: status.v2Time)
             succeed(.ok, index: index, status.origin, body: scratch, on: exchange)
         case .listed(let file):
             metrics.end(timing)
@@ -308,7 +308,7 @@ private struct LargeValueCache {
             return cached.body
         }
         var body = ByteBufferAllocator().buffer(capacity: node.value.count + path.bytes.count + 256)
-        body.writeGetResult(.file(node), at: path, now: 0)
+        body.writeGetResult(.file(node), at: path, now: V2Time(time: 0))
         cached = body.readableBytes <= 4 << 20 ? (path, node.created, node.modified, body) : nil
         return body
     }

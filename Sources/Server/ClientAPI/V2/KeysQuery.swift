@@ -20,7 +20,7 @@ enum KeysOperation: Equatable {
 
 /// Validates the parameters in etcd's order and selects the operation.
 enum KeysQuery {
-    /// - Parameter now: Returns the wall-clock time that a TTL counts from, as Unix time in nanoseconds. Called only if there is
+    /// - Parameter now: Returns the TTL clock in nanoseconds. Called only if there is
     ///   a TTL.
     static func operation(
         _ verb: HTTPVerb, _ path: TreePath, _ parameters: KeysParameters, now: () -> Int64

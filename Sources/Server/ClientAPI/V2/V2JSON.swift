@@ -16,18 +16,18 @@ extension ByteBuffer {
             out.append(onlyAction ? "\"}\n" : "\",\"node\":")
         }
         if onlyAction { return }
-        writeNode(event.node, at: event.path, now: event.time, showsValue: !event.action.isRemoval)
+        writeNode(event.node, at: event.path, now: V2Time(time: event.time), showsValue: !event.action.isRemoval)
         if let previous = event.previous {
             writeStaticString(",\"prevNode\":")
-            writeNode(previous, at: event.path, now: event.time, showsValue: true)
+            writeNode(previous, at: event.path, now: V2Time(time: event.time), showsValue: true)
         }
         writeStaticString("}\n")
     }
 
     /// Writes the response to a get. Ends with a newline.
     ///
-    /// - Parameter now: The time that the remaining `ttl` is computed from, as Unix time in nanoseconds.
-    mutating func writeGetResult(_ result: GetResult, at path: TreePath, now: Int64) {
+    /// - Parameter now: The time that the remaining `ttl` is computed from.
+    mutating func writeGetResult(_ result: GetResult, at path: TreePath, now: V2Time) {
         switch result {
         case .file(let node):
             writeStaticString("{\"action\":\"get\",\"node\":")
@@ -41,24 +41,24 @@ extension ByteBuffer {
         }
     }
 
-    private mutating func writeNode(_ node: TreeNode, at path: TreePath, now: Int64, showsValue: Bool) {
+    private mutating func writeNode(_ node: TreeNode, at path: TreePath, now: V2Time, showsValue: Bool) {
         openNode(node, at: path, now: now, showsValue: showsValue)
         closeNode(node)
     }
 
     /// Writes the fields that precede `nodes`.
-    fileprivate mutating func openNode(_ node: TreeNode, at path: TreePath, now: Int64, showsValue: Bool) {
+    fileprivate mutating func openNode(_ node: TreeNode, at path: TreePath, now: V2Time, showsValue: Bool) {
         writeJSONString(path.bytes, after: "{\"key\":")
         if node.isDirectory {
             writeStaticString(",\"dir\":true")
         } else if showsValue {
             writeJSONString(node.value, after: ",\"value\":")
         }
-        if let expiration = node.expiration {
+        if let expiration = node.expirationTime(ttlClockOffset: now.ttlClockOffset) {
             writeStaticString(",\"expiration\":\"")
             writeTime(expiration)
             writeStaticString("\"")
-            let remaining = Self.secondsLeft(until: expiration, from: now)
+            let remaining = Self.secondsLeft(until: expiration, from: now.time)
             if remaining != 0 {
                 writeStaticString(",\"ttl\":")
                 writeDecimal(remaining)
@@ -116,15 +116,15 @@ extension Event.Action {
 /// The open ancestor directories are kept on an explicit stack instead of by recursion, because clients control the depth of the
 /// tree.
 struct ListingWriter: ListingEncoding {
-    /// The time that the remaining `ttl` is computed from, as Unix time in nanoseconds.
-    let now: Int64
+    /// The time that the remaining `ttl` is computed from.
+    let now: V2Time
     /// The indexes of the requested directory; nil for the root.
     private var directory: (created: UInt64, modified: UInt64)?
     /// Invariant: `open[d]` is the node at depth d + 1 whose closing brace has not been written yet.
     private var open: [(created: UInt64, modified: UInt64)] = []
     private var isEmpty = true
 
-    init(now: Int64) { self.now = now }
+    init(now: V2Time) { self.now = now }
 
     mutating func begin(_ directory: TreeNode?, at path: TreePath, into body: inout ByteBuffer) {
         self.directory = directory.map { ($0.created, $0.modified) }
@@ -166,4 +166,15 @@ struct ListingWriter: ListingEncoding {
             if open.count >= depth { body.writeStaticString("]") }
         }
     }
+}
+
+/// The clocks with which `expiration` and `ttl` are shown.
+struct V2Time {
+    /// Nanoseconds since 1970 UTC.
+    var time: Int64
+    var ttlClockOffset: Int64 = 0
+}
+
+extension ReplicaStatus {
+    var v2Time: V2Time { V2Time(time: now, ttlClockOffset: ttlClockOffset) }
 }

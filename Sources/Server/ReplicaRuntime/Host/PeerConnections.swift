@@ -33,8 +33,8 @@ final class PeerConnections: PeerNetwork {
                 if case .snapshotReceiveFailed(let member, _) = event { replica?.snapshots.handleFailedTransfer(from: member) }
                 logEvent(event)
             },
-            clock: { [weak replica] in replica?.peers.leaderTime },
-            clockReceived: { [weak replica] time, member in replica?.peers.handleLeaderTime(time, from: member) },
+            clock: { [weak replica] in replica?.peers.clockReading },
+            clockReceived: { [weak replica] time, member in replica?.peers.handleClockReading(time, from: member) },
             snapshotOffered: { [weak replica] header, member in
                 replica?.snapshots.admit(header.position, bytes: header.bytes, from: member)
             },

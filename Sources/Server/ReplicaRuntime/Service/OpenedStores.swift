@@ -98,17 +98,13 @@ struct OpenedStores: @unchecked Sendable {
         let isDiverged = DivergenceMarker.exists(in: directory)
         if isDiverged { logEvent(.divergedEarlier(marker: DivergenceMarker.path(in: directory))) }
         try applyCommittedRemovals(of: log, stateMachine, stateWriter, logEvent)
-        // The log of a restored or compacted directory may have no entries; the state database has the time of the last one.
-        let newest =
-            log.tail == log.compactionPoint
-            ? 0 : try log.entries(after: log.tail.position.index.previous, limit: 1).last?.payload.time ?? 0
         let applied = stateMachine.applied.index
         let contents = StoredReplica.Log(
             hardState: log.hardState, terms: try log.termRuns(), changes: try log.configurationChanges(applied: applied),
             unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
         let stored = StoredReplica(
             member: log.identity.member, cluster: log.identity.cluster, log: contents,
-            state: AppliedState(stateMachine, newestTime: max(newest, stateWriter.state.time)),
+            state: AppliedState(stateMachine),
             durable: stateWriter.durable.index,
             isDiverged: isDiverged)
         if !isNew, stateMachine.applied.index > 0 || log.tail.position.index > 0 {

@@ -367,7 +367,7 @@ final class ApplyWorker: @unchecked Sendable {
         }
         v3Reads.resume()
         done()
-        messages.append(.installed(AppliedState(stateMachine, newestTime: stateMachine.state.time)))
+        messages.append(.installed(AppliedState(stateMachine)))
     }
 
     /// Splits entries into chunks of bounded size, because their changes and the values that they replace stay in memory until

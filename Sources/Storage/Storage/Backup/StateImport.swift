@@ -6,6 +6,8 @@ import V2Store
 
 /// Builds a new state database from another store's keys, preserving their indexes and revisions.
 package final class StateImport {
+    /// `StateMetadata.ttlClockOffset`.
+    var ttlClockOffset: Int64 = 0
     /// The v2 store. Changes to it record no events, because watchers of the old cluster do not carry over.
     package private(set) var tree: KeyTree<BufferedNodeTable>
     private var keys: MVCCStore<BufferedMVCCTable>
@@ -100,6 +102,7 @@ package final class StateImport {
         var hash = tree.table.hash
         hash.add(keys.table.hash)
         var state = StateMetadata(applied: position, time: 0, keysIndex: tree.index, hash: hash)
+        state.ttlClockOffset = ttlClockOffset
         let revision = max(keys.current, keys.table.latestRevision)
         state.revisions = MVCCCounters(current: revision, compacted: keys.compacted, change: keys.table.change)
         guard var buffer = tree.table.freeze(state) else { return }

@@ -120,22 +120,37 @@ package final class RecordedHistory: ChangeSource {
             else { throw .notRetained(windows) }
             return index
         case .time(let time):
-            return try index(atTime: time) ?? newest.index
+            let found = try TimeSearch.index(
+                at: time, steps: time == .max ? [] : clockSteps(), last: newest.index, scan: addTimes)
+            guard let found else { throw .notRetained(windows) }
+            return found
         }
     }
 
-    /// Nil if nothing is later than `time`.
-    private func index(atTime time: Int64) throws(HistoryError) -> UInt64? {
-        for window in windows {
-            guard window.start.time <= max(time, 0) else { throw .notRetained(windows) }
-            for part in parts where window.contains(part.end) && part.segment.header.maxTime > time {
-                let later = try read(part) { (segment) throws(StorageError) in
-                    try segment.firstIndex(after: part.start, laterThan: time)
-                }
-                if let later, later <= part.end { return later - 1 }
+    package func clockSteps() throws(HistoryError) -> [ClockStep] {
+        var steps: [ClockStep] = []
+        for part in parts where part.segment.header.hasClockSteps {
+            steps += try read(part) { (segment) throws(StorageError) in try segment.clockSteps(after: part.start, upTo: part.end)
             }
         }
-        return nil
+        return steps
+    }
+
+    /// Adds all entries to a search. Only the segments in which the clock may pass its time are opened.
+    package func addTimes(to search: inout TimeSearch) throws(HistoryError) {
+        for window in windows {
+            search.startWindow(at: window.start)
+            for part in parts where window.contains(part.end) {
+                let header = part.segment.header
+                if search.addEntries(after: part.start, upTo: part.end, minTime: header.minTime, maxTime: header.maxTime) {
+                    continue
+                }
+                let times = try read(part) { (segment) throws(StorageError) in
+                    try segment.times(after: part.start, upTo: part.end)
+                }
+                for (index, time) in times { search.addEntry(index, time: time) }
+            }
+        }
     }
 
     package func position(at index: UInt64) throws(HistoryError) -> HistoryPosition {

@@ -15,6 +15,9 @@ package struct SegmentHeader: Equatable, Sendable {
     package let end: StateMark
     /// The latest time of an entry, in nanoseconds since 1970 UTC.
     package let maxTime: Int64
+    /// A lower bound of the times of the entries that have one.
+    var minTime: Int64 = 0
+    var hasClockSteps = true
 }
 
 /// An applied log entry with its result.
@@ -24,6 +27,14 @@ package struct RecordedEntry: Equatable, Sendable {
     /// The counters after the entry.
     package let revision: Int64
     package let keysIndex: UInt64
+}
+
+extension ClockStep {
+    /// Nil if the entry is of another kind.
+    package init?(_ entry: LogEntry) {
+        guard let size = ClockCodec.decode(entry.payload)?.step else { return nil }
+        self.init(index: entry.index.value, time: entry.payload.time, size: size)
+    }
 }
 
 /// Reads one log segment. Page checksums protect every read.
@@ -80,7 +91,7 @@ package final class Segment {
     private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(SQLiteError) -> SegmentHeader? {
         let row = try connection.prepare(
             """
-            SELECT cluster_id, member_id, timeline, max_time, first.*, last.* FROM segment,
+            SELECT cluster_id, member_id, timeline, max_time, first.*, last.*, min_time, clock_steps FROM segment,
                 (SELECT * FROM states ORDER BY "index" LIMIT 1) AS first,
                 (SELECT * FROM states ORDER BY "index" DESC LIMIT 1) AS last
             """)
@@ -98,7 +109,8 @@ package final class Segment {
                 connection, "its name", "it has the entries \(start.index + 1) to \(end.index) of member \(row.text(1))")
         }
         return SegmentHeader(
-            file: file, timeline: Timeline(cluster: cluster, number: number), start: start, end: end, maxTime: row.integer(3))
+            file: file, timeline: Timeline(cluster: cluster, number: number), start: start, end: end, maxTime: row.integer(3),
+            minTime: row.integer(16), hasClockSteps: row.integer(17) != 0)
     }
 
     private static func mark(_ row: Statement, _ first: Int32) -> StateMark? {
@@ -176,18 +188,36 @@ package final class Segment {
         return (position, recorded.entry.term)
     }
 
-    /// The first entry after `start` that is later than `time`.
-    func firstIndex(after start: UInt64, laterThan time: Int64) throws(StorageError) -> UInt64? {
-        try firstIndex(after: start, where: "time > \(time)")
+    /// The times of the entries after `start` and up to `end`, in order.
+    func times(after start: UInt64, upTo end: UInt64, where condition: String = "1") throws(StorageError)
+        -> [(index: UInt64, time: Int64)]
+    {
+        var times: [(index: UInt64, time: Int64)] = []
+        try mapErrors { () throws(SQLiteError) in
+            try connection.forEachRow(
+                """
+                SELECT "index", time FROM log WHERE "index" > \(start) AND "index" <= \(end) AND \(condition) ORDER BY 1
+                """
+            ) { times.append((UInt64(clamping: $0.integer(0)), $0.integer(1))) }
+        }
+        return times
+    }
+
+    func clockSteps(after start: UInt64, upTo end: UInt64) throws(StorageError) -> [ClockStep] {
+        var steps: [ClockStep] = []
+        for (index, _) in try times(after: start, upTo: end, where: "kind = \(EntryKind.clock.rawValue)") {
+            guard let entry = try entries(after: max(index, 1) - 1, upTo: index).first?.entry, let step = ClockStep(entry) else {
+                throw .corrupted(file: connection.path, location: "table log, index \(index)", reason: "the entry is invalid")
+            }
+            steps.append(step)
+        }
+        return steps
     }
 
     /// The first entry after `start` that reaches a v3 revision or a v2 index.
     func firstIndex(after start: UInt64, reaching revision: Int64, in space: KeySpace) throws(StorageError) -> UInt64? {
-        try firstIndex(after: start, where: "\(space == .v3 ? "revision" : "keys_index") >= \(revision)")
-    }
-
-    private func firstIndex(after start: UInt64, where condition: String) throws(StorageError) -> UInt64? {
-        try integer(
+        let condition = "\(space == .v3 ? "revision" : "keys_index") >= \(revision)"
+        return try integer(
             """
             SELECT "index" FROM log WHERE "index" > \(start) AND "index" <= \(header.end.index) AND \(condition)
             ORDER BY "index" LIMIT 1
@@ -310,7 +340,8 @@ package final class Segment {
         SELECT "index", api, key, action, changes.revision, created, modified, changes.version, expiry, previous_created,
             previous_modified, previous_version, previous_expiry,
             CASE WHEN created IS NOT NULL THEN coalesce(changes.value, log.value) END, previous_value, time, client,
-            (SELECT last_change FROM log AS earlier WHERE earlier."index" = changes."index" - 1)
+            (SELECT last_change FROM log AS earlier WHERE earlier."index" = changes."index" - 1),
+            CASE WHEN api = 2 THEN substr(options, 1, 9) END
         FROM changes JOIN log USING ("index") WHERE change = ?
         """
 
@@ -340,6 +371,6 @@ package final class Segment {
         case .v3: (state.version, state.lease) = (row.integer(first + 2), row.integer(first + 3))
         case .v2: (state.isDirectory, state.expiration) = (row.integer(first + 2) != 0, row.optionalInteger(first + 3))
         }
-        return state
+        return state.expiration == nil ? state : state.with(ttlClockOffset: CommandCodec.ttlClockOffset(inOptions: row.bytes(18)))
     }
 }

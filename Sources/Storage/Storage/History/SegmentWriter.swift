@@ -1,3 +1,4 @@
+import Codec
 import History
 import MVCC
 import Raft
@@ -63,8 +64,9 @@ final class SegmentWriter {
         insertState = try prepare(insert(into: "states", columns: 6))
         updateHeader = try prepare(
             """
-            INSERT INTO segment VALUES (1, '\(identity.cluster)', '\(identity.member)', ?, ?)
-            ON CONFLICT(only) DO UPDATE SET timeline = excluded.timeline, max_time = max(max_time, excluded.max_time)
+            INSERT INTO segment VALUES (1, '\(identity.cluster)', '\(identity.member)', ?, ?, ?, ?)
+            ON CONFLICT(only) DO UPDATE SET timeline = excluded.timeline, max_time = max(max_time, excluded.max_time),
+                min_time = min(min_time, excluded.min_time), clock_steps = clock_steps + excluded.clock_steps
             """)
     }
 
@@ -90,12 +92,14 @@ final class SegmentWriter {
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
         defer { connection.rollBack() }
-        let maxTime = try stored.withSnapshot { () throws(StorageError) in try putEntries(of: buffer, stored) }
+        let times = try stored.withSnapshot { () throws(StorageError) in try putEntries(of: buffer, stored) }
         try mapErrors { () throws(SQLiteError) in
             if bytes == 0 { try put(end) }
             try put(newEnd)
             try updateHeader.bind(1, Int64(buffer.timeline ?? timeline))
-            try updateHeader.bind(2, maxTime)
+            try updateHeader.bind(2, times.latest)
+            try updateHeader.bind(3, times.earliest)
+            try updateHeader.bind(4, times.steps)
             try updateHeader.run()
             Failpoint.hit("history.before-commit")
             try connection.execute("COMMIT")
@@ -103,10 +107,21 @@ final class SegmentWriter {
         (end, timeline, bytes) = (newEnd, buffer.timeline ?? timeline, max(1, FileOperations.size(path) ?? 0))
     }
 
-    /// Returns the latest time of the entries.
-    private func putEntries(of buffer: WriteBuffer, _ stored: StateReader) throws(StorageError) -> Int64 {
+    /// The summary by which a search for a time skips a segment.
+    private struct EntryTimes {
+        var earliest = Int64.max
+        var latest: Int64 = 0
+        var steps: Int64 = 0
+
+        mutating func add(_ payload: EntryPayload) {
+            if payload.time != 0 { (earliest, latest) = (min(earliest, payload.time), max(latest, payload.time)) }
+            if payload.kind == EntryKind.clock.rawValue { steps += 1 }
+        }
+    }
+
+    private func putEntries(of buffer: WriteBuffer, _ stored: StateReader) throws(StorageError) -> EntryTimes {
         let (recording, revisions) = (buffer.recording, buffer.revisions ?? MVCCWriteBuffer(first: 1))
-        var (nodesStart, changesStart, maxTime) = (0, 0, Int64(0))
+        var (nodesStart, changesStart, times) = (0, 0, EntryTimes())
         var nextTombstone = 0
         /// Records the tombstones of `entry` that precede the change at `offset`.
         func putTombstones(before offset: Int, of entry: Recording.Entry) throws(StorageError) {
@@ -129,9 +144,10 @@ final class SegmentWriter {
             try putTombstones(before: entry.changesEnd, of: entry)
             try spend(entry.entry.payload.size)
             try mapErrors { () throws(SQLiteError) in try put(entry) }
-            (nodesStart, changesStart, maxTime) = (entry.nodesEnd, entry.changesEnd, max(maxTime, entry.entry.payload.time))
+            (nodesStart, changesStart) = (entry.nodesEnd, entry.changesEnd)
+            times.add(entry.entry.payload)
         }
-        return maxTime
+        return times
     }
 
     /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in order. The

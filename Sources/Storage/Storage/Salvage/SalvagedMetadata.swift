@@ -4,6 +4,7 @@ import SQLite
 
 /// The leases, users, roles and members of a damaged state database, as far as they are known.
 struct SalvagedMetadata {
+    var ttlClockOffset: Int64 = 0
     private(set) var access = V2AuthStore()
     private(set) var members: [Member] = []
     private(set) var leases: [Int64: Int64] = [:]
@@ -41,6 +42,7 @@ struct SalvagedMetadata {
     mutating func apply(_ payload: EntryPayload) {
         switch EntryKind(rawValue: payload.kind) {
         case .access: if let command = V2AuthCodec.decode(payload) { _ = access.apply(command) }
+        case .clock: ttlClockOffset = ClockCodec.decode(payload)?.ttlClockOffset ?? ttlClockOffset
         case .rangeAccess: if let command = V3AuthCodec.decode(payload) { _ = access.v3.apply(command) }
         case .membership:
             if let change = MembershipCodec.decode(payload) { members = MembershipRules.applying(change, to: members) }

@@ -52,6 +52,7 @@ package final class StateSalvage {
         try tables.execute("UPDATE state SET checksum = NULL")
         let stored = try? reader.state()
         (mark, isMarkExact) = (StateMark(stored ?? StateMetadata()), stored != nil)
+        metadata.ttlClockOffset = stored?.ttlClockOffset ?? 0
         if stored == nil { try estimateMark() }
         (report.damagedPages, report.stored) = (tables.damagedPages, isMarkExact ? Index(mark.index) : nil)
     }
@@ -221,6 +222,7 @@ package final class StateSalvage {
 
     private func writeState(to path: String) throws(StorageError) {
         let target = try StateImport(path)
+        target.ttlClockOffset = metadata.ttlClockOffset
         target.set(metadata.access, members: metadata.members)
         for (id, seconds) in metadata.leases { target.grant(lease: id, seconds: seconds) }
         try keys.write(to: target, progress: progress)
@@ -275,7 +277,7 @@ package final class StateSalvage {
             case .keys, .revisions: writes += 1
             case .access: authChanges += 1
             case .rangeAccess: if case .logIn = V3AuthCodec.decode(payload) {} else { authChanges += 1 }
-            case .empty, .membership, nil: break
+            case .empty, .membership, .clock, nil: break
             }
         }
         let last = max((try? log?.last().value) ?? 0, history?.windows.last?.end.index ?? 0)

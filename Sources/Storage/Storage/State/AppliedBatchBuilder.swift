@@ -8,7 +8,6 @@ package struct AppliedBatchBuilder {
     private var results: [AppliedRequest] = []
     private var members: [Member]?
     private var authStore: V2AuthStore?
-    private var newestTime: Int64 = 0
 
     package init(capacity: Int) { results.reserveCapacity(capacity) }
 
@@ -16,7 +15,6 @@ package struct AppliedBatchBuilder {
 
     /// Adds the entry that `machine` has just applied.
     package mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, nanoseconds: Int64 = 0) {
-        newestTime = max(newestTime, entry.payload.time)
         switch outcome {
         case .membership: members = machine.members
         case .access, .rangeAccess(.success(.done)): authStore = machine.access
@@ -33,19 +31,22 @@ package struct AppliedBatchBuilder {
     /// Returns the entries added since the last call.
     package mutating func takeBatch(of machine: StateMachine, nanoseconds: UInt64) -> AppliedBatch {
         defer { (results, members, authStore) = ([], nil, nil) }
-        return AppliedBatch(
-            upTo: machine.applied, newestTime: newestTime, keysIndex: machine.tree.index, nanoseconds: nanoseconds,
+        var batch = AppliedBatch(
+            upTo: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index, nanoseconds: nanoseconds,
             results: results, earliestExpiration: machine.earliestExpiration, revisions: machine.revisions, members: members,
             authStore: authStore)
+        batch.ttlClockOffset = machine.ttlClockOffset
+        return batch
     }
 }
 
 extension AppliedState {
-    package init(_ machine: StateMachine, newestTime: Int64) {
+    package init(_ machine: StateMachine) {
         self.init(
-            position: machine.applied, newestTime: newestTime, keysIndex: machine.tree.index,
+            position: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index,
             earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
             authStore: machine.access, revisions: machine.revisions, leases: machine.leases)
+        ttlClockOffset = machine.ttlClockOffset
         skippedRevisions = machine.skippedRevisions
     }
 }

@@ -38,7 +38,8 @@ package final class StateMachine {
     /// `Timeline.number`.
     package private(set) var timeline: UInt32
     private var mvccStore: MVCCStore<BufferedMVCCTable>
-    private var time: Int64
+    private(set) var time: Int64
+    private(set) var ttlClockOffset: Int64
     private var sampler = DigestSampler()
     private let reader: StateReader
     /// The retained v2 events, on disk or in the write buffers.
@@ -68,7 +69,7 @@ package final class StateMachine {
         applied = state.applied
         frozenUpTo = state.applied
         flushed = state.applied
-        time = state.time
+        (time, ttlClockOffset) = (state.time, state.ttlClockOffset)
         clusterVersion = state.clusterVersion
         timeline = try reader.timeline()
         members = try reader.members()
@@ -84,6 +85,7 @@ package final class StateMachine {
         var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
         state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
         state.revisions.skipped = mvccStore.skipped
+        state.ttlClockOffset = ttlClockOffset
         return state
     }
 
@@ -97,6 +99,7 @@ package final class StateMachine {
         case .empty:
             let rejection = AlarmRejection.rejection(of: entry.payload)
             outcome = rejection.map { .revisions(.failure($0), events: [], revision: mvccStore.current) } ?? .nothing
+        case .clock: outcome = try applyClockStep(entry)
         case .keys: outcome = try applyKeys(entry)
         case .membership: outcome = try applyMembership(entry)
         case .access: outcome = try applyAccess(entry)
@@ -135,6 +138,14 @@ package final class StateMachine {
         return digest
     }
 
+    private func applyClockStep(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+        guard let step = ClockCodec.decode(entry.payload) else {
+            throw .rejected("log index \(entry.index) is a clock entry in a format that this version does not support")
+        }
+        ttlClockOffset = step.ttlClockOffset
+        return .nothing
+    }
+
     private func applyKeys(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = CommandCodec.decode(entry.payload) else {
             throw .rejected("log index \(entry.index) is a keys entry in a format that this version does not support")
@@ -145,18 +156,24 @@ package final class StateMachine {
         }
         guard isAllowed(command, entry.payload) else { return .denied }
         if command.operation == .expire {
-            let events = try tree.expire(at: entry.payload.time, watched: watched)
-            for event in events { recordEvent(event) }
-            tree.table.markExpired(upTo: entry.payload.time)
+            let end = command.expiration ?? entry.payload.time
+            var events = try tree.expire(at: end, watched: watched)
+            for offset in events.indices {
+                events[offset].time = entry.payload.time
+                events[offset].convertExpirations(ttlClockOffset: command.ttlClockOffset)
+                recordEvent(events[offset])
+            }
+            tree.table.markExpired(upTo: end)
             earliestExpiration = try tree.table.earliestExpiration()
             return .expired(events)
         }
         switch try tree.apply(command, at: entry.payload.time, watched: watched) {
-        case .success(let event):
-            recordEvent(event)
+        case .success(var event):
             if let expiration = event.node.expiration {
                 earliestExpiration = min(earliestExpiration ?? expiration, expiration)
             }
+            event.convertExpirations(ttlClockOffset: command.ttlClockOffset)
+            recordEvent(event)
             return .event(event)
         case .failure(let rejection): return .rejected(rejection, index: tree.index)
         }

@@ -6,6 +6,8 @@ package struct StateMetadata: Equatable, Sendable {
     package var applied: LogPosition
     /// The time of the last applied entry that had one, in nanoseconds since 1970 UTC.
     package var time: Int64
+    /// The TTL clock minus the time of day, as of the last applied step.
+    package var ttlClockOffset: Int64 = 0
     /// The v2 index.
     package var keysIndex: UInt64
     package var hash: StateHash

@@ -308,7 +308,7 @@ package final class StateReader {
             try connection.prepare(
                 """
                 SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, checksum,
-                    ends.*, revision, compacted, change, skipped_from, skipped_until
+                    ends.*, revision, compacted, change, skipped_from, skipped_until, ttl_clock_offset
                 FROM state, (\(StateReader.eventRangeSQL)) AS ends
                 """)
         }
@@ -325,6 +325,7 @@ package final class StateReader {
             time: row.integer(2), keysIndex: UInt64(row.integer(3)), hash: hash, clusterVersion: row.text(5))
         state.revisions = MVCCCounters(current: row.integer(9), compacted: row.integer(10), change: row.integer(11))
         state.revisions.skipped = row.integer(12)..<row.integer(13)
+        state.ttlClockOffset = row.integer(14)
         return try body(state, row)
     }
 

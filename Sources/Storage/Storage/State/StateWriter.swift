@@ -125,7 +125,7 @@ package final class StateWriter {
             """
             UPDATE state SET applied_index = ?, applied_term = ?, applied_time = ?, keys_index = ?, state_hash = ?,
                 cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?,
-                timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?
+                timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?, ttl_clock_offset = ?
             """)
         let reader = try StateReader(connection)
         stored = reader
@@ -415,6 +415,7 @@ package final class StateWriter {
         try saveState.bind(11, state.revisions.change)
         try saveState.bind(13, state.revisions.skipped.lowerBound)
         try saveState.bind(14, state.revisions.skipped.upperBound)
+        try saveState.bind(15, state.ttlClockOffset)
         try saveState.run()
     }
 }

@@ -65,6 +65,7 @@ extension FullVerification {
             return MembershipCodec.decode(payload) == nil ? "a membership entry in an unknown format" : nil
         case .access: return V2AuthCodec.decode(payload) == nil ? "an access entry in an unknown format" : nil
         case .revisions: return MVCCCodec.decode(payload) == nil ? "a revisions entry in an unknown format" : nil
+        case .clock: return ClockCodec.decode(payload) == nil ? "a clock entry in an unknown format" : nil
         case .rangeAccess: return V3AuthCodec.decode(payload) == nil ? "a rangeAccess entry in an unknown format" : nil
         case nil: return "unknown entry kind \(payload.kind)"
         }

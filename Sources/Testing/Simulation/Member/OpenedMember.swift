@@ -44,7 +44,7 @@ struct OpenedMember {
             unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
         return StoredReplica(
             member: log.identity.member, cluster: log.identity.cluster, log: contents,
-            state: AppliedState(stateMachine, newestTime: stateWriter.state.time), durable: stateWriter.durable.index,
+            state: AppliedState(stateMachine), durable: stateWriter.durable.index,
             isDiverged: isDiverged)
     }
 }

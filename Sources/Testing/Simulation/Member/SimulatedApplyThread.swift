@@ -118,7 +118,7 @@ final class SimulatedApplyThread: StateQueue {
             let machine = member.stateMachine
             world.count("snapshots installed")
             world.checks.installed(position, hash: machine.state.hash, by: loop.id)
-            loop.post(.installed(AppliedState(machine, newestTime: machine.state.time)))
+            loop.post(.installed(AppliedState(machine)))
         }
     }
 

@@ -67,8 +67,8 @@ final class SimulatedLinks: PeerNetwork {
     func flush() {}
 
     func broadcastTime() {
-        guard let time = world.running(loop.process)?.replica.peers.leaderTime else { return }
-        for peer in peers { signal(peer) { [id = loop.id] in $0.replica.peers.handleLeaderTime(time, from: id) } }
+        guard let time = world.running(loop.process)?.replica.peers.clockReading else { return }
+        for peer in peers { signal(peer) { [id = loop.id] in $0.replica.peers.handleClockReading(time, from: id) } }
     }
 
     func broadcastDiskSpaceAvailable() {

@@ -59,7 +59,7 @@ package final class Archiver {
         }
         collectResults(at: time)
         if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
-        let progress = inventory.update(at: time)
+        let progress = inventory.update(at: time, retention: settings.retention)
         reportInterruption(progress, at: now)
         applyRetention(progress, at: now, neededBytes: neededBytes)
         if inventory.isComplete {

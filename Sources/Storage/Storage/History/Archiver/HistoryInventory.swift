@@ -22,6 +22,7 @@ struct HistoryInventory {
     /// The last index of the Raft log when the process started.
     private let logEnd: UInt64
     private let report: (ArchiverEvent) -> Void
+    private var ages: SegmentAges?
     private(set) var contents = HistoryContents()
     /// The segment that is being written.
     private(set) var open: HistoryItem?
@@ -39,7 +40,7 @@ struct HistoryInventory {
     var bytes: Int { contents.bytes }
 
     /// Brings `contents` up to date, and returns the writer's progress as of that moment.
-    mutating func update(at time: ArchiverTime) -> HistoryWriter.Progress {
+    mutating func update(at time: ArchiverTime, retention: Int64) -> HistoryWriter.Progress {
         let now = time.monotonic
         // Otherwise the following flushes would go to a file that another program has removed.
         let wasRemoved = open.map { !FileOperations.exists($0.path) } ?? false
@@ -50,6 +51,10 @@ struct HistoryInventory {
         if wasRemoved || listedAt.map({ now - $0 >= Self.listingInterval }) ?? true { list(at: time) }
         unread += progress.ended.map { Unread(file: $0, foundAt: now, createdAt: $0 == open?.file ? open?.createdAt : now) }
 
+        if ages == nil, listedAt != nil {
+            let modified = unread.filter { !$0.file.isBase }.compactMap { FileOperations.modificationTime(path(of: $0.file)) }
+            ages = SegmentAges(modified: modified, now: time.wall, maxPause: retention / 24)
+        }
         if let old = open?.file { contents.remove { $0 == old } }
         open = progress.open.map { header in
             HistoryItem(
@@ -115,19 +120,17 @@ struct HistoryInventory {
     private func readHeader(_ found: Unread, modified: Int64?, at time: ArchiverTime) throws(StorageError) -> (
         HistoryItem, MemberID
     )? {
-        func writtenAt(newestEntry: Int64) -> Int64 {
-            found.createdAt == nil ? time.monotonic(of: modified ?? newestEntry) : found.foundAt
-        }
         if found.file.isBase {
             let base = try BaseSnapshot(found.file, in: writer.directory)
             let item = HistoryItem(
                 found.file, path: base.path, base: base.mark.position, timeline: base.timeline.number,
-                writtenAt: writtenAt(newestEntry: base.mark.position.time))
+                writtenAt: time.monotonic(of: modified ?? base.mark.position.time))
             return (item, base.timeline.cluster)
         }
         guard let header = try Segment.open(found.file, in: writer.directory)?.header else { return nil }
+        let age = found.createdAt == nil ? ages?.age(modified: modified) ?? 0 : 0
         let item = HistoryItem(
-            header, path: path(of: found.file), writtenAt: writtenAt(newestEntry: header.maxTime), createdAt: found.createdAt)
+            header, path: path(of: found.file), writtenAt: found.foundAt - age, createdAt: found.createdAt)
         return (item, header.timeline.cluster)
     }
 

@@ -10,7 +10,8 @@ protocol StoredChanges {
     var start: Int64 { get }
     /// The earliest time that is known to lie at or after `start`.
     var startTime: Int64 { get }
-    func firstRevision(laterThan time: Int64) throws(StorageError) -> Int64?
+    /// Adds the changes after `start`, in order.
+    func addTimes(to search: inout TimeSearch) throws(StorageError)
     /// The time of the last change after `start` and up to `revision`.
     func time(upTo revision: Int64) throws(StorageError) -> Int64?
     func visit(_ keys: KeySelection, after start: Int64, upTo end: Int64, _ body: (KeyChange) -> Bool) throws(StorageError)
@@ -65,10 +66,22 @@ package final class BackupHistory: ChangeSource {
             guard (stored.start...end).contains(revision) else { throw notRetained }
             return UInt64(revision)
         case .time(let time):
-            guard max(time, 0) >= stored.startTime else { throw notRetained }
-            let later = try read { () throws(StorageError) in try stored.firstRevision(laterThan: time) }
-            return UInt64(later.map { min(max($0, stored.start + 1) - 1, end) } ?? end)
+            do { return try index(atTime: time) } catch {
+                guard case .unclearTime(var unclear) = error else { throw error }
+                unclear.areRevisions = true
+                throw .unclearTime(unclear)
+            }
         }
+    }
+
+    private func index(atTime time: Int64) throws(HistoryError) -> UInt64 {
+        let found = try TimeSearch.index(at: time, steps: [], last: UInt64(end)) { (search) throws(HistoryError) in
+            search.startWindow(at: windows[0].start)
+            try read { () throws(StorageError) in try stored.addTimes(to: &search) }
+        }
+        guard let found, windows[0].contains(found) else { throw notRetained }
+        if found == end { try TimeSearch.require(time, isNear: windows[0].end) }
+        return found
     }
 
     package func position(at index: UInt64) throws(HistoryError) -> HistoryPosition {
@@ -138,8 +151,14 @@ private struct StoredRevisions: StoredChanges {
         try mapErrors { () throws(SQLiteError) in try reader.mvcc.findLastChange(upTo: revision, from: 0, to: lastChange) }
     }
 
-    func firstRevision(laterThan time: Int64) throws(StorageError) -> Int64? {
-        try integer("SELECT revision FROM revisions WHERE change > \(try change(upTo: start)) AND time > \(time) ORDER BY change")
+    func addTimes(to search: inout TimeSearch) throws(StorageError) {
+        let first = try change(upTo: start)
+        guard first < lastChange else { return }
+        try mapErrors { () throws(SQLiteError) in
+            try reader.connection.forEachRow("SELECT revision, time FROM revisions WHERE change > \(first) ORDER BY change") {
+                search.addEntry(UInt64(clamping: $0.integer(0)), time: $0.integer(1))
+            }
+        }
     }
 
     func time(upTo revision: Int64) throws(StorageError) -> Int64? {
@@ -242,7 +261,14 @@ private struct StoredEvents: StoredChanges {
             var path: TreePath? = event.path
             while let current = path, !current.isRoot {
                 var after: TreeNode?
-                if let known = undone[current] { after = known } else { after = try reader.node(at: current) }
+                if let known = undone[current] {
+                    after = known
+                } else {
+                    after = try reader.node(at: current)
+                    // Events have times of day.
+                    let expiration = after?.expirationTime(ttlClockOffset: state.ttlClockOffset)
+                    after?.expiration = expiration
+                }
                 guard current == event.path || after?.created == event.index else { break }
                 let before = current == event.path ? event.previous : nil
                 changes.append(
@@ -258,7 +284,7 @@ private struct StoredEvents: StoredChanges {
         if start == 0 { startTime = 0 }
     }
 
-    func firstRevision(laterThan time: Int64) -> Int64? { changes.first { $0.time > time }?.revision }
+    func addTimes(to search: inout TimeSearch) { for change in changes { search.addEntry(change.index, time: change.time) } }
 
     func time(upTo revision: Int64) -> Int64? { changes.last { $0.revision <= revision }?.time }
 

@@ -32,9 +32,10 @@ extension StateReader {
         try mapErrors { () throws(SQLiteError) in
             switch selection.space {
             case .v2:
+                let offset = try connection.integer("SELECT ttl_clock_offset FROM state") ?? 0
                 let cursor = try PathCursor(self, from: selection.range.start)
                 while let (path, node) = try cursor.next(), selection.range.contains(path) {
-                    if selection.contains(path), !page.add(path, KeyState(node), limit) { return }
+                    if selection.contains(path), !page.add(path, KeyState(node).with(ttlClockOffset: offset), limit) { return }
                 }
             case .v3:
                 let cursor = try mvcc.makeCursor(selection.range, withValues: withValues, withDeleted: false)

@@ -1,0 +1,134 @@
+import FoundationEssentials
+import Glibc
+import History
+import InspectProto
+import MVCC
+
+/// A private file with all that a revert needs from the history, including the old values.
+///
+/// The revert's own writes can push those values out of the history, so the file is complete and synced before the first write.
+/// It has one JSON value per line: the header, the pages, and `end`.
+final class RevertPlan {
+    /// Identifies a revert, so that a plan is not applied to another cluster or with other arguments.
+    struct Subject: Codable, Equatable {
+        let cluster: UInt64
+        let api: UInt8
+        let key: Data
+        let rangeEnd: Data
+    }
+
+    struct Header: Codable {
+        let subject: Subject
+        let to: Inspect.Position
+        let until: Inspect.Position
+        /// The log index up to which the pages have the later changes.
+        let index: UInt64
+        let expirations: [Data: Int64]
+        let hasAllDirectories: Bool
+    }
+
+    private struct Page: Codable {
+        let undone: Inspect.Differences
+        let later: [Inspect.Change]
+    }
+
+    private static let end = Array("\"end\"".utf8)
+
+    let path: String
+    let header: Header
+    private let file: UnsafeMutablePointer<FILE>
+
+    var lostDirectories: LostDirectories {
+        LostDirectories(
+            expirations: Dictionary(uniqueKeysWithValues: header.expirations.map { (Array($0), $1) }),
+            isComplete: header.hasAllDirectories)
+    }
+
+    /// Returns nil if the file does not exist, as after a revert that has finished.
+    init?(path: String) throws(CommandError) {
+        guard let file = fopen(path, "re") else {
+            if errno == ENOENT { return nil }
+            throw CommandError(v3: "cannot open \(path): \(String(cString: strerror(errno))); run this as the user who made it")
+        }
+        // Anyone can create a file under the name of a finished plan.
+        var status = stat()
+        guard fstat(fileno(file), &status) == 0, status.st_uid == geteuid(),
+            let header: Header = Inspect.decode(Self.readLine(file))
+        else {
+            fclose(file)
+            throw Self.invalid(path)
+        }
+        (self.path, self.header, self.file) = (path, header, file)
+    }
+
+    deinit { fclose(file) }
+
+    /// Saves the plan in `$TMPDIR`, or else in `/var/tmp`, which survives a reboot.
+    static func save(_ source: RevertSource, to: HistoryPosition, until: HistoryPosition) async throws -> RevertPlan {
+        let lost = try await source.lostDirectories()
+        let header = Header(
+            subject: Subject(source.history, source.keys), to: Inspect.Position(to), until: Inspect.Position(until),
+            index: source.history.now.index,
+            expirations: Dictionary(uniqueKeysWithValues: lost.expirations.map { (Data($0), $1) }),
+            hasAllDirectories: lost.isComplete)
+        let directory = ProcessInfo.processInfo.environment["TMPDIR"].flatMap { $0.isEmpty ? nil : $0 } ?? "/var/tmp"
+        let path = "\(directory)/etclite-revert-\(String(UInt64.random(in: 0...UInt64.max), radix: 16))"
+        func failure() -> CommandError {
+            CommandError(
+                v3: "cannot save the old values in \(directory): \(String(cString: strerror(errno))). Nothing was written; "
+                    + "set TMPDIR to a writable directory with enough space")
+        }
+        let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+        guard descriptor >= 0, let file = fdopen(descriptor, "w") else { throw failure() }
+        defer { fclose(file) }
+        func writeLine(_ bytes: [UInt8]) throws {
+            guard fwrite(bytes, 1, bytes.count, file) == bytes.count, fputs("\n", file) >= 0 else { throw failure() }
+        }
+        do {
+            try writeLine(Array(Inspect.encode(header)))
+            try await source.visitPages { page in
+                let undone = Inspect.Differences(DifferencePage(differences: page.undone), isFiltered: false)
+                try writeLine(Array(Inspect.encode(Page(undone: undone, later: page.later.values.map { Inspect.Change($0) }))))
+            }
+            try writeLine(end)
+            guard fflush(file) == 0, fsync(descriptor) == 0, let plan = try RevertPlan(path: path) else { throw failure() }
+            return plan
+        } catch {
+            unlink(path)
+            throw error
+        }
+    }
+
+    func visitPages(in space: KeySpace, _ body: (RevertPage) async throws -> Void) async throws {
+        rewind(file)
+        _ = Self.readLine(file)
+        while case let line = Self.readLine(file), line != Self.end {
+            guard let page: Page = Inspect.decode(line) else { throw Self.invalid(path) }
+            let later = Dictionary(page.later.map { $0.change(in: space) }.map { ($0.key, $0) }) { first, _ in first }
+            try await body(RevertPage(undone: page.undone.page(in: space).differences, later: later))
+        }
+    }
+
+    /// Returns false if the file stays.
+    func remove() -> Bool { unlink(path) == 0 }
+
+    /// Empty at the end of the file and after an error.
+    private static func readLine(_ file: UnsafeMutablePointer<FILE>) -> [UInt8] {
+        var (line, capacity) = (UnsafeMutablePointer<CChar>?.none, 0)
+        defer { free(line) }
+        let count = getline(&line, &capacity, file)
+        return count > 0 ? Array(UnsafeRawBufferPointer(start: line, count: count - 1)) : []
+    }
+
+    private static func invalid(_ path: String) -> CommandError {
+        CommandError(v3: "\(path) is not a complete plan of this user; omit --plan to read the history instead")
+    }
+}
+
+extension RevertPlan.Subject {
+    init(_ history: HistoryClient, _ keys: KeySelection) {
+        self.init(
+            cluster: history.members.first?.status.origin.cluster ?? 0, api: keys.space.rawValue, key: Data(keys.range.start),
+            rangeEnd: Data(keys.range.rangeEnd))
+    }
+}

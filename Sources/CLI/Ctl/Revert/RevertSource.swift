@@ -1,0 +1,85 @@
+import History
+import InspectProto
+import MVCC
+
+/// Consecutive keys to revert, with all that the planner needs from the history.
+struct RevertPage {
+    /// In key order.
+    var undone: [KeyDifference]
+    /// The last change after `--until`, by key.
+    var later: [[UInt8]: KeyChange] = [:]
+}
+
+/// Reads the keys that changed after `--to` and up to `--until` from the history, a page at a time.
+///
+/// The history also gives each key's present state, so the cost depends on the changed keys and not on the size of the store.
+struct RevertSource {
+    let history: HistoryClient
+    let keys: KeySelection
+    let to: UInt64
+    let until: UInt64
+
+    /// Visits the pages as of `history.now`.
+    func visitPages(_ body: (RevertPage) async throws -> Void) async throws {
+        try await history.visitDifferences(of: keys, after: to, upTo: until) { differences in
+            var page = RevertPage(undone: differences.filter { !$0.isUnchanged })
+            try await addChanges(after: until, to: &page)
+            try await body(page)
+        }
+    }
+
+    /// Adds the changes since `index`, as far as they are retained. Returns false if some are not, so that only the guards of the
+    /// writes find them. The guard "absent" also holds for a key that was created and deleted again.
+    func update(_ page: inout RevertPage, since index: UInt64) async throws -> Bool {
+        try await history.refresh()
+        if history.windows.last?.contains(index) != true { await history.askAllMembers() }
+        let start = max(index, history.windows.last?.start.index ?? 0)
+        do { try await addChanges(after: start, to: &page) } catch HistoryError.notRetained { return false }
+        return start == index
+    }
+
+    private func addChanges(after start: UInt64, to page: inout RevertPage) async throws {
+        guard let first = page.undone.first, let last = page.undone.last else { return }
+        var range = keys.resuming(at: first.key)
+        range.range.end = .before(last.key + [0])
+        let byKey = Dictionary(page.undone.map { ($0.key, $0) }) { first, _ in first }
+        try await history.visitDifferences(of: range, after: start, upTo: history.now.index) { differences in
+            for later in differences {
+                if let undone = byKey[later.key] { page.later[later.key] = try await completed(later.last, for: undone) }
+            }
+        }
+    }
+
+    /// A difference omits the state before its last change. The planner needs it if a v2 node changed its kind and is gone now.
+    private func completed(_ later: KeyChange, for undone: KeyDifference) async throws -> KeyChange {
+        var later = later
+        later.before = nil
+        guard later.after == nil, let before = undone.before, let after = undone.after, before.isDirectory != after.isDirectory
+        else { return later }
+        let key = KeySelection(keys.space, KeyRange(later.key))
+        try await history.visitChanges(of: key, after: max(later.index, 1) - 1, upTo: later.index) { changes in
+            later = changes.last ?? later
+            return true
+        }
+        return later
+    }
+
+    /// Finds the lost directories in and above the selection, whether or not their own changes are undone.
+    func lostDirectories() async throws -> LostDirectories {
+        var lost = LostDirectories()
+        guard keys.space == .v2 else { return lost }
+        let ancestors = LostDirectories.ancestors(of: keys.range.start).map { KeySelection(.v2, KeyRange($0)) }
+        for selection in [keys] + ancestors {
+            do {
+                try await history.visitDifferences(of: selection, after: to, upTo: history.now.index) {
+                    for difference in $0 { lost.add(difference) }
+                }
+            } catch let error as CommandError where selection != keys && error == CommandError(v3: Inspect.Failure.denied.message)
+            {
+                lost.isComplete = false
+            }
+        }
+        if history.isFiltered { lost.isComplete = false }
+        return lost
+    }
+}

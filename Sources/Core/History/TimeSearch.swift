@@ -1,0 +1,122 @@
+/// A recorded step of the time of day, in nanoseconds.
+package struct ClockStep: Equatable, Sendable {
+    /// The first entry with the new time, and that time.
+    package let index: UInt64
+    package let time: Int64
+    /// Negative if the clock was set back.
+    package let size: Int64
+
+    package init(index: UInt64, time: Int64, size: Int64) { (self.index, self.time, self.size) = (index, time, size) }
+}
+
+/// The reason why a time names no single state, and the states to choose from.
+package struct UnclearTime: Equatable, Codable, Sendable {
+    package enum Reason: String, Codable, Sendable {
+        case ambiguous, beforeFirstEntry, pastEnd
+        /// The client's clock disagrees with the cluster's.
+        case clocksDiffer
+    }
+
+    package let reason: Reason
+    /// Log indexes in ascending order.
+    package let choices: [UInt64]
+    /// Whether `choices` are revisions instead, as in a backup.
+    package var areRevisions = false
+
+    package init(_ reason: Reason, choices: [UInt64]) { (self.reason, self.choices) = (reason, choices) }
+}
+
+/// Resolves a time to a log index, for all commands and sources. See "Naming a moment" in docs/history.md.
+///
+/// A step does not tell since when the clock was wrong. The entries are therefore read twice: with their recorded times, and with
+/// the later steps added. A time is accepted if the clock passes it once, at the same entry, in both readings.
+package struct TimeSearch {
+    private static let second: Int128 = 1_000_000_000
+    /// A proposal keeps its time while it waits for a leader, so entries may be out of order by this much without a step.
+    private static let maxDisorder = 10 * second
+    /// Steps that add up to less, such as a leap second, cast no doubt.
+    private static let minCorrection = 2 * second
+    /// How long a clock is suspected of having been wrong before a step. Without a bound, one step would spoil a whole archive.
+    private static let maxDoubt = 86_400 * second
+    /// How long after its last entry an archive or a backup is taken to be current.
+    private static let maxTimePastEnd = 600 * second
+    private static let maxChoices = 16
+
+    private let time: Int128
+    private let steps: [ClockStep]
+    /// The states at which the clock passed `time`; nil for one that is not retained.
+    private var crossings: [UInt64?] = []
+    /// The latest time since the last crossing; nil while the clock is before `time`.
+    private var peak: Int128?
+    private var hasEarlierEntry = false
+
+    /// - Parameters:
+    ///   - last: The index of the last entry.
+    ///   - scan: Adds all entries in order.
+    /// - Returns: Nil if the time lies before a window.
+    package static func index(
+        at time: Int64, steps: [ClockStep], last: UInt64, scan: (inout TimeSearch) throws(HistoryError) -> Void
+    ) throws(HistoryError) -> UInt64? {
+        guard time < .max else { return last }
+        let doubts = steps.filter { Int128(time) >= Int128($0.time) - Int128(max($0.size, 0)) - maxDoubt }
+        var (found, hasEarlierEntry) = ([UInt64?](), false)
+        for steps in doubts.isEmpty ? [[]] : [[], doubts] {
+            var search = TimeSearch(Int128(time), steps)
+            try scan(&search)
+            if search.peak == nil { search.crossings.append(last) }
+            for index in search.crossings.prefix(maxChoices) where !found.contains(index) { found.append(index) }
+            hasEarlierEntry = hasEarlierEntry || search.hasEarlierEntry
+        }
+        let choices = found.compactMap { $0 }.sorted()
+        guard found.count == 1 else { throw .unclearTime(UnclearTime(.ambiguous, choices: choices)) }
+        guard hasEarlierEntry || choices.isEmpty else { throw .unclearTime(UnclearTime(.beforeFirstEntry, choices: choices)) }
+        return choices.first
+    }
+
+    /// Throws for a time long after the end of an archive or a backup, which cannot tell an idle cluster from missing entries.
+    package static func require(_ time: Int64, isNear end: HistoryPosition) throws(HistoryError) {
+        guard time < .max, Int128(time) - Int128(end.time) > maxTimePastEnd else { return }
+        throw .unclearTime(UnclearTime(.pastEnd, choices: [end.index]))
+    }
+
+    private init(_ time: Int128, _ steps: [ClockStep]) { (self.time, self.steps) = (time, steps) }
+
+    /// Adds the state at which a window starts. The states before it are unknown.
+    package mutating func startWindow(at start: HistoryPosition) { add(start.index, start.time, previous: nil) }
+
+    package mutating func addEntry(_ index: UInt64, time: Int64) { add(index, time, previous: max(index, 1) - 1) }
+
+    /// Adds the entries after `start` and up to `end` by the range of their times. Returns false if they must be added one by one.
+    package mutating func addEntries(after start: UInt64, upTo end: UInt64, minTime: Int64, maxTime: Int64) -> Bool {
+        guard !steps.contains(where: { $0.index > start && $0.index <= end }),
+            peak == nil ? corrected(maxTime, at: end) <= time : corrected(minTime, at: end) > time
+        else { return false }
+        addEntry(end, time: maxTime)
+        return true
+    }
+
+    private mutating func add(_ index: UInt64, _ recorded: Int64, previous: UInt64?) {
+        guard recorded != 0 else { return }
+        let entryTime = corrected(recorded, at: index)
+        if entryTime > time {
+            if peak == nil { crossings.append(previous) }
+            peak = max(peak ?? entryTime, entryTime)
+        } else if peak.map({ $0 - entryTime > Self.maxDisorder }) ?? true {
+            (peak, hasEarlierEntry) = (nil, true)
+        }
+    }
+
+    private func corrected(_ recorded: Int64, at index: UInt64) -> Int128 {
+        var correction: Int128 = 0
+        for step in steps where step.index > index { correction += Int128(step.size) }
+        return Int128(recorded) + (abs(correction) < Self.minCorrection ? 0 : correction)
+    }
+}
+
+extension HistoryError {
+    /// The state before the first entry, if a time lies before that. A listing of changes may start there, since it omits nothing.
+    package var initialIndex: UInt64? {
+        guard case .unclearTime(let unclear) = self, unclear.reason == .beforeFirstEntry else { return nil }
+        return unclear.choices.first
+    }
+}

@@ -1,0 +1,103 @@
+import Foundation
+import Testing
+
+@Suite("Wrong clocks", .blocking, .enabled(if: Program.isInstalled("clang"), "clang is not installed"))
+struct WrongClockTests {
+    private func time(in seconds: Double = 0) -> String {
+        Date(timeIntervalSinceNow: seconds).formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
+    }
+
+    /// Whether a node that was given a TTL of 1,000 s shows that, and the matching time of day.
+    private func hasRightTTL(_ text: String) -> Bool {
+        guard let match = text.firstMatch(of: /"expiration":"([^"]+)","ttl":(\d+)/) else { return false }
+        return (time(in: 700)...time(in: 1002)).contains(String(match.1)) && (700...1000).contains(Int(match.2) ?? 0)
+    }
+
+    @Test(arguments: [3600, -3600])
+    func correctionChangesTheTimeOfDayButNoTTL(error: Int) throws {
+        let clock = try WrongClock(seconds: error)
+        let store = try RevertFixture(environment: clock.environment)
+        try store.v2.put("/old", "v", ["ttl": "1000"])
+        try clock.set(seconds: 0)
+        try #require(try eventually { try hasRightTTL(store.v2.get("/old").text) })
+        #expect(try hasRightTTL(store.v2.put("/new", "v", ["ttl": "1000"]).text))
+        store.server.kill()
+        try store.server.restart()
+        let client = store.server.client()
+        try client.put("/brief", "v", ["ttl": "1"])
+        #expect(try eventually { try client.get("/brief").status == 404 })
+        let deletion = try client.request("DELETE", "/v2/keys/new").index
+        #expect(try store.revert("/", "--v2", "--to", "@\(deletion - 1)", "--yes").succeeded)
+        #expect(try hasRightTTL(client.get("/old").text) && hasRightTTL(client.get("/new").text))
+        let minute = try #require(try client.get("/old").text.firstMatch(of: /"expiration":"(.{16})/)).1
+        try store.server.stop()
+        #expect(try Program.etcliteutl("get", store.server.directory, "/old", "--json").text.contains(minute))
+    }
+
+    @Test(arguments: [3600, -3600])
+    func timeAtWhichTheClockWasWrongIsRefusedByAllCommands(error: Int) throws {
+        let (clock, files) = (try WrongClock(seconds: error), try TestDirectory())
+        let store = try RevertFixture(flags: ["--archive-dir", files("archive")], environment: clock.environment)
+        try store.put(["/k": "good"])
+        try store.ctl("get", "/k")
+        let moment = time()
+        try store.ctl("put", "/k", "bad")
+        var runs = [try store.revert("/", "--to", moment, "--yes")]
+        try clock.set(seconds: 0)
+        #expect(try eventually { try hasRightTTL(store.v2.put("/probe", "v", ["ttl": "1000"]).text) })
+        runs.append(try store.revert("/", "--to", moment, "--yes"))
+        #expect(try store.values() == ["/k": "bad"])
+        try store.server.stop()
+        runs += [
+            try Program.etcliteutl("get", store.server.directory, "/k", "--v3", "--at", moment),
+            try Program.etcliteutl("replay", store.server.directory, "--to", moment, "--into", files("replayed")),
+            try Program.etcliteutl("restore", "--archive", files("archive"), "--to", moment, "--data-dir", files("restored")),
+        ]
+        for run in runs { #expect(!run.succeeded && run.text.contains(/ambiguous.*may mean index \d+/), "\(run.text)") }
+    }
+
+    @Test func timeBeforeTheFirstEntryOrLongAfterAnArchiveIsRefused() throws {
+        let files = try TestDirectory()
+        let store = try RevertFixture(flags: ["--archive-dir", files("archive")])
+        try store.put(["/k": "v"])
+        #expect(try store.revert("/", "--to", "1h ago", "--yes").text.contains("before the first recorded entry"))
+        #expect(try store.values() == ["/k": "v"])
+        try store.server.stop()
+        for run in [
+            try Program.etcliteutl("get", files("archive"), "/k", "--v3", "--at", time(in: 3600)),
+            try Program.etcliteutl("restore", "--archive", files("archive"), "--to", time(in: 3600), "--data-dir", files("new")),
+        ] { #expect(!run.succeeded && run.text.contains("long after the last entry"), "\(run.text)") }
+    }
+
+    @Test func startWithAClockThatIsAheadKeepsTheHistory() throws {
+        let clock = try WrongClock(seconds: 30 * 86400)
+        // With a state too large for a base snapshot, old segments expire in the archiver's first step.
+        let store = try RevertFixture(flags: ["--history-max-bytes", "\(4 << 20)"])
+        for key in 0..<12 { try store.put(["/large/\(key)": String(repeating: "x", count: 400_000)]) }
+        try store.server.stop()
+        try FileManager.default.removeItem(atPath: store.server.directory + "/member/history")
+        try store.server.restart()
+        try store.ctl("put", "/k", "old value")
+        try store.ctl("del", "/k")
+        try store.server.stop()
+        try store.server.restart(environment: clock.environment)
+        try store.server.stop()
+        #expect(try Program.etcliteutl("history", store.server.directory, "/k").text.contains("old value"))
+    }
+
+    @Test func memberWithAWrongClockIsOutvotedAndItsOffsetIsExported() throws {
+        let (clock, testDir) = (try WrongClock(seconds: 3600), try TestDirectory())
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        try cluster["a"].environment = clock.environment
+        try cluster.start()
+        for member in cluster.members {
+            func offsetMinutes() throws -> [Double] {
+                let values = try MetricsPage(port: member.port).values
+                return values.filter { $0.key.hasPrefix("etclite_clock_offset_seconds") }.map { ($0.value / 60).rounded() }
+                    .sorted()
+            }
+            try #require(try eventually { try offsetMinutes() == [0, 0, 60] })
+            #expect(try hasRightTTL(member.client().put("/k", "v", ["ttl": "1000"]).text))
+        }
+    }
+}
