@@ -75,7 +75,7 @@ struct RebuildTests {
         let (directory, ledger) = try Sample.long().copy(to: testDir("data"))
         let compact = try Program.etcliteutl("compact", directory, "--into", testDir("small"))
         #expect(compact.succeeded, "\(compact.text)")
-        let entries = try Program.etcliteutl("log", testDir("small"))
+        let entries = try Program.sqlite3(testDir("small") + "/member/log.db", "select * from log")
         #expect(entries.succeeded && entries.text.isEmpty, "\(entries.text.prefix(300))")
         let server = try Server(testDir("small"))
         try ledger.expectNoViolations(on: server)

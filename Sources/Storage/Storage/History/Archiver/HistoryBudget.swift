@@ -33,7 +33,7 @@ package struct HistoryBudget: Equatable, Sendable {
         func share(of space: Int) -> Int { max(0, min(space / 4, space - Self.minFreeBytes)) }
         let free = min(freeBytes ?? .max, 1 << 60)
         let space = free + historyBytes
-        let unneeded = neededBytes <= space ? space - neededBytes : space
+        let unneeded = neededBytes > 0 && neededBytes <= space ? space - neededBytes : .max
         let lasting = share(of: space + recentlyTakenBytes)
         self.maxBytes = maxBytes
         diskBytes = min(share(of: space), unneeded)
