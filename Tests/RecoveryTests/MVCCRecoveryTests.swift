@@ -95,7 +95,7 @@ struct MVCCCorruptionDetectionTests {
 
     static let edits: [(String, String)] = [
         ("DELETE FROM revisions WHERE change = 2", "1 keys in newest do not match"),
-        ("DELETE FROM revisions WHERE change = 4", "change 4 is missing"),
+        ("DELETE FROM revisions WHERE change = 4", "1 keys in newest do not match"),
         ("DELETE FROM revisions WHERE change = 5", "1 changes after the compaction revision are missing"),
         ("DELETE FROM revisions WHERE change = 6", "1 keys in deleted have no deletion"),
         ("UPDATE revisions SET value = zeroblob(300) WHERE change = 4", "state_hash"),

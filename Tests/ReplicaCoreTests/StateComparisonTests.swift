@@ -23,18 +23,46 @@ struct StateComparisonTests {
     }
 
     @Test(arguments: [UInt64(1), 4])
-    func outvotedMemberDivergesAndNamesTheIndexRange(id: UInt64) {
+    func outvotedMemberNamesTheIndexRange(id: UInt64) {
         let common = [Self.digest(16), Self.digest(24), Self.digest(28)]
         var comparison = member(id, receiving: [(2, common + [Self.digest(29)]), (3, common + [Self.digest(31)])])
         let own = [Self.digest(16), Self.digest(24, revision: 8), Self.digest(28, revision: 8), Self.digest(30, revision: 8)]
-        guard case .diverged(let difference) = comparison.compare(own, in: three, at: 0) else {
-            Issue.record("the member has not diverged")
+        guard case .outvoted(let difference) = comparison.compare(own, in: three, at: 0) else {
+            Issue.record("the member is not outvoted")
             return
         }
         #expect(difference.peers == [MemberID(2), MemberID(3)] && difference.parts == ["revision"])
         #expect(difference.lastEqual == 16 && difference.firstDiffering == 24)
         #expect(comparison.compare(common, in: three, at: 1) == nil)
         #expect(comparison.quarantined(in: three) == [MemberID(id)])
+    }
+
+    @Test(arguments: [[], [1], [1, 2], [2, 3], [1, 2, 3]] as [[UInt64]])
+    func memberDivergesOnlyIfBothSidesHavePassedTheirChecks(passed: [UInt64]) {
+        var members = (1...3).map { StateComparison(id: MemberID($0), isDiverged: false) }
+        var checks: [UInt64] = []
+        for turn in 0..<15 {
+            let (slot, id) = (turn % 3, UInt64(turn % 3 + 1))
+            let digests = [Self.digest(8, revision: id == 1 ? 8 : 7)]
+            _ = members[slot].compare(digests, in: three, at: 0)
+            if members[slot].beginCheckIfDue(at: 0) { checks.append(id) }
+            if passed.contains(id) { members[slot].recordSoundState() }
+            let report = members[slot].report(digests)
+            for other in 0..<3 { _ = members[other].receive(report, from: MemberID(id), in: three, at: 0) }
+        }
+        #expect(checks == [1, 2, 3])
+        #expect(members.map(\.status) == [passed.count == 3 ? .diverged : .outvoted, .serving, .serving])
+    }
+
+    @Test func soundMemberServesAgainOnceTheMajorityHasHealed() {
+        let wrong = [Self.digest(8, revision: 8)]
+        var comparison = member(1, receiving: [(2, wrong), (3, wrong)])
+        _ = comparison.compare([Self.digest(8)], in: three, at: 0)
+        _ = comparison.beginCheckIfDue(at: 0)
+        comparison.recordSoundState()
+        let healed = StateReport(status: .serving, digests: [Self.digest(9)], isChecked: true, incarnation: 1)
+        for peer: UInt64 in [2, 3] { _ = comparison.receive(healed, from: MemberID(peer), in: three, at: 1) }
+        #expect(comparison.compare([Self.digest(8)], in: three, at: 1) == .resolved)
     }
 
     @Test func majorityKeepsServingDespiteDifferingPeerUnderLoad() {
@@ -75,17 +103,17 @@ struct StateComparisonTests {
         #expect(comparison.quarantined(in: three.applying(.remove(MemberID(2)))).isEmpty)
     }
 
-    @Test func memberThatAppliedUncommittedEntriesDivergesWhileAhead() {
+    @Test func memberThatAppliedUncommittedEntriesIsOutvotedWhileAhead() {
         var comparison = member(1, receiving: [(2, [Self.digest(10, term: 3)]), (3, [Self.digest(10, term: 3)])])
         _ = comparison.compare([Self.digest(50, term: 2)], in: three, at: 0)
-        #expect(comparison.status == .diverged)
+        #expect(comparison.status == .outvoted)
     }
 
     @Test func reportSurvivesEncoding() {
         var digest = Self.digest(9)
         (digest.compacted, digest.keysIndex, digest.leases, digest.access, digest.members) = (1, 2, 3, 4, 5)
         (digest.keys.high, digest.keys.low) = (6, 8)
-        let report = StateReport(status: .disputed, digests: [Self.digest(8), digest])
+        let report = StateReport(status: .disputed, digests: [Self.digest(8), digest], isChecked: true, incarnation: 77)
         let message = PeerMessage.stateReport(from: MemberID(1), to: MemberID(2), report)
         var writer = ByteWriter()
         PeerMessageCodec.encode(message, into: &writer)
@@ -93,14 +121,14 @@ struct StateComparisonTests {
         #expect(PeerMessageCodec.decode(Array(writer.bytes.dropLast())) == nil)
     }
 
-    @Test func divergedLeaderHandsOverAndKeepsFollowing() {
+    @Test func outvotedLeaderHandsOverAndKeepsFollowing() {
         var cluster = Cluster(3)
         let old = cluster.elect()
         for _ in 0..<2 {
             for slot in 0..<3 { cluster.handle(slot, .digests([Self.digest(4, revision: slot == old ? 8 : 7)])) }
             cluster.run(steps: 200) { $0.network.isEmpty }
         }
-        let expected: [StateStatus] = (0..<3).map { $0 == old ? .diverged : .serving }
+        let expected: [StateStatus] = (0..<3).map { $0 == old ? .outvoted : .serving }
         let statuses = cluster.members.map { $0.machine.comparison.status }
         #expect(statuses == expected)
         let isReplaced = cluster.run { $0.leader != nil && $0.leader != old }

@@ -39,8 +39,10 @@ package enum StateStatus: UInt8, Sendable {
     case serving = 0
     /// The state differs from a voter's, and neither side has a majority. Ends when one has.
     case disputed = 1
-    /// The state differs from the majority's. Permanent.
+    /// The state differs from the majority's, and both sides match their own state hashes. Permanent.
     case diverged = 2
+    /// The state differs from the majority's, and both sides check their files to learn which is wrong.
+    case outvoted = 3
 }
 
 /// The message by which members compare their state.
@@ -51,23 +53,32 @@ package struct StateReport: Equatable, Sendable {
     package var status: StateStatus
     /// In ascending order of their indexes.
     package var digests: [StateDigest]
+    /// Whether the sender knows of an open difference, and its files have passed a check since it learned of that.
+    package var isChecked: Bool
+    /// Differs between the runs of the sender, which may have healed in between.
+    package var incarnation: UInt64
 
-    package init(status: StateStatus, digests: [StateDigest]) {
+    package init(status: StateStatus, digests: [StateDigest], isChecked: Bool = false, incarnation: UInt64 = 0) {
+        self.isChecked = isChecked
+        self.incarnation = incarnation
         self.status = status
         self.digests = digests
     }
 }
 
-/// A `StateReport` as bytes: the status, the number of digests (a byte each), then ten words for each digest.
+/// A `StateReport` as bytes: the status, the number of digests and `isChecked` (a byte each), the incarnation, then ten words
+/// for each digest.
 enum StateReportCodec {
     private static let wordsPerDigest = 10
 
-    static func size(of report: StateReport) -> Int { 2 + 8 * wordsPerDigest * report.digests.count }
+    static func size(of report: StateReport) -> Int { 11 + 8 * wordsPerDigest * report.digests.count }
 
     /// - Precondition: the report has at most `StateReport.maxDigests` digests.
     static func encode(_ report: StateReport, into writer: inout ByteWriter) {
         writer.write(report.status.rawValue)
         writer.write(UInt8(report.digests.count))
+        writer.write(UInt8(report.isChecked ? 1 : 0))
+        writer.write(report.incarnation)
         for digest in report.digests {
             let words: [UInt64] = [
                 digest.position.index.value, digest.position.term.value, UInt64(bitPattern: digest.revision),
@@ -80,7 +91,8 @@ enum StateReportCodec {
 
     static func decode(from reader: inout ByteReader) -> StateReport? {
         guard let status = reader.readByte().flatMap({ StateStatus(rawValue: $0) }), let count = reader.readByte(),
-            Int(count) <= StateReport.maxDigests
+            Int(count) <= StateReport.maxDigests, let checked = reader.readByte(), checked <= 1,
+            let incarnation = reader.readWord()
         else { return nil }
         var digests: [StateDigest] = []
         for _ in 0..<count {
@@ -92,6 +104,6 @@ enum StateReportCodec {
             (digest.leases, digest.access, digest.members) = (words[7], words[8], words[9])
             digests.append(digest)
         }
-        return StateReport(status: status, digests: digests)
+        return StateReport(status: status, digests: digests, isChecked: checked == 1, incarnation: incarnation)
     }
 }

@@ -41,6 +41,8 @@ package enum ReplicaEvent: Sendable {
     /// The state machine's recent digests, in ascending order. Delivered periodically; each event starts a round of the state
     /// comparison.
     case digests([StateDigest])
+    /// The state database has passed a check that began after the last `ReplicaEffects.checkState`.
+    case stateSound
     /// The state of the local disk has changed. The initial state is `.free`.
     case disk(DiskSpace)
     /// The state database is durable up to this index, even across a power failure. `isIdle` means that nothing has changed for a
@@ -113,6 +115,8 @@ package struct ReplicaEffects: Sendable {
     /// Checkpoint the state database, so that the log can be compacted.
     package var makeStateDurable = false
     package var logEvents: [CoreLogEvent] = []
+    /// Check the state database against its hash, and report `stateSound`.
+    package var checkState = false
     package var findings: [StateFinding] = []
     /// An append was dropped because this version cannot apply the entry at `index`.
     package var rejectedAppend: (from: MemberID, index: Index)?

@@ -70,7 +70,7 @@ package struct ReplicaMachine: Sendable {
         changes = ConfChangeQueue(lastInLog: core.last.index, maxWaiting: settings.maxWaitingChanges)
         reads = ReadIndexQueue(maxReads: settings.maxReads)
         alarms = LogAlarms(members: members, unapplied: unapplied)
-        comparison = StateComparison(id: core.id, isDiverged: isDiverged)
+        comparison = StateComparison(id: core.id, isDiverged: isDiverged, incarnation: incarnation)
         updateCachedProperties()
     }
 
@@ -107,6 +107,7 @@ package struct ReplicaMachine: Sendable {
             diskSpace = space
             updateEligibility(into: &effects)
         case .digests(let digests): compare(digests, into: &effects)
+        case .stateSound: comparison.recordSoundState()
         case .transferLeadership(let member): step(.transferLeadership(to: member), into: &effects)
         case .stateDurable(let index, let isAtRest): policy.recordStateDurable(upTo: index, isIdle: isAtRest)
         case .logGrew(let bytes): policy.recordAppend(bytes: bytes, upTo: core.durable)
@@ -147,10 +148,10 @@ package struct ReplicaMachine: Sendable {
         if policy.wantsDurableState(committed: core.committed) { effects.makeStateDurable = true }
     }
 
-    /// A diverged member behaves like one that cannot persist applied state. It votes and acknowledges entries, so the quorum is
+    /// An outvoted member behaves like one that cannot persist applied state. It votes and acknowledges entries, so the quorum is
     /// preserved, but it transfers leadership and does not campaign.
     private mutating func updateEligibility(into effects: inout ReplicaEffects) {
-        step(.disk(comparison.status == .diverged && diskSpace == .free ? .logOnly : diskSpace), into: &effects)
+        step(.disk(comparison.isInMinority && diskSpace == .free ? .logOnly : diskSpace), into: &effects)
     }
 
     private mutating func compare(_ digests: [StateDigest], into effects: inout ReplicaEffects) {
@@ -159,7 +160,8 @@ package struct ReplicaMachine: Sendable {
             effects.findings.append(finding)
             updateEligibility(into: &effects)
         }
-        let report = StateReport(status: comparison.status, digests: digests)
+        if comparison.beginCheckIfDue(at: now) { effects.checkState = true }
+        let report = comparison.report(digests)
         for peer in configuration.voters + configuration.learners where peer != core.id {
             effects.send.append(.stateReport(from: core.id, to: peer, report))
         }

@@ -14,6 +14,8 @@ static _Thread_local unsigned int damaged_page;
 
 unsigned int etclite_page_checksum_damaged_page(void) { return damaged_page; }
 
+void etclite_page_checksum_forget_damaged_page(void) { damaged_page = 0; }
+
 static int damaged(uint32_t number) {
     damaged_page = number;
     return SQLITE_IOERR_DATA;

@@ -236,6 +236,17 @@ package final class Connection {
 
     package var changes: Int { Int(sqlite3_changes64(handle)) }
 
+    /// Runs SQLite's integrity check, which reads every page that is in use, and throws its first finding.
+    package func checkIntegrity() throws(SQLiteError) {
+        etclite_page_checksum_forget_damaged_page()
+        let result = try text("PRAGMA integrity_check(1)") ?? ""
+        guard result != "ok" else { return }
+        // Of a wrong checksum, SQLite says only that it could not get the page.
+        let page = etclite_page_checksum_damaged_page()
+        let message = page == 0 ? result.replacing("\n", with: " ") : "the checksum of page \(page) is wrong"
+        throw SQLiteError(extendedCode: SQLITE_CORRUPT, message: message, file: path, sql: "PRAGMA integrity_check")
+    }
+
     func makeError(_ result: Int32, sql: String?) -> SQLiteError {
         let extended = handle == nil ? result : sqlite3_extended_errcode(handle)
         if extended == SQLITE_READONLY, !isReadOnly { return readOnlyHeaderError(sql) }

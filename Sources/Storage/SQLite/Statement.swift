@@ -147,41 +147,6 @@ package final class Statement {
 
     package func text(_ column: Int32) -> String { String(decoding: bytes(column), as: UTF8.self) }
 
-    /// A value of a column whose type the caller does not know.
-    package enum Value {
-        case integer(Int64)
-        case text([UInt8])
-        case blob([UInt8])
-    }
-
-    /// Nil for NULL and for floating-point numbers.
-    package func value(_ column: Int32) -> Value? {
-        switch sqlite3_column_type(handle, column) {
-        case SQLITE_INTEGER: .integer(integer(column))
-        case SQLITE_TEXT: .text(bytes(column))
-        case SQLITE_BLOB: .blob(bytes(column))
-        default: nil
-        }
-    }
-
-    package func bind(_ position: Int32, value: Value) throws(SQLiteError) {
-        switch value {
-        case .integer(let number): try bind(position, number)
-        case .text(let bytes): try bind(position, text: bytes)
-        case .blob(let bytes): try bind(position, blob: bytes)
-        }
-    }
-
-    /// The approximate size of the current row.
-    package var rowBytes: Int {
-        var total = 0
-        for column in 0..<sqlite3_column_count(handle) {
-            let type = sqlite3_column_type(handle, column)
-            total += type == SQLITE_TEXT || type == SQLITE_BLOB ? Int(sqlite3_column_bytes(handle, column)) : 4
-        }
-        return total
-    }
-
     private func check(_ result: Int32) throws(SQLiteError) {
         guard result == SQLITE_OK else { throw connection.makeError(result, sql: sql) }
     }

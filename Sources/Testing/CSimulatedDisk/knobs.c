@@ -131,15 +131,40 @@ int etclite_disk_overwrite(const char *path, const void *bytes, int64_t count) {
 
 int etclite_disk_is_full(const char *path) { return etclite_disk_owns(path) && etclite_volume_of(path)->is_full; }
 
+/* Moves all files below a directory in one atomic step, or removes them if `new_path` is NULL. */
+static int move_directory(const char *old_path, const char *new_path) {
+    volume *volume = etclite_volume_of(old_path);
+    int changes = volume->change_count;
+    for (int i = 0; i < volume->seen.count; i++) {
+        if (!is_below(volume->seen.entries[i].name, old_path)) continue;
+        char *name = etclite_must(strdup(volume->seen.entries[i].name));
+        if (new_path != NULL) {
+            char *moved = etclite_must(malloc(strlen(new_path) + strlen(name) + 1));
+            etclite_change_name(volume, strcat(strcpy(moved, new_path), name + strlen(old_path)), file_at(name), 1);
+            free(moved);
+        }
+        etclite_change_name(volume, name, NULL, 1);
+        free(name);
+        i = -1; /* The entries have shifted. */
+    }
+    if (volume->change_count > changes) volume->changes[volume->change_count - 1].joined = 0;
+    for (int i = volume->made_count - 1; i >= 0; i--) {
+        if (strcmp(volume->made[i], old_path) != 0 && !is_below(volume->made[i], old_path)) continue;
+        free(volume->made[i]);
+        volume->made[i] = volume->made[--volume->made_count];
+    }
+    return 0;
+}
+
 int etclite_disk_remove(const char *path) {
-    if (file_at(path) == NULL) return -1;
+    if (file_at(path) == NULL) return etclite_disk_kind(path) == 2 ? move_directory(path, NULL) : -1;
     etclite_change_name(etclite_volume_of(path), path, NULL, 0);
     return 0;
 }
 
 int etclite_disk_rename(const char *old_path, const char *new_path) {
     inode *node = file_at(old_path);
-    if (node == NULL) return -1;
+    if (node == NULL) return etclite_disk_kind(old_path) == 2 ? move_directory(old_path, new_path) : -1;
     volume *volume = etclite_volume_of(old_path);
     etclite_change_name(volume, new_path, node, 1);
     etclite_change_name(volume, old_path, NULL, 0);

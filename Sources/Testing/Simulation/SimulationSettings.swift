@@ -180,4 +180,8 @@ package enum FaultKind: Int, CaseIterable, Sendable {
     case deletedWAL
     /// The process hands over the leadership, if it has it, and exits.
     case shutdown
+    /// A page of the state database gets back an earlier version, whose checksum is valid.
+    case lostPageWrite
+    /// Like `lostPageWrite`, and the new version has overwritten another page.
+    case misdirectedPageWrite
 }

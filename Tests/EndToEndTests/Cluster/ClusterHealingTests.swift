@@ -48,10 +48,13 @@ struct ClusterHealingTests {
         // A follower that missed more than the retained entries would get a snapshot before its divergence is noticed.
         if damage == .divergedState {
             try follower.spawn()
-            try #require(eventually(within: 60) { follower.log.contains("published local member") }, "\(follower.log)")
+            try #require(eventually(within: 60) { Files.exists(follower.directory + "/member/diverged") }, "\(follower.log)")
+            // Only the operator discards a state that matches its own hash.
+            try follower.stop()
+            try Damage.missingFile.apply(to: follower.directory)
         }
         let load = startLoad(on: cluster)
-        if damage != .divergedState { try follower.spawn() }
+        try follower.spawn()
         try awaitHealing(of: follower, from: "a snapshot of the leader")
         try load.stop()
         #expect(try follower.id() == id)
@@ -129,6 +132,7 @@ struct ClusterHealingTests {
         let member = cluster.members[0]
         try member.stop()
         try Files.write([], to: member.directory + "/member/diverged")
+        try Damage.flippedBit.apply(to: member.directory)
         member.environment = ["ETCLITE_FAILPOINT": "heal.moved"]
         try member.spawn()
         try #require(member.child?.wait(seconds: 60) == .signal(SIGKILL), "\(member.log)")

@@ -38,12 +38,13 @@ struct DivergenceTests {
         let id = try diverged.id()
         try #require(try V3JSONClient(port: diverged.port).put("k", "1") != nil)
         try injectDivergence(in: diverged)
-        diverged.flags += ["--experimental-initial-corrupt-check", "--auto-heal=false"]
+        diverged.flags += ["--experimental-initial-corrupt-check"]
         try diverged.start()
         try diverged.awaitLog("differs from that of the majority")
         #expect(eventually { diverged.log.contains("in revision; the difference arose in the index range") })
         try expectRejections(from: diverged)
         for member in cluster.members { #expect(try eventually(within: 20) { try alarms(on: member) == ["CORRUPT \(id)"] }) }
+        try #require(eventually { Files.exists(diverged.directory + "/member/diverged") })
         // With one voter down, no majority could detect the divergence again.
         try other.stop()
         diverged.kill()
@@ -52,7 +53,7 @@ struct DivergenceTests {
         #expect(try eventually(within: 30) { try V3JSONClient(port: good.port).put("k", "2") != nil })
         #expect(try good.client().put("/k", "2").isSuccess)
         #expect(try eventually(within: 20) { try good.client().request("GET", "/health").status == 200 })
-        #expect(good.isLeader)
+        #expect(good.isLeader && !Files.exists(diverged.directory + "/member/damaged"))
     }
 
     @Test func twoDivergedMembersBothRejectClients() throws {

@@ -104,7 +104,7 @@ struct ArchiverTests {
         for number in 0..<100 { try #require(try server.client().putWithoutEcho("/early/\(number)", value).isSuccess) }
         try server.stop()
         // A copy with VACUUM INTO would end the process.
-        let environment = ["ETCLITE_VERIFIED_BASE_BYTES": "1", "ETCLITE_TREE_CHECKPOINT_BYTES": "65536"]
+        let environment = ["ETCLITE_COMPACTED_BASE_BYTES": "1", "ETCLITE_TREE_CHECKPOINT_BYTES": "65536"]
             .merging(["ETCLITE_FAILPOINT": "backup.copied"]) { one, _ in one }
         try server.restart(
             environment: environment, moreFlags: flags(testDir) + ["--history-retention", isKeptLocally ? "1h" : "0"])

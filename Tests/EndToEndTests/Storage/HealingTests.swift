@@ -83,7 +83,7 @@ struct HealingTests {
         #expect(eventually { server.log.contains("restarting to heal") && server.log.contains("healed from its log") })
     }
 
-    @Test func historyResumesAfterAnUnreadablePreviousValue() throws {
+    @Test func unreadablePreviousValueMakesTheMemberCheckItself() throws {
         let server = try Server(testDir("data"), flags: ["--scrub-interval", "0"])
         try #require(try V3JSONClient(port: server.port).put("precious", Damage.value) != nil)
         try server.stop()
@@ -91,8 +91,8 @@ struct HealingTests {
         try server.restart()
         let client = V3JSONClient(port: server.port)
         try #require(try client.put("precious", "new") != nil)
-        try #require(eventually { server.log.contains("the history has a gap") }, "\(server.log)")
-        try #require(try client.put("later", "1") != nil)
+        try #require(eventually { server.log.contains("healed from") }, "\(server.log)")
+        try #require(eventually { (try? V3JSONClient(port: server.port).put("later", "1")) != nil })
         #expect(try InspectOutput(port: server.port, ["history", "later"]).printedChanges == ["put later - 1"])
     }
 
@@ -161,6 +161,31 @@ struct HealingTests {
         #expect(server.child.wait(seconds: 60) == .exit(1))
         #expect(server.messages.last?.contains("the log has lost entries") == true, "\(server.log)")
         #expect(!Files.names(server.directory + "/member").contains { ["needs-healing", "damaged"].contains($0) })
+    }
+
+    @Test func soundStateIsKeptDespiteTheMarker() throws {
+        let server = try makeMember()
+        try FileManager.default.createDirectory(
+            atPath: server.directory + "/member/needs-healing", withIntermediateDirectories: false)
+        try server.restart()
+        try expectData(on: server)
+        #expect(!Files.names(server.directory + "/member").contains { ["needs-healing", "damaged"].contains($0) })
+    }
+
+    @Test func earlierDamagedFilesAreKeptAndTheFourthHealingNeedsAnOperator() throws {
+        let server = try makeMember()
+        for _ in 1...3 {
+            try Damage.emptyFile.apply(to: server.directory)
+            try server.restart()
+            try server.stop()
+        }
+        try Damage.emptyFile.apply(to: server.directory)
+        try server.respawn()
+        #expect(server.child.wait(seconds: 60) == .exit(1))
+        #expect(Files.exists(server.directory + "/member/damaged/earlier/earlier/tree.db"))
+        Files.remove(server.directory + "/member/damaged")
+        try server.restart()
+        try expectHealed(server)
     }
 
     @Test func recurringDamageEndsTheRestarts() throws {

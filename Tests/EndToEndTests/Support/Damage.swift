@@ -25,7 +25,6 @@ enum Damage: CaseIterable {
             var buffer = WriteBuffer()
             buffer.state = store.state
             buffer.state.revisions.current += 1000
-            buffer.state.revisions.change += 1000
             try store.write(buffer)
             try store.close()
         }

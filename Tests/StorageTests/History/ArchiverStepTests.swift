@@ -21,7 +21,7 @@ private final class SteppedMember {
 
     let member: RecordingMember
     let archive: String
-    private let archiver: Archiver
+    let archiver: Archiver
     private let queue: Queue
     private var now: Int64 = 0
 
@@ -69,6 +69,17 @@ private final class SteppedMember {
 
 @Suite("History: steps of the archiver")
 struct ArchiverStepTests {
+    @Test func suspendedArchiverShipsNothingUntilItResumes() throws {
+        let stepped = try SteppedMember()
+        try stepped.write(upTo: 20)
+        stepped.archiver.isSuspended = true
+        try stepped.write(upTo: 40)
+        #expect(try stepped.archived().windows.map(\.end.index) == [20])
+        stepped.archiver.isSuspended = false
+        try stepped.write(upTo: 60)
+        #expect(try stepped.archived().windows.map { $0.start.index...$0.end.index } == [0...60])
+    }
+
     @Test("An archive volume that is mounted again receives what went to the mount point meanwhile")
     func remountedArchiveHasNoGap() throws {
         let stepped = try SteppedMember()

@@ -117,7 +117,7 @@ struct BackupTests {
         "A backup edited through SQL no longer matches its metadata and is rejected",
         arguments: [
             ("UPDATE nodes SET value = 'x' WHERE name = '5'", "state_hash"),
-            ("DELETE FROM nodes WHERE name = '5'", "backup.nodes"),
+            ("DELETE FROM nodes WHERE name = '5'", "state_hash"), ("UPDATE backup SET nodes = 0", "backup.nodes"),
             ("UPDATE backup SET applied_index = 199", "backup.applied_index"),
             ("UPDATE backup SET keys_index = 1", "backup.keys_index"),
             ("UPDATE backup SET state_hash = 'x'", "backup.state_hash"), ("UPDATE backup SET nodes = 5", "backup.nodes"),

@@ -212,7 +212,7 @@ final class StreamTests {
         #expect(try dump(file) == dump(fixture.path))
         #expect(try Files.read(fixture.path).firstRange(of: Array("SECRET".utf8)) != nil)
         #expect(try Files.read(file).firstRange(of: Array("SECRET".utf8)) == nil, "seed \(seed)")
-        try SnapshotFile.verifyPages(file)
+        _ = try BackupFile.verify(file)
     }
 
     @Test(arguments: [nil, "UPDATE newest SET version = 9", "UPDATE newest SET sum = sum + 1", "UPDATE nodes SET modified = 1"])
@@ -244,12 +244,9 @@ final class StreamTests {
         #expect(error.isCorruption)
     }
 
-    @Test func flippedBitInAReceivedFileFailsThePageCheck() throws {
-        _ = try save()
-        var bytes = try Files.read(file)
-        bytes[bytes.count / 2] ^= 1
-        try Files.write(bytes, to: file)
-        #expect(throws: StorageError.self) { try SnapshotFile.verifyPages(file) }
+    @Test func backupOfAStateThatDoesNotMatchItsHashIsNotStreamed() throws {
+        try fixture.store.connection.execute("UPDATE nodes SET modified = 1")
+        #expect(throws: StorageError.self) { try stream() }
     }
 
     @Test func operatorsOwnObjectsAreLeftOutAndStayInTheDatabase() throws {

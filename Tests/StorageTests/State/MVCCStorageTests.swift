@@ -135,8 +135,7 @@ struct MVCCStorageTests {
             case 6...10: try store.compareReads(&random, commands)
             case 11: try store.compareHistory(&random, commands)
             case 12:
-                var scrub = StateScrub(path)
-                #expect(try scrub.step { _ in true })
+                try StateCheck.run(store.path)
             default:
                 let command = commands.next(&random, current: store.model.current, compacted: store.model.compacted)
                 try store.apply(command, wantsPrevious: random.chance(50))

@@ -98,7 +98,7 @@ struct StateDigestTests {
             let before = fixture.stateMachine.digests().last
             try fixture.restart()
             #expect(fixture.stateMachine.digests().last == before)
-            try Verification.requireStateHash(of: fixture.reader, at: fixture.path)
+            try StateCheck.run(fixture.path)
         }
     }
 

@@ -6,16 +6,6 @@ import Testing
 
 @Suite("The scrub")
 struct ScrubTests {
-    /// Runs a whole pass, a few rows at a time, and returns the number of rows.
-    private func scrubState(_ path: String, between: () throws -> Void = {}) throws -> Int {
-        var (scrub, rows) = (StateScrub(path), 0)
-        while try !scrub.step(while: { _ in
-            rows += 1
-            return rows % 97 != 0
-        }) { try between() }
-        return rows
-    }
-
     private func makeState(_ path: String) throws -> StateFixture {
         let fixture = try StateFixture(path)
         var source = CommandSource(seed: 1)
@@ -29,44 +19,30 @@ struct ScrubTests {
         let path = temporary.file("tree.db")
         try makeState(path).close()
         let connection = try Connection(path, as: .stateWriter)
-        try connection.execute(
-            """
-            WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 150)
-            INSERT INTO nodes(parent, name, dir, value, created, modified, expiration)
-            SELECT '/many', printf('%.60c%d', 'n', i), 0, printf('%.*c', 1 + (i % 75 = 0) * 9000, 'v'), 1, 1, i / 50 FROM n
-            """)
         try connection.execute("PRAGMA incremental_vacuum")
         try connection.checkpoint(.truncate)
         connection.close()
-        _ = try scrubState(path)
+        _ = try StateCheck.run(path)
         let original = try Files.read(path)
-        // Page 2 is the pointer map, which only the vacuum reads.
-        for page in 2..<original.count / 4096 {
+        for page in 1..<original.count / 4096 {
             var bytes = original
             bytes[page * 4096 + 2000] ^= 1
             let copy = temporary.file("copy-\(page).db")
             try Files.write(bytes, to: copy)
-            let error = #expect(throws: StorageError.self, "page \(page + 1)") { try scrubState(copy) }
+            let error = #expect(throws: StorageError.self, "page \(page + 1)") { try StateCheck.run(copy) }
             #expect(error?.description.contains("the checksum of page \(page + 1) is wrong") == true)
         }
     }
 
-    @Test func slicesReadEachRowOnceAndWritesBetweenThemRaiseNoAlarm() throws {
+    @Test func frozenStateIsSoundWhileWritesAndCheckpointsGoOn() throws {
         let temporary = try TemporaryDirectory()
-        let path = temporary.file("tree.db")
-        let fixture = try makeState(path)
-        var (whole, rows) = (StateScrub(path), 0)
-        let isComplete = try whole.step { _ in
-            rows += 1
-            return true
-        }
-        #expect(try isComplete && rows > 97 && scrubState(path) == rows)
+        let fixture = try makeState(temporary.file("tree.db"))
+        let frozen = try #require(try fixture.store.freeze(savingIn: temporary.path))
         var source = CommandSource(seed: 2, firstIndex: 201)
-        _ = try scrubState(path) {
-            for _ in 0..<20 { _ = try fixture.stateMachine.apply(source.entry()) }
-            try fixture.flush()
-            try fixture.restart()
-        }
+        for _ in 0..<200 { _ = try fixture.stateMachine.apply(source.entry()) }
+        try fixture.flush()
+        try #require(try fixture.store.truncateWAL())
+        try StateCheck.run(frozen, CancellationToken())
     }
 
     @Test(
@@ -82,13 +58,13 @@ struct ScrubTests {
         try store.apply(.operation(.put(PutRequest(key: [2], value: [UInt8](repeating: 2, count: 500)))))
         try store.fixture.flush()
         try store.fixture.close()
-        _ = try scrubState(store.path)
+        _ = try StateCheck.run(store.path)
         let connection = try Connection(store.path, as: .stateWriter)
         try connection.execute(change)
         #expect(connection.changes > 0)
         connection.close()
-        let error = #expect(throws: StorageError.self) { try scrubState(store.path) }
-        #expect(error?.description.contains("newest") == true)
+        let error = #expect(throws: StorageError.self) { try StateCheck.run(store.path) }
+        #expect(error?.isCorruption == true)
     }
 
     @Test func logScrubFollowsCompactionAndFindsChangedEntry() throws {

@@ -29,8 +29,9 @@ struct Remedy {
         let heal = "a member with healthy peers heals when it runs; otherwise stop it and"
         switch damage {
         case .diverged:
-            text = "start the member with its usual flags, so that it fetches the state from the leader:"
-            commands = ["etclite --data-dir \(directory)"]
+            text = "to take the majority's state, stop the member, move its own away, and start it with its usual flags:"
+            let kept = SafeText.shellQuoted(path + ".diverged")
+            commands = ["mkdir -m 700 \(kept) && mv \(directory)/member/tree.db* \(kept)", "etclite --data-dir \(directory)"]
         case .log:
             text =
                 "a member discards damaged entries that it has applied. If it does not start, replace it if the others have a "

@@ -14,6 +14,9 @@ package enum ReplicaLogEvent: Sendable {
     case core(MemberID, CoreLogEvent)
     /// `marker`: the path of the `DivergenceMarker`.
     case comparison(StateFinding, marker: String)
+    /// The member checks its state database for this reason.
+    case stateSuspected(String)
+    case stateSound
     case divergedEarlier(marker: String)
     case divergenceNotRecorded(String)
     case changeRefused(String)

@@ -1,6 +1,7 @@
 import Raft
 
-/// Acts on the findings of `StateComparison`: a member whose state differs from that of the others serves no data.
+/// Acts on doubts about this member's state. After any sign of damage it checks its files, and feeds no backup or archive
+/// meanwhile. While `StateComparison` finds that its state differs from that of the others, it serves no data either.
 package final class Quarantine: ReplicaComponent {
     let context: ReplicaContext
     private let proposals: Proposals
@@ -9,6 +10,8 @@ package final class Quarantine: ReplicaComponent {
     private let copies: StateCopies
     private let v2Watches: V2Watches
     private let v3Watches: V3Watches
+    /// Whether another suspicion has arisen since the running check began.
+    private var mustCheckAgain = false
 
     init(
         _ context: ReplicaContext, _ proposals: Proposals, _ reads: Reads, _ leases: Leases, _ copies: StateCopies,
@@ -21,6 +24,7 @@ package final class Quarantine: ReplicaComponent {
         self.copies = copies
         self.v2Watches = v2Watches
         self.v3Watches = v3Watches
+        updateArchiving()
     }
 
     package var isActive: Bool { disk.isQuarantined }
@@ -39,13 +43,40 @@ package final class Quarantine: ReplicaComponent {
         case .diverged:
             begin()
             files.recordDivergence()
-        case .disputed: begin()
+        case .disputed, .outvoted: begin()
         case .resolved:
             disk.isQuarantined = false
             leases.extendAll()
         case .peerStatus: break
         }
+        updateArchiving()
     }
+
+    package func suspect(because reason: String) {
+        work.performOrDefer { [self] in
+            mustCheckAgain = disk.isSuspect
+            guard !disk.isSuspect, !disk.isStopping else { return }
+            logEvent(.stateSuspected(reason))
+            disk.isSuspect = true
+            copies.failBackups(StateCopies.suspectFailure)
+            updateArchiving()
+            check()
+        }
+    }
+
+    private func check() {
+        mustCheckAgain = false
+        files.checkState { [weak self] in
+            guard let self, !disk.isStopping else { return }
+            guard !mustCheckAgain else { return check() }
+            logEvent(.stateSound)
+            disk.isSuspect = false
+            updateArchiving()
+            work.perform { self.raft.step(.stateSound) }
+        }
+    }
+
+    private func updateArchiving() { files.suspendArchiving(disk.isSuspect || disk.isQuarantined) }
 
     private func begin() {
         disk.isQuarantined = true

@@ -14,6 +14,7 @@ package struct StateDifference: Equatable, Sendable {
 /// A change that the comparison reports.
 package enum StateFinding: Equatable, Sendable {
     case diverged(StateDifference)
+    case outvoted(StateDifference)
     case disputed(StateDifference)
     /// The dispute is over, and this member serves again.
     case resolved
@@ -23,7 +24,10 @@ package enum StateFinding: Equatable, Sendable {
 /// Compares this member's state with that of the voters, from the digests that all members send each other periodically.
 ///
 /// Each member evaluates only its own state, at the highest index for which a majority of the voters has reported the same
-/// digest. Missing reports are not evidence, so members that are down, slow or too old to report never cause an alarm.
+/// digest. Missing reports are not evidence, so members that are down or slow never cause an alarm.
+///
+/// A majority can be wrong too. Every member that learns of a difference therefore checks its files, and one that fails heals.
+/// A member has diverged only if the difference remains between states that have all passed.
 package struct StateComparison: Sendable {
     package private(set) var status: StateStatus
     /// A majority has matched this member's state at least once since startup.
@@ -34,7 +38,11 @@ package struct StateComparison: Sendable {
         var status = StateStatus.serving
         var history = DigestHistory()
         var lastReportTime: UInt64 = 0
+        var isChecked = false
+        var incarnation: UInt64 = 0
     }
+
+    private enum Check { case unneeded, running, passed }
 
     private enum Evidence {
         case outvoted(StateDifference)
@@ -45,8 +53,10 @@ package struct StateComparison: Sendable {
     private let id: MemberID
     private var own = DigestHistory()
     private var peers: [Peer] = []
-    /// A difference that no majority has settled yet, and when it was first seen.
-    private var unsettled: (index: Index, since: UInt64)?
+    private var check = Check.unneeded
+    private let incarnation: UInt64
+    /// A difference that no majority has settled yet, and the time at which it becomes a dispute.
+    private var unsettled: (index: Index, due: UInt64)?
 
     /// Time for the other voters to settle a difference before both sides stop serving.
     private static let settleMilliseconds: UInt64 = 3000
@@ -54,7 +64,8 @@ package struct StateComparison: Sendable {
     private static let silenceMilliseconds: UInt64 = 10_000
 
     /// - Parameter isDiverged: the result of an earlier run of this member.
-    package init(id: MemberID, isDiverged: Bool) {
+    package init(id: MemberID, isDiverged: Bool, incarnation: UInt64 = 0) {
+        self.incarnation = incarnation
         self.id = id
         status = isDiverged ? .diverged : .serving
     }
@@ -73,6 +84,8 @@ package struct StateComparison: Sendable {
         if offset == peers.count { peers.append(Peer(id: member)) }
         let hasChanged = peers[offset].status != report.status
         (peers[offset].status, peers[offset].lastReportTime) = (report.status, now)
+        if peers[offset].incarnation != report.incarnation { peers[offset].history = DigestHistory() }
+        (peers[offset].isChecked, peers[offset].incarnation) = (report.isChecked, report.incarnation)
         peers[offset].history.merge(report.digests)
         return hasChanged ? .peerStatus(member, report.status) : nil
     }
@@ -87,19 +100,46 @@ package struct StateComparison: Sendable {
         }
         switch evaluate(voters, in: configuration) {
         case .outvoted(let difference):
-            status = .diverged
-            return .diverged(difference)
+            // If part of the majority leaves to heal, the difference from the rest is a dispute at once.
+            unsettled = (difference.firstDiffering, now)
+            let checked = voters.count { $0.isChecked && difference.peers.contains($0.id) }
+            let next: StateStatus = check == .passed && checked >= configuration.quorum ? .diverged : .outvoted
+            guard next != status else { return nil }
+            status = next
+            return next == .diverged ? .diverged(difference) : .outvoted(difference)
+        case .open where status == .outvoted && check != .passed: return nil
         case .open(let confirmed, let conflict):
             if confirmed != nil { wasConfirmed = true }
             // Under load there is always a newer difference from a diverged peer; only one that stays unsettled counts.
             if let old = unsettled, conflict == nil || old.index <= confirmed ?? 0 { unsettled = nil }
-            if let conflict, unsettled == nil { unsettled = (conflict.index, now) }
-            let isOverdue = unsettled.map { now >= $0.since + Self.settleMilliseconds } ?? false
-            guard isOverdue != (status == .disputed) else { return nil }
+            if let conflict, unsettled == nil { unsettled = (conflict.index, now + Self.settleMilliseconds) }
+            let isOverdue = unsettled.map { now >= $0.due } ?? false
+            guard status != (isOverdue ? .disputed : .serving) else { return nil }
             status = isOverdue ? .disputed : .serving
             guard isOverdue, let conflict else { return .resolved }
             return .disputed(conflict.difference)
         }
+    }
+
+    /// Whether a majority has another state.
+    var isInMinority: Bool { status == .outvoted || status == .diverged }
+
+    /// Returns true once for each period with an open difference in the cluster. The caller then checks the state database.
+    package mutating func beginCheckIfDue(at now: UInt64) -> Bool {
+        let statuses = peers.filter { now < $0.lastReportTime + Self.silenceMilliseconds }.map(\.status) + [status]
+        guard statuses.contains(.disputed) || statuses.contains(.outvoted) else {
+            check = .unneeded
+            return false
+        }
+        guard check == .unneeded else { return false }
+        check = .running
+        return true
+    }
+
+    package mutating func recordSoundState() { if check == .running { check = .passed } }
+
+    package func report(_ digests: [StateDigest]) -> StateReport {
+        StateReport(status: status, digests: digests, isChecked: check == .passed, incarnation: incarnation)
     }
 
     /// A snapshot has replaced the state that the recorded digests describe.

@@ -21,6 +21,10 @@ package protocol ReplicaFiles: AnyObject {
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void)
     /// Removes a received snapshot.
     func remove(_ path: String)
+    /// Recomputes the state hash from the state database, and calls `onSound` if it matches. Otherwise the member restarts to heal.
+    func checkState(onSound: @escaping () -> Void)
+    /// Stops or resumes making base snapshots and feeding the archive.
+    func suspendArchiving(_ isSuspended: Bool)
     /// Records across restarts that the state differs from the majority's.
     func recordDivergence()
     /// Creates the ballast file if it is missing.
@@ -74,9 +78,11 @@ package struct FinishedBackup: Sendable {
 package struct CopyFailure: Error {
     package let reason: String
     let isDiskFull: Bool
+    let isCorruption: Bool
 
-    package init(_ reason: String, isDiskFull: Bool) {
+    package init(_ reason: String, isDiskFull: Bool, isCorruption: Bool = false) {
         self.reason = reason
         self.isDiskFull = isDiskFull
+        self.isCorruption = isCorruption
     }
 }

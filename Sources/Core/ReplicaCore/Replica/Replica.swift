@@ -63,6 +63,7 @@ package final class Replica: ReplicaComponent {
         quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)
         peers = PeerDispatcher(context, membership, relay, leases, snapshots, startup)
         statistics = Statistics(context, membership, proposals, reads, v2Watches, v3Watches)
+        snapshots.quarantine = quarantine
         raft.replica = self
     }
 
@@ -164,6 +165,7 @@ package final class Replica: ReplicaComponent {
         if let position = effects.dropSnapshot { snapshots.drop(position) }
         for event in effects.logEvents { for line in raft.logEvents(for: event) { logEvent(line) } }
         for finding in effects.findings { quarantine.handle(finding) }
+        if effects.checkState { quarantine.suspect(because: "the states of the members differ") }
         if let rejected = effects.rejectedAppend { network.logRejectedEntry(from: rejected.from, at: rejected.index) }
         guard raft.updateLeader(clock) else { return }
         leadership.handleLeaderChange()

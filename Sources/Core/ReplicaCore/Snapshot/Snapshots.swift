@@ -6,6 +6,11 @@ package final class Snapshots: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
     private var transfers = SnapshotTransfers()
+    weak var quarantine: Quarantine?
+
+    /// Starts the reason for rejecting a snapshot that fails its verification. The sender acts on it.
+    private static let damagePrefix = "damaged snapshot: "
+    private static let minorityRejection = "the receiver keeps a state that differs from the majority's; see its log"
 
     init(_ context: ReplicaContext, _ copies: StateCopies, _ pipeline: CommitPipeline) {
         self.context = context
@@ -42,6 +47,9 @@ package final class Snapshots: ReplicaComponent {
 
     private func finishSending(_ snapshot: OutgoingSnapshot, to member: MemberID, _ outcome: SnapshotOutcome) {
         snapshot.source.close()
+        if case .rejected(let reason) = outcome, reason.hasPrefix(Self.damagePrefix) {
+            quarantine?.suspect(because: "member \(member) has rejected its snapshot as damaged")
+        }
         let now = timers.monotonic
         guard !disk.isStopping, transfers.recordSendOutcome(member, snapshot.position, outcome, at: now) else { return }
         raft.step(.snapshotSent(member, snapshot.position, succeeded: outcome.succeeded))
@@ -64,6 +72,7 @@ package final class Snapshots: ReplicaComponent {
     /// Admits an incoming snapshot, or returns the reason to reject it.
     package func admit(_ position: LogPosition, bytes: UInt64, from member: MemberID) -> String? {
         if disk.isStopping { return "stopped" }
+        if raft.machine.comparison.isInMinority { return Self.minorityRejection }
         if disk.isFull { return "no space left on the device, or its files cannot be written" }
         if position.index <= raft.committed { return "entry \(position.index) is already committed on the receiver" }
         if let limit = files.maxSnapshotBytes, bytes > limit {
@@ -103,6 +112,7 @@ package final class Snapshots: ReplicaComponent {
         _ verified: Result<SnapshotCopy, CopyFailure>, _ announced: SnapshotCopy, from member: MemberID, term: Term
     ) -> String? {
         if disk.isStopping { return "stopped" }
+        if raft.machine.comparison.isInMinority { return Self.minorityRejection }
         switch verified {
         case .success(let snapshot) where snapshot.position == announced.position && snapshot.stateHash == announced.stateHash:
             transfers.offer(snapshot)
@@ -111,7 +121,7 @@ package final class Snapshots: ReplicaComponent {
         case .success: return "the snapshot does not match its header"
         case .failure(let failure):
             logEvent(.snapshotFailed("from \(member): \(failure.reason)"))
-            return failure.reason
+            return (failure.isCorruption ? Self.damagePrefix : "") + failure.reason
         }
     }
 

@@ -8,12 +8,20 @@ package final class StateCopies: ReplicaComponent {
     weak var snapshots: Snapshots?
     private var scheduler = BackupScheduler()
 
+    static var suspectFailure: Unavailable {
+        .failed("this member is checking its state after a sign of damage; back up another member, or try again later")
+    }
+
     init(_ context: ReplicaContext) { self.context = context }
 
     package func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
         // The flush that a backup needs would never complete.
         if let reason: Unavailable = disk.readRejection ?? (disk.isStateDatabaseFull ? disk.stallReason : nil) {
             completion(.failure(reason))
+            return .completed
+        }
+        guard !disk.isSuspect else {
+            completion(.failure(Self.suspectFailure))
             return .completed
         }
         guard let number = scheduler.requestBackup(completion) else {

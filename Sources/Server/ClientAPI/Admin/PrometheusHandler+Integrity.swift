@@ -11,7 +11,7 @@ extension PrometheusHandler {
             help: "Whether this member has healed and still keeps the damaged files (1) or not (0).")
         guard let scrub = configuration.scrubber?.metrics else { return }
         page.writeMetric("etclite_scrub_passes_total", .counter, scrub.passes, help: "Number of complete passes of the scrub.")
-        page.writeMetric("etclite_scrub_bytes_total", .counter, scrub.bytes, help: "Bytes of rows that the scrub has read.")
+        page.writeMetric("etclite_scrub_bytes_total", .counter, scrub.bytes, help: "Bytes that the scrub has checked.")
         page.writeMetric(
             "etclite_scrub_last_pass_timestamp_seconds", .gauge, scrub.lastPassTime,
             help: "End of the last complete pass of the scrub, in seconds since 1970-01-01 UTC; 0 before the first.")

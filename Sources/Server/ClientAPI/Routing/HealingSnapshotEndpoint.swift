@@ -13,6 +13,8 @@ package final class HealingSnapshotEndpoint {
     package static let callerField = "Sec-Etclite-Member"
     /// Present if only the leader should respond with a snapshot.
     package static let leaderField = "Etclite-Leader-Only"
+    /// Present if the last snapshot from this member has failed its verification. The member then checks itself, and sends none.
+    package static let damageField = "Etclite-Snapshot-Damaged"
     /// The status while another member is being served.
     package static let busy = HTTPStatus.conflict
     package static let notLeader = HTTPStatus.misdirectedRequest
@@ -29,6 +31,10 @@ package final class HealingSnapshotEndpoint {
         let callers = replica.members.filter { $0.id != status.memberID }.map { Self.caller(status.clusterID, $0.id) }
         guard let caller = field(Self.callerField), callers.contains(caller) else {
             return reject(exchange, .forbidden, "the caller is not a member of this cluster")
+        }
+        guard field(Self.damageField) == nil else {
+            replica.suspect(because: "a healing member has rejected its snapshot as damaged")
+            return reject(exchange, .serviceUnavailable, "it checks its state")
         }
         guard !replica.isQuarantined else { return reject(exchange, .serviceUnavailable, "CORRUPT alarm") }
         guard status.isLeader || field(Self.leaderField) == nil else { return reject(exchange, Self.notLeader, "not the leader") }

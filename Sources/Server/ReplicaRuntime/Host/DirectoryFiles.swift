@@ -16,8 +16,8 @@ final class DirectoryFiles: ReplicaFiles {
     /// Nil until the replica starts.
     var threads: ReplicaThreads?
     var isStopping = false
-    /// Called once a divergence is recorded.
-    var onDiverged: () -> Void = {}
+    /// Called with the reason when a copy of the state database has proved to be damaged.
+    var onSuspicion: (String) -> Void = { _ in }
     private let loop: any EventLoop
     private let identity: Identity
     private let configuration: ReplicaConfiguration
@@ -75,7 +75,7 @@ final class DirectoryFiles: ReplicaFiles {
                 cancellation: cancellation)
             return (try CopySource(consuming: path), manifest)
         } completion: { [self] result in
-            if case .failure(let error) = result { failIfDamaged(error) }
+            if case .failure(let error) = result { handle(error) }
             let backup = result.map { source, manifest in
                 FinishedBackup(
                     source: observe(source) { [self] in backupTime = WallClock.systemTime }, stateHash: manifest.stateHash)
@@ -99,7 +99,7 @@ final class DirectoryFiles: ReplicaFiles {
                 stateDatabase: statePath, log: log, cluster: cluster, to: path, lock: fileLock, cancellation: cancellation)
             return (try CopySource(consuming: path), manifest)
         } completion: { [self] result in
-            if case .failure(let error) = result, case .corrupted = error, !isStopping { fail(error) }
+            if case .failure(let error) = result { handle(error) }
             let snapshot = result.map { source, manifest in
                 OutgoingSnapshot(
                     source: observe(source), position: manifest.position, configuration: manifest.configuration,
@@ -112,7 +112,19 @@ final class DirectoryFiles: ReplicaFiles {
 
     private var freezer: StateFreezer { StateFreezer(flushWorker: threads?.flushWorker, archiveWorker: archiveWorker) }
 
-    private func failIfDamaged(_ error: StorageError) { if error.isDamage(toStateOf: directory), !isStopping { fail(error) } }
+    /// The one response to corruption that is met while the state is copied. A damaged copy does not tell whether its original is.
+    func handle(_ error: StorageError) {
+        guard case .corrupted(let file, _, _) = error, !isStopping else { return }
+        if error.isDamage(toStateOf: directory) || file.hasPrefix(directory.log) { fail(error) }
+        onSuspicion(error.description)
+    }
+
+    func checkState(onSound: @escaping () -> Void) {
+        let (bound, loop) = (NIOLoopBound(onSound, eventLoop: loop), loop)
+        threads?.scrubber.requestCheck { loop.execute { bound.value() } }
+    }
+
+    func suspendArchiving(_ isSuspended: Bool) { archiveWorker?.setSuspended(isSuspended) }
 
     /// Reports the errors of a source's reads, and calls `onLastRead` on the loop.
     private func observe(_ source: CopySource, onLastRead: @escaping () -> Void = {}) -> CopySource {
@@ -126,7 +138,7 @@ final class DirectoryFiles: ReplicaFiles {
                     return bytes
                 } catch let error as StorageError {
                     logEvent(.snapshotFailed(error.description))
-                    loop.execute { bound.value.files.failIfDamaged(error) }
+                    loop.execute { bound.value.files.handle(error) }
                     throw error
                 }
             }, close: source.close)
@@ -149,6 +161,7 @@ final class DirectoryFiles: ReplicaFiles {
         }
         // The swap would wait for its lock, or abort it.
         archiveWorker?.cancelBase()
+        threads?.scrubber.interrupt()
         return IncomingSnapshot(path: path, manifest: manifest)
     }
 
@@ -161,7 +174,6 @@ final class DirectoryFiles: ReplicaFiles {
     func recordDivergence() {
         do {
             try DivergenceMarker.create(in: directory)
-            onDiverged()
         } catch {
             logEvent(.divergenceNotRecorded(error.description))
         }
@@ -193,5 +205,7 @@ extension SnapshotCopy {
 }
 
 extension CopyFailure {
-    fileprivate init(_ error: StorageError) { self.init(error.description, isDiskFull: error.writeStall == .diskFull) }
+    fileprivate init(_ error: StorageError) {
+        self.init(error.description, isDiskFull: error.writeStall == .diskFull, isCorruption: error.isCorruption)
+    }
 }

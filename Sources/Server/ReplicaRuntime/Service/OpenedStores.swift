@@ -15,7 +15,6 @@ struct OpenedStores: @unchecked Sendable {
     let stored: StoredReplica
     /// Nil if the history is off.
     let archiveWorker: ArchiveWorker?
-    var scrubber: Scrubber?
 
     /// Opens and checks the data directory, bootstrapping it if it is empty.
     static func open(
@@ -79,7 +78,7 @@ struct OpenedStores: @unchecked Sendable {
                 logEvent: logEvent) : nil
         (stateMachine.isRecording, stateWriter.history) = (history.isRecording, archiveWorker?.writer)
         if let reason = configuration.rejectionReason(ofClusterVersion: stateMachine.clusterVersion) { throw .rejected(reason) }
-        if configuration.checksStateAtStart { try Verification.requireStateHash(of: stateReader, at: directory.stateDatabase) }
+        if configuration.checksStateAtStart { try StateCheck.run(directory.stateDatabase) }
         if isForcing {
             let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)
             let isForced = try log.removeOtherMembers(

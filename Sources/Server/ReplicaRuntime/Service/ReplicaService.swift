@@ -29,7 +29,6 @@ package final class ReplicaService: @unchecked Sendable {
     ///   - fail: Called on a fatal storage error or corruption. Must end the process.
     ///   - onStart: Called on the loop just before the replica starts, and therefore before `onRemoved` and `onPublished`.
     ///   - onRemoved: Called on the loop when the cluster has removed this member. Must end the process.
-    ///   - onDiverged: Called on the loop when this member has recorded that it has diverged.
     ///   - onPublished: Called on the loop when this member has caught up and its name and URLs are applied, so that it can serve
     ///     clients.
     package static func open(
@@ -38,17 +37,16 @@ package final class ReplicaService: @unchecked Sendable {
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         logPeerEvent: @escaping @Sendable (PeerLogEvent) -> Void = { _ in }, fail: @escaping @Sendable (StorageError) -> Never,
         onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in }, onRemoved: @escaping @Sendable () -> Void = {},
-        onDiverged: @escaping @Sendable () -> Void = {}, onPublished: @escaping @Sendable () -> Void
+        onPublished: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
         let fileLock = StateFileLock()
         let opened = try OpenedStores.open(directory, configuration, history: history, fileLock: fileLock, logEvent: logEvent)
-        scrubber?.start()
+        let scrubber = scrubber ?? Scrubber(directory, interval: 0) { _ in }
         let identity = opened.log.identity
         let files = DirectoryFiles(
             directory, identity, configuration, fileLock: fileLock, archiveWorker: opened.archiveWorker, loop: loop,
             logEvent: logEvent, fail: fail)
         let queues = WorkerQueues(loop: loop, files: files, requestTimeout: configuration.requestTimeoutNanoseconds)
-        files.onDiverged = onDiverged
         let network = PeerConnections(of: identity.member, addresses: PeerAddressRecorder(directory))
         let host = ReplicaHost(
             run: .random(in: .min ... .max), timers: LoopTimers(loop), log: queues, state: queues, files: files, network: network,
@@ -66,11 +64,13 @@ package final class ReplicaService: @unchecked Sendable {
             } forward: { [weak service] in
                 service?.links?.forward($0)
             }
-            var opened = opened
-            opened.scrubber = scrubber
+            service.files.onSuspicion = { [weak service] in service?.suspect(because: $0) }
+            opened.archiveWorker?.onCorruption { [weak service] error in
+                loop.execute { [service] in service?.files.handle(error) }
+            }
             let threads = ReplicaThreads(
                 opened, in: service.files.directory, historyEvents: configuration.historyEvents, fileLock: service.files.fileLock,
-                mailbox: mailbox, logEvent: logEvent, fail: fail)
+                scrubber: scrubber, mailbox: mailbox, logEvent: logEvent, fail: fail)
             (service.queues.threads, service.files.threads) = (threads, threads)
             service.network.start(
                 service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, limits: peerLimits,
@@ -120,6 +120,9 @@ package final class ReplicaService: @unchecked Sendable {
         // The replica numbers its own copies from 1.
         files.makeSnapshot(number: 0, completion: completion)
     }
+
+    /// Makes the member check its state, because a copy of it has proved to be damaged. Called on the loop.
+    package func suspect(because reason: String) { onLoop.quarantine.suspect(because: reason) }
 
     package var archiverStatus: ArchiverStatus {
         var status = files.archiveWorker?.status ?? ArchiverStatus()

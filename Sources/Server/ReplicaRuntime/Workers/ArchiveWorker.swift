@@ -19,6 +19,8 @@ final class ArchiveWorker: @unchecked Sendable {
     private final class Shared: Sendable {
         let inbox = Inbox<Item>()
         let throttle = Hook<Void>()
+        let corruption = Hook<StorageError>()
+        let isSuspended = Atomic<Bool>(false)
         let freezer = Mutex<StateFreezer?>(nil)
         let isBaseStreamed = Atomic<Bool>(false)
         /// The base snapshot that was started last, and whether no further one may be.
@@ -56,7 +58,10 @@ final class ArchiveWorker: @unchecked Sendable {
             runCommand: { (path, name, cancellation) throws(StorageError) in try command.run(path: path, name: name, cancellation)
             },
             freeze: { [shared] in shared.freezeForBase($0) },
-            report: { event in if let text = event.text { logEvent(.history(text, isWarning: event.isWarning)) } })
+            report: { [shared] event in
+                if let text = event.text { logEvent(.history(text, isWarning: event.isWarning)) }
+                if let error = event.corruption { shared.corruption.call(error) }
+            })
         archiver = Archiver(directory, settings, writer: writer, logEnd: logEnd, lock: fileLock, host: host)
     }
 
@@ -131,6 +136,7 @@ final class ArchiveWorker: @unchecked Sendable {
         }
         ArchiveCommand.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
+        archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
         archiver.step(at: time, neededBytes: requests.map(\.bytes).max() ?? 0)
         published.withLock { $0 = archiver.status }
         for request in requests { request.done.wake() }
@@ -139,6 +145,12 @@ final class ArchiveWorker: @unchecked Sendable {
     // MARK: For any thread
 
     var status: ArchiverStatus { published.withLock { $0 } }
+
+    /// Sets `Archiver.isSuspended`.
+    func setSuspended(_ isSuspended: Bool) { shared.isSuspended.store(isSuspended, ordering: .relaxed) }
+
+    /// Sets the receiver of `ArchiverEvent.corruption`, which is called on the history thread.
+    func onCorruption(_ handle: @escaping @Sendable (StorageError) -> Void) { shared.corruption.set(handle) }
 
     /// Cancels the base snapshot that is being made, which is in the way of a snapshot. It is made again later.
     func cancelBase() { shared.base.withLock { $0.cancellation }?.cancel() }

@@ -8,7 +8,7 @@ import V2Store
 /// The flush thread, which owns the writing connection of `tree.db`. It commits one write buffer at a time, and checkpoints,
 /// compacts and vacuums the file.
 ///
-/// `@unchecked Sendable`: `store`, `files`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
+/// `@unchecked Sendable`: `store`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
 /// `isCompacting`, `isHistoryPinned`, `compactionDebt` and `vacuumPages` are confined to its thread; the rest is Sendable itself.
 final class FlushWorker: @unchecked Sendable {
     enum Item: Sendable {
@@ -33,9 +33,9 @@ final class FlushWorker: @unchecked Sendable {
     private let directory: String
     private let historyEvents: Int
     let readerGuard: LongReaderGuard
-    /// Set before the thread starts.
-    var scrubber: Scrubber?
-    private var files: FilePresence
+    private let presence: Mutex<FilePresence>
+    /// The files of the state database that is open. Callable from any thread.
+    var files: FilePresence { presence.withLock { $0 } }
     let compactionReport: CompactionReport
     private let maxBufferBytes = Atomic<Int>(.max)
     private let maxRecordedBytes = Atomic<Int>(.max)
@@ -76,7 +76,7 @@ final class FlushWorker: @unchecked Sendable {
     private var compactionDebt: Int64 = 0
     private static let maxCompactionDebt: Int64 = 1_000_000_000
     private var vacuumPages = StepSize(1...256)
-    private let vacuumWaiters = VacuumWaiters()
+    let vacuumWaiters = VacuumWaiters()
 
     /// Whether the page cache may hold pages that were useful only while writes were arriving.
     private var hasCachedPages = true
@@ -98,7 +98,7 @@ final class FlushWorker: @unchecked Sendable {
         self.directory = directory
         self.historyEvents = historyEvents
         readerGuard = LongReaderGuard(file: DataDirectory(path: directory).stateDatabase, logEvent: logEvent)
-        files = FilePresence(database: DataDirectory(path: directory).stateDatabase)
+        presence = Mutex(FilePresence(database: DataDirectory(path: directory).stateDatabase))
         // Checkpoint what the previous run left in the WAL. No caller waits for this.
         retriesCheckpoint = store.durable.index < store.state.applied.index
         compactionReport = CompactionReport(compacted: store.state.revisions.compacted, logEvent: logEvent)
@@ -213,7 +213,6 @@ final class FlushWorker: @unchecked Sendable {
             let items = inbox.takeAll(timeoutMilliseconds: slice)
             remaining -= slice
             let hasFiles = try retrying { () throws(StorageError) in try inspectSpace() }
-            if hasFiles { try scrubber?.stepIfDue() }
             if !hasFiles || !items.isEmpty || remaining == 0 { return (items, hasFiles) }
         }
     }
@@ -378,7 +377,6 @@ final class FlushWorker: @unchecked Sendable {
         let directory = DataDirectory(path: directory)
         try closeStore()
         try open(directory.stateDatabase) { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
-        scrubber?.startPassSoon()
     }
 
     private func open(_ path: String, _ swap: () throws(StorageError) -> Void) throws(StorageError) {
@@ -396,7 +394,7 @@ final class FlushWorker: @unchecked Sendable {
                 interrupted.wait(deadline: WriteRetry.nextAttempt) { isShuttingDown.load(ordering: .relaxed) }
             }
         }
-        files = FilePresence(database: path)
+        presence.withLock { $0 = FilePresence(database: path) }
         isCompacting = true
         committed.withLock { $0.removeAll() }
         isSwapPending.store(false, ordering: .relaxed)

@@ -2,13 +2,14 @@ import Raft
 import ReplicaCore
 import Storage
 
-/// The long-lived worker threads of a replica (log, apply, flush, history and fetch), and its scan workers.
+/// The long-lived worker threads of a replica (log, apply, flush, history, scrub and fetch), and its scan workers.
 final class ReplicaThreads: Sendable {
     let log: LogWriter
     let applyWorker: ApplyWorker
     let flushWorker: FlushWorker
     let fetcher: LogFetcher
     let inspector: InspectionWorker
+    let scrubber: Scrubber
     private let scanWorker: V2ScanWorker
     private let archiveWorker: ArchiveWorker?
     private let logThread: WorkerThread
@@ -16,14 +17,15 @@ final class ReplicaThreads: Sendable {
     private let flushThread: WorkerThread
 
     init(
-        _ opened: OpenedStores, in directory: DataDirectory, historyEvents: Int, fileLock: StateFileLock, mailbox: LoopMailbox,
+        _ opened: OpenedStores, in directory: DataDirectory, historyEvents: Int, fileLock: StateFileLock, scrubber: Scrubber,
+        mailbox: LoopMailbox,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         let flushWorker = FlushWorker(
             store: opened.stateWriter, directory: directory.path, historyEvents: historyEvents, fileLock: fileLock,
             mailbox: mailbox, logEvent: logEvent,
             fail: fail)
-        flushWorker.scrubber = opened.scrubber
+        self.scrubber = scrubber
         let scanWorker = V2ScanWorker(
             statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
             logEvent: logEvent, fail: fail)
@@ -44,6 +46,7 @@ final class ReplicaThreads: Sendable {
         WorkerThread(name: "fetch") { fetcher.run() }.detach()
         archiveWorker = opened.archiveWorker
         archiveWorker?.start(flushWorker: flushWorker) { applyWorker.isUnderLoad }
+        scrubber.start(flushWorker, fileLock: fileLock, fail: fail)
         self.fetcher = fetcher
         self.log = log
         self.applyWorker = applyWorker
@@ -55,6 +58,7 @@ final class ReplicaThreads: Sendable {
     /// everything applied is flushed and archived.
     func stop() {
         fetcher.stop()
+        scrubber.stop()
         archiveWorker?.beginShutdown()
         flushWorker.beginShutdown()
         scanWorker.stop()

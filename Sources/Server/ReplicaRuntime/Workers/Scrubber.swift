@@ -1,11 +1,11 @@
+import Glibc
 import Storage
 import Synchronization
 
 /// The background scrub: finds corruption in `tree.db` and `log.db` that no request reads.
 ///
-/// The flush thread runs it between its other work, so it never meets a checkpoint, a vacuum or a snapshot swap of `tree.db`.
-/// `@unchecked Sendable`: all but `metrics` is confined to that thread.
-package final class Scrubber: @unchecked Sendable {
+/// It runs `StateCheck` on a thread of its own: periodically at a low pace, and at full speed when the member is under suspicion.
+package final class Scrubber: Sendable {
     package struct Metrics: Sendable {
         package var passes: UInt64 = 0
         package var bytes: UInt64 = 0
@@ -15,91 +15,152 @@ package final class Scrubber: @unchecked Sendable {
         package var isLogDamaged = false
     }
 
-    private struct Pass {
-        let start: Int64
-        var state: StateScrub?
-        var log: LogScrub
+    private struct Request: Sendable {
+        let onSound: @Sendable () -> Void
     }
 
-    private let statePath: String
     private let directory: String
-    /// Not stored, because the log may be moved between `init` and the start.
-    private var logPath: String { DataDirectory(path: directory).log }
     private let interval: Int64
     private let onLogDamage: @Sendable (StorageError) -> Void
     private let counters = Mutex(Metrics())
-    private var logFiles = FilePresence([])
-    private var pass: Pass?
-    /// In monotonic nanoseconds.
-    private var nextSlice = Int64.max
+    private let inbox = Inbox<Request>()
+    private let isStopping = Atomic(false)
+    private let running = Mutex(CancellationToken())
+    private let thread = Mutex<WorkerThread?>(nil)
 
-    /// A slice ends at either limit. With the gap between slices, they allow 2.5 MiB/s and 2.5 % of the flush thread's time.
-    private static let sliceBytes = 1 << 20
-    private static let sliceNanoseconds: Int64 = 10_000_000
-    private static let gapNanoseconds: Int64 = 400_000_000
-    private static let firstDelayNanoseconds: Int64 = 2_000_000_000
+    /// The delay of the first pass, and of another attempt after a pass that could not finish.
+    private static let delayNanoseconds: Int64 = 2_000_000_000
+    /// A periodic pass sleeps this many times as long as it works.
+    private static let sleepFactor: Int64 = 9
     /// The pause after a pass is at least this multiple of its duration, so that a large store is not read continuously.
     private static let pauseFactor: Int64 = 20
+    /// A file up to this size is read in one short transaction, which spares it the checkpoint of a freeze.
+    private static let maxUnfrozenBytes = 8 << 20
 
     /// - Parameters:
-    ///   - interval: The minimum pause between passes, in nanoseconds; 0 turns the scrub off.
+    ///   - interval: The minimum pause between passes, in nanoseconds; 0 leaves only the requested checks.
     ///   - onLogDamage: Called once for as long as the damage lasts. It does not stop the member, which may never need the entry.
     package init(_ directory: DataDirectory, interval: Int64, onLogDamage: @escaping @Sendable (StorageError) -> Void) {
-        (statePath, self.directory, self.onLogDamage) = (directory.stateDatabase, directory.path, onLogDamage)
-        self.interval = min(interval, .max / 2)
+        (self.directory, self.interval, self.onLogDamage) = (directory.path, min(interval, .max / 4), onLogDamage)
     }
 
-    /// Callable from any thread.
     package var metrics: Metrics { counters.withLock { $0 } }
 
-    /// Call it once the databases are open, before the flush thread starts.
-    func start() {
-        logFiles = FilePresence(database: logPath)
-        startPassSoon()
-    }
-
-    /// Abandons the current pass. Call it when a snapshot has replaced `tree.db`, because its keys have not been read here.
-    func startPassSoon() {
-        pass = nil
-        if interval > 0 { nextSlice = WallClock.monotonic + Self.firstDelayNanoseconds }
-    }
-
-    /// Reads one slice if it is due. The files of `tree.db` must be in place.
-    ///
-    /// - Throws: Corruption of `tree.db`. After other errors, such as a lack of descriptors, the next slice tries again.
-    func stepIfDue() throws(StorageError) {
-        let start = WallClock.monotonic
-        // Opening a database whose WAL was removed would create another.
-        guard start >= nextSlice, logFiles.isIntact else { return }
-        var pass = pass ?? Pass(start: start, state: StateScrub(statePath), log: LogScrub(logPath))
-        var bytes = 0
-        let isComplete = try step(&pass) { rowBytes in
-            bytes += rowBytes
-            return bytes < Self.sliceBytes && WallClock.monotonic - start < Self.sliceNanoseconds
+    /// - Parameter fail: Receives the corruption of `tree.db`.
+    func start(_ flushWorker: FlushWorker, fileLock: StateFileLock, fail: @escaping @Sendable (StorageError) -> Never) {
+        let started = WorkerThread(name: "scrub") { [self] in
+            WorkerThread.lowerPriority()
+            do throws(StorageError) { try run(flushWorker, fileLock) } catch { fail(error) }
         }
-        let now = WallClock.monotonic
-        self.pass = isComplete ? nil : pass
-        nextSlice = now + max(Self.gapNanoseconds, isComplete ? max(interval, (now - pass.start) * Self.pauseFactor) : 0)
-        counters.withLock { counters in
-            counters.bytes += UInt64(bytes)
-            guard isComplete else { return }
-            counters.passes += 1
-            counters.lastPassTime = UInt64(clamping: WallClock.systemTime / 1_000_000_000)
+        thread.withLock { $0 = started }
+    }
+
+    /// Starts a new check, and calls `onSound` on the scrub's thread once that has passed.
+    func requestCheck(onSound: @escaping @Sendable () -> Void) {
+        interrupt()
+        inbox.submit(Request(onSound: onSound))
+    }
+
+    /// Abandons the current pass, which is repeated later.
+    func interrupt() { running.withLock { $0 }.cancel() }
+
+    func stop() {
+        isStopping.store(true, ordering: .sequentiallyConsistent)
+        interrupt()
+        inbox.wake()
+        thread.withLock { $0.take() }?.join()
+    }
+
+    private func run(_ flushWorker: FlushWorker, _ fileLock: StateFileLock) throws(StorageError) {
+        let logFiles = FilePresence(database: DataDirectory(path: directory).log)
+        var (requests, pause) = ([Request](), Self.delayNanoseconds)
+        while true {
+            requests += inbox.takeAll(timeoutMilliseconds: interval > 0 || !requests.isEmpty ? Int(pause / 1_000_000) : nil)
+            let (start, cancellation) = (WallClock.monotonic, CancellationToken())
+            running.withLock { $0 = cancellation }
+            if isStopping.load(ordering: .sequentiallyConsistent) { return }
+            pause = Self.delayNanoseconds
+            guard try checkState(flushWorker, fileLock, isRequested: !requests.isEmpty, cancellation) else {
+                if requests.isEmpty { pause = max(pause, WallClock.monotonic - start) }
+                continue
+            }
+            for request in requests { request.onSound() }
+            requests = []
+            guard checkLog(logFiles, cancellation) else { continue }
+            pause = max(interval, (WallClock.monotonic - start) * Self.pauseFactor)
+            counters.withLock {
+                $0.passes += 1
+                $0.lastPassTime = UInt64(clamping: WallClock.systemTime / 1_000_000_000)
+            }
         }
     }
 
-    private func step(_ pass: inout Pass, while shouldContinue: (Int) -> Bool) throws(StorageError) -> Bool {
+    /// - Returns: False if the check could not finish, for example for lack of descriptors.
+    /// - Throws: Corruption.
+    private func checkState(
+        _ flushWorker: FlushWorker, _ fileLock: StateFileLock, isRequested: Bool, _ cancellation: CancellationToken
+    ) throws(StorageError) -> Bool {
+        let path = DataDirectory(path: directory).stateDatabase
+        guard let fileBytes = FileOperations.size(path) else { return false }
+        let bytes = max(fileBytes, flushWorker.bytes.total)
+        let isLarge = bytes > Self.maxUnfrozenBytes
         do throws(StorageError) {
-            if try pass.state?.step(while: shouldContinue) == false { return false }
-            pass.state = nil
-            guard try pass.log.step(while: shouldContinue) else { return false }
-            counters.withLock { $0.isLogDamaged = false }
+            if isLarge, let frozen = StateFreezer(flushWorker: flushWorker, archiveWorker: nil).freeze(cancellation) {
+                if !isRequested { Self.pace(cancellation, yieldingTo: flushWorker.vacuumWaiters) }
+                try StateCheck.run(frozen, cancellation)
+            } else {
+                // A long transaction makes the WAL grow, which only a suspicion justifies.
+                guard !isLarge || isRequested else { return false }
+                try fileLock.withLock { () throws(StorageError) in
+                    // Opening a database whose WAL was removed would create another.
+                    try flushWorker.files.require()
+                    try StateCheck.run(path) { cancellation.isCancelled }
+                }
+            }
         } catch {
-            guard case .corrupted = error else { return false }
-            guard pass.state == nil else { throw error }
-            if !metrics.isLogDamaged { onLogDamage(error) }
-            counters.withLock { $0.isLogDamaged = true }
+            guard error.isCorruption, !cancellation.isCancelled, flushWorker.files.isIntact else { return false }
+            throw error
         }
+        counters.withLock { $0.bytes += UInt64(bytes) }
         return true
+    }
+
+    /// A frozen file cannot shrink, so the pass ends when an operator asks for that.
+    private static func pace(_ cancellation: CancellationToken, yieldingTo waiters: VacuumWaiters) {
+        let resumed = Atomic(WallClock.monotonic)
+        cancellation.throttle { [weak cancellation] in
+            if !waiters.isEmpty { cancellation?.cancel() }
+            sleep(afterWorkSince: resumed.load(ordering: .relaxed))
+            resumed.store(WallClock.monotonic, ordering: .relaxed)
+        }
+    }
+
+    private static func sleep(afterWorkSince start: Int64) {
+        usleep(UInt32(clamping: min((WallClock.monotonic - start) * sleepFactor / 1000, 100_000)))
+    }
+
+    /// Returns false if the pass could not finish.
+    private func checkLog(_ files: FilePresence, _ cancellation: CancellationToken) -> Bool {
+        var scrub = LogScrub(DataDirectory(path: directory).log)
+        while !cancellation.isCancelled, files.isIntact {
+            let start = WallClock.monotonic
+            do throws(StorageError) {
+                let isComplete = try scrub.step { bytes in
+                    counters.withLock { $0.bytes += UInt64(bytes) }
+                    return WallClock.monotonic - start < 10_000_000
+                }
+                if isComplete {
+                    counters.withLock { $0.isLogDamaged = false }
+                    return true
+                }
+            } catch {
+                guard error.isCorruption else { return false }
+                if !metrics.isLogDamaged { onLogDamage(error) }
+                counters.withLock { $0.isLogDamaged = true }
+                return true
+            }
+            Self.sleep(afterWorkSince: start)
+        }
+        return false
     }
 }

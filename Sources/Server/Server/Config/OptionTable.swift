@@ -65,7 +65,7 @@ enum OptionTable {
         ),
         Option(
             "auto-heal", .boolean, "true", in: .member,
-            "Replace a corrupt, missing or diverged state database from another member, or from the history and the log."),
+            "Replace a corrupt or missing state database from another member, or from the history and the log."),
         Option(
             "scrub-interval", .duration, "30s", in: .member,
             "Minimum pause between two background checks of all stored data; longer for a large store. 0 turns them off."),

@@ -3,7 +3,7 @@ import Logging
 import ReplicaCore
 import Storage
 
-/// Heals a member at start-up, if its state database is corrupt, missing or diverged. Runs on the main thread.
+/// Heals a member at start-up, if its state database is corrupt or missing. Runs on the main thread.
 ///
 /// See docs/architecture/history.md#healing.
 struct Healer {
@@ -19,21 +19,13 @@ struct Healer {
 
     /// How long to wait for a peer, for example after a power failure of the whole cluster.
     private static let patience = Duration.seconds(Failpoint.limit("ETCLITE_HEAL_SECONDS", otherwise: 30))
-    /// A diverged member can vote in quarantine, which the others may be waiting for.
-    private static let divergedPatience = min(patience, .seconds(5))
 
     /// Runs `open`, which opens the stores of an existing member, and heals first if that is necessary.
     func healing<Service>(_ open: () throws(StorageError) -> Service) throws -> Service {
-        if marker.exists {
-            try heal(marker.reason ?? "\(directory.stateDatabase) is damaged")
+        // The log of a diverged member could lead to the same state again, so `open` must not rebuild it.
+        if marker.exists || marker.isDiverged && !FileOperations.exists(directory.stateDatabase) {
+            try heal(marker.reason ?? "\(directory.stateDatabase) is \(marker.exists ? "damaged" : "missing")")
             return try open()
-        }
-        // With --force-new-cluster the operator chooses the diverged state.
-        let isForced = configuration.forceNewCluster && !ForceMarker.exists(in: directory)
-        if marker.isDiverged, configuration.healsAutomatically, !isForced {
-            let reason = "the state in \(directory.stateDatabase) differs from the majority's"
-            guard let obstacles = try replaceState(because: reason, isDamaged: false) else { return try open() }
-            log.error("this member cannot heal now (\(obstacles)); restart it to try again")
         }
         do {
             return try open()
@@ -46,7 +38,7 @@ struct Healer {
 
     private func heal(_ reason: String) throws {
         let obstacles =
-            configuration.healsAutomatically ? try replaceState(because: reason, isDamaged: true) : "--auto-heal is off"
+            configuration.healsAutomatically ? try replaceState(because: reason) : "--auto-heal is off"
         guard let obstacles else { return }
         let advice = peerURLs.isEmpty ? "" : " Start it again when another member is running, or replace it."
         let step = configuration.healsAutomatically ? NextStep.salvage(directory) : NextStep.findRemedy(directory)
@@ -54,15 +46,26 @@ struct Healer {
     }
 
     /// - Returns: Nil on success; otherwise what prevented it.
-    private func replaceState(because reason: String, isDamaged: Bool) throws -> String? {
+    private func replaceState(because reason: String) throws -> String? {
         let repair = try StateRepair(directory)
         defer { repair.close() }
-        if isDamaged { try marker.create(reason: reason) }
+        try marker.create(reason: reason)
         log.warning("healing this member: \(reason)")
         try onBegin()
+        let isDamaged = try repair.confirmDamage(isCancelled: client.isCancelled)
+        if client.isCancelled() { throw CancellationError() }
+        guard isDamaged else {
+            let advice =
+                "check the disk and the memory. To have it replaced anyway, stop this member and move member/tree.db* away"
+            log.warning("\(directory.stateDatabase) matches its state hash when it is read again, so it is kept; \(advice)")
+            return nil
+        }
+        if let obstacle = marker.obstacle {
+            throw StartupError.fatal(NextStep.findRemedy(directory).appended(to: "\(reason). \(obstacle)"))
+        }
         var search = ReplacementSearch(repair, peers: peerURLs, client: client, replica: replica)
         // The log and the history of a diverged member could lead to the same wrong state.
-        let found = try search.run(mayRebuild: !marker.isDiverged, patience: isDamaged ? Self.patience : Self.divergedPatience)
+        let found = try search.run(mayRebuild: !marker.isDiverged, patience: Self.patience)
         guard let found else { return search.obstacles }
         try repair.install(found.replacement, reason: reason)
         log.notice("healed from \(found.source); the replaced files are in \(marker.keptPath) until you remove it")

@@ -61,13 +61,6 @@ final class HealingRestart: Sendable {
         }
     }
 
-    /// Handles a divergence that has been recorded. If this returns, the member stays in quarantine.
-    func handleDivergence() {
-        guard configuration.healsAutomatically else { return }
-        let obstacle = lock.withLock { _ in restart(because: "this member has diverged") }
-        Logger(label: "healing").error("this member does not heal now: \(obstacle)")
-    }
-
     /// - Returns: Only if there is no restart, with the reason.
     private func restart(because reason: String) -> String {
         guard configuration.healsAutomatically else { return "--auto-heal is off" }

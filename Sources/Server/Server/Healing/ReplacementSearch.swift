@@ -32,7 +32,7 @@ struct ReplacementSearch {
             try client.pause(milliseconds: 500)
             if let found = try askPeers() { return found }
         }
-        try? repair.makeRoom()
+        try? repair.discardReplacement()
         return nil
     }
 
@@ -56,12 +56,17 @@ struct ReplacementSearch {
     }
 
     private func fetch(from url: String, isLeaderOnly: Bool) throws -> Found {
-        try repair.makeRoom()
+        try repair.discardReplacement()
         let (identity, path, download) = (repair.identity, repair.replacementPath, SnapshotDownload(from: url, client: client))
         try client.wait { try await download.run(as: identity, isLeaderOnly: isLeaderOnly, to: path) }
-        let manifest = try SnapshotFile.verify(path, cluster: identity.cluster) { replica.rejectionReason(ofClusterVersion: $0) }
-        do { try SnapshotFile.verifyPages(path, isCancelled: client.isCancelled) } catch {
+        let manifest: SnapshotManifest
+        do throws(StorageError) {
+            manifest = try SnapshotFile.verify(
+                path, cluster: identity.cluster, cancellation: CancellationToken(when: client.isCancelled)
+            ) { replica.rejectionReason(ofClusterVersion: $0) }
+        } catch {
             if client.isCancelled() { throw CancellationError() }
+            if error.isCorruption { try? client.wait { try await download.reportDamage(as: identity) } }
             throw error
         }
         let source = "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.position.index)"
@@ -70,7 +75,7 @@ struct ReplacementSearch {
 
     private mutating func rebuild() throws -> Found? {
         do {
-            try repair.makeRoom()
+            try repair.discardReplacement()
             let replacement = try repair.rebuild(isCancelled: client.isCancelled)
             return (replacement, replacement == .emptyState ? "its log" : "its history and its log")
         } catch {

@@ -32,20 +32,36 @@ final class SnapshotDownload: Sendable {
 
     /// Writes the snapshot, unverified, to a new file.
     func run(as identity: Identity, isLeaderOnly: Bool, to path: String) async throws {
+        try await watchingPeer { try await self.download(identity, isLeaderOnly, path) }
+    }
+
+    private func watchingPeer(_ body: @escaping @Sendable () async throws -> Void) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await self.download(identity, isLeaderOnly, path) }
+            group.addTask { try await body() }
             group.addTask { try await self.failWhenPeerHangs() }
             defer { group.cancelAll() }
             try await group.next()
         }
     }
 
-    private func download(_ identity: Identity, _ isLeaderOnly: Bool, _ path: String) async throws {
+    /// Tells the peer that its snapshot has failed the verification.
+    func reportDamage(as identity: Identity) async throws {
+        var request = try makeRequest(identity)
+        request.headers.append(HealingSnapshotEndpoint.damageField, "true")
+        try await watchingPeer { [request] in try await self.client.http.withResponse(to: request) { _, _ in } }
+    }
+
+    private func makeRequest(_ identity: Identity) throws -> HTTPClientRequest {
         var request = HTTPClientRequest(
             method: "GET", url: try HTTPURL(parsing: url).with(target: HealingSnapshotEndpoint.path),
             deadlines: HTTPClientDeadlines(connect: .seconds(Self.probeSeconds)))
         request.headers.append(
             HealingSnapshotEndpoint.callerField, HealingSnapshotEndpoint.caller(identity.cluster.value, identity.member.value))
+        return request
+    }
+
+    private func download(_ identity: Identity, _ isLeaderOnly: Bool, _ path: String) async throws {
+        var request = try makeRequest(identity)
         if isLeaderOnly { request.headers.append(HealingSnapshotEndpoint.leaderField, "true") }
         try await client.http.withResponse(to: request) { head, body in
             guard head.status == 200, let size = head.headers["Content-Length"].flatMap({ Int($0) }) else {

@@ -319,7 +319,7 @@ final class ServerLifecycle: @unchecked Sendable {
                         self.replica = $0
                         self.lifecycleLog.opened(member: $0.status.memberID)
                     }, onRemoved: { self.exitAfterRemoval() },
-                    onDiverged: { self.restart.handleDivergence() }, onPublished: { self.serve(handlers.value.clients) })
+                    onPublished: { self.serve(handlers.value.clients) })
             }
         }
         func openRepairingLog() throws(StorageError) -> ReplicaService {

@@ -10,6 +10,8 @@ enum ComparisonLog {
         switch finding {
         case .diverged(let difference):
             log.error("\(describe(difference, "the majority")); \(consequence(marker: marker))")
+        case .outvoted(let difference):
+            log.error("\(describe(difference, "the majority")); it refuses clients while both sides check their files")
         case .disputed(let difference):
             let advice =
                 "Start or upgrade the missing members; if there are none, stop all members, compare them with etcliteutl, "
@@ -20,14 +22,17 @@ enum ComparisonLog {
         case .peerStatus(let member, .serving): log.notice("member \(member) no longer raises CORRUPT")
         case .peerStatus(let member, .disputed):
             log.error("member \(member) raises CORRUPT: its state differs from a peer's, and neither has a majority; see its log")
+        case .peerStatus(let member, .outvoted):
+            log.error("member \(member) raises CORRUPT: its state differs from the majority's; both sides check their files")
         case .peerStatus(let member, .diverged):
-            log.error("member \(member) raises CORRUPT: its state differs from the majority's; replace it unless it heals")
+            log.error("member \(member) raises CORRUPT: its state differs from the majority's; see its log")
         }
     }
 
     static func consequence(marker: String) -> String {
         "it raises CORRUPT and refuses clients as long as \(marker) exists. "
-            + "Unless it heals, remove this member from the cluster, move its data directory aside, and add it again"
+            + "Its state matches its own hash, so it is kept. To take the majority's instead, stop this member, "
+            + "move member/tree.db* out of its data directory, and start it again"
     }
 
     private static func describe(_ difference: StateDifference, _ others: String) -> String {

@@ -73,6 +73,9 @@ final class ReplicaLog: Sendable {
         case .v3AuthDisabled:
             server.log(.notice, ZapEntry("disabled authentication"), classic: "auth: disabled auth of the v3 API")
         case .comparison(let finding, let marker): ComparisonLog.write(finding, marker: marker, to: server)
+        case .stateSuspected(let reason):
+            server.warning("checking the state of this member, which feeds no backup or archive meanwhile: \(reason)")
+        case .stateSound: server.notice("the state of this member matches its hash")
         case .divergedEarlier(let marker):
             server.error("this member has diverged from the majority; \(ComparisonLog.consequence(marker: marker))")
         case .divergenceNotRecorded(let reason):

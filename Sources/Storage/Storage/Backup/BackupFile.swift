@@ -45,28 +45,23 @@ package enum BackupFile {
         }
     }
 
-    /// Makes a backup that is read from the state database while it is sent. Reading it verifies the checksum of every page.
+    /// Makes a backup that is read from the state database while it is sent. The state hash is verified first, and
+    /// reading it verifies the checksum of every page.
     package static func stream(_ frozen: FrozenState, identity: Identity, cancellation: CancellationToken = CancellationToken())
         throws(StorageError) -> (source: CopySource, manifest: BackupManifest)
     {
-        try StateStream.open(frozen, cancellation) { (file) throws(StorageError) in
+        try frozen.withReader(cancellation) { (reader) throws(StorageError) in _ = try StateCheck.requireHash(reader) }
+        return try StateStream.open(frozen, cancellation) { (file) throws(StorageError) in
             try writeManifest(file, identity)
             return try readManifest(file)
         }
     }
 
-    /// Writes a streamed backup to a new, durable file. Its pages and its state hash are verified, but for long v3 values the hash
-    /// takes the stored checksums, which `StateScrub` compares with the values.
+    /// Writes a streamed backup to a new, durable file, if the state passes `StateCheck`.
     static func write(_ frozen: FrozenState, identity: Identity, to path: String, _ cancellation: CancellationToken)
         throws(StorageError)
     {
-        try frozen.reading { () throws(StorageError) in
-            let connection = try frozen.connect()
-            defer { connection.close() }
-            connection.interrupt { cancellation.isCancelledAfterPause() || (try? frozen.requireFrozen()) == nil }
-            let reader = try StateReader(connection)
-            try StateSummary(reader, readsLongValues: false).require(try reader.state(), file: frozen.path)
-        }
+        try StateCheck.run(frozen, cancellation)
         let partial = path + ".partial"
         try FileOperations.remove(partial)
         let source = try stream(frozen, identity: identity, cancellation: cancellation).source
@@ -205,7 +200,7 @@ package enum BackupFile {
     package static func inspect(
         at path: String, _ cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> (manifest: BackupManifest, revision: Int64) {
-        let connection = try open(path, checksIntegrity: true, cancellation)
+        let connection = try open(path, cancellation)
         defer { connection.close() }
         var manifest = try readManifest(connection)
         let contents = try ManifestDatabase.verify(connection) { found in
@@ -228,18 +223,18 @@ package enum BackupFile {
 
     /// Reads the manifest, the `state` row and the timeline number, without verifying the keys.
     static func readMetadata(_ path: String) throws(StorageError) -> (BackupManifest, StateMetadata, timeline: UInt32) {
-        let connection = try open(path, checksIntegrity: false, CancellationToken())
+        let connection = try open(path, CancellationToken())
         defer { connection.close() }
         let reader = try StateReader(connection)
         return (try readManifest(connection), try reader.state(), try reader.timeline())
     }
 
-    private static func open(_ path: String, checksIntegrity: Bool, _ cancellation: CancellationToken) throws(StorageError)
+    private static func open(_ path: String, _ cancellation: CancellationToken) throws(StorageError)
         -> Connection
     {
         try FileOperations.requireFile(path, followLinks: true)
         let connection = try ManifestDatabase.open(
-            path, manifest: "backup", createdBy: manifestSQL, checksIntegrity: checksIntegrity, cancellation)
+            path, manifest: "backup", createdBy: manifestSQL, cancellation)
         guard let connection else {
             throw .rejected("\(path) is not an etclite backup: it has no table backup with the expected definition")
         }

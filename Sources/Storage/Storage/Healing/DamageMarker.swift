@@ -10,7 +10,7 @@ package struct DamageMarker {
     package init(in directory: DataDirectory) { self.directory = directory }
 
     package var path: String { directory.member + "/needs-healing" }
-    /// The directory that has the files which the last healing replaced.
+    /// The directory that has the files which the last healing replaced. Those of the healing before are in its `earlier`.
     package var keptPath: String { directory.member + "/damaged" }
     package var exists: Bool { FileOperations.exists(path) }
     /// The error that was found first; nil if it could not be recorded.
@@ -26,9 +26,22 @@ package struct DamageMarker {
     /// Whether the member has diverged, also if an interrupted healing has already moved the `DivergenceMarker`.
     package var isDiverged: Bool { DivergenceMarker.exists(in: directory) || FileOperations.exists(path + "/diverged") }
 
+    /// Whether an interrupted healing has begun to move the files.
+    var hasFiles: Bool {
+        FileOperations.exists(path + "/tree.db") || FileOperations.exists(path + "/earlier")
+            || FileOperations.exists(path + "/history")
+    }
+
+    /// The reason why an operator must act before another healing. Unlike a count in the process, it outlasts a supervisor's restarts.
+    package var obstacle: String? {
+        guard FileOperations.exists(keptPath + "/earlier/earlier") else { return nil }
+        return "This member has healed three times already; check its disk and memory, then remove \(keptPath) and start it again"
+    }
+
     /// Creates the marker durably, unless it exists.
     package func create(reason: String) throws(StorageError) {
         try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
+            if let files = FileSystem.simulated { return files.makeDirectory(path) }
             guard mkdir(path, 0o700) == 0 || errno == EEXIST else {
                 throw FileOperations.makeError("cannot create \(path)", errno)
             }
@@ -38,11 +51,18 @@ package struct DamageMarker {
         if self.reason == nil { try? FileOperations.replace(path + "/reason", with: reason) }
     }
 
-    /// Moves the state database into the marker. The history of a diverged member follows, because it may be wrong too.
-    func setAside() throws(StorageError) {
-        // The `DivergenceMarker` moves last: until then, the offline tools must see it beside the wrong files.
-        let names =
-            (SnapshotFile.suffixes + ["-checkpoint"]).map { "tree.db" + $0 } + (isDiverged ? ["history", "diverged"] : [])
+    /// Removes a marker that has no files, because its state database has proved to be sound.
+    func remove() throws(StorageError) {
+        try FileOperations.removeTree(path)
+        try FileOperations.synchronize(directory.member)
+    }
+
+    /// Moves the state database into the marker. The history of a diverged member always goes too, because it may be wrong.
+    func setAside(withHistory: Bool) throws(StorageError) {
+        // The history moves first, because only the state database shows that it must. The `DivergenceMarker` moves last: until
+        // then, the offline tools must see it beside the wrong files.
+        let stateNames = (SnapshotFile.suffixes + ["-checkpoint"]).map { "tree.db" + $0 }
+        let names = (withHistory || isDiverged ? ["history"] : []) + stateNames + ["diverged"]
         for name in names where FileOperations.kind(directory.member + "/" + name) != nil {
             let (source, target) = (directory.member + "/" + name, path + "/" + name)
             if FileOperations.kind(target) == nil {
@@ -56,9 +76,9 @@ package struct DamageMarker {
         try FileOperations.synchronize(directory.member)
     }
 
-    /// Ends the healing. Only the latest damaged files are kept.
+    /// Ends the healing. Only an operator removes damaged files, which may have the last copy of a key.
     func retire() throws(StorageError) {
-        try FileOperations.removeTree(keptPath)
+        if FileOperations.exists(keptPath) { try FileOperations.rename(keptPath, to: path + "/earlier") }
         Failpoint.hit("heal.before-finish")
         try FileOperations.rename(path, to: keptPath)
     }
@@ -67,7 +87,7 @@ package struct DamageMarker {
 extension FileOperations {
     /// Removes a file, or a directory with its contents. Does not follow links.
     package static func removeTree(_ path: String) throws(StorageError) {
-        guard kind(path) == .directory else { return try remove(path) }
+        guard kind(path) == .directory, FileSystem.simulated == nil else { return try remove(path) }
         for name in names(in: path) { try removeTree(path + "/" + name) }
         guard rmdir(path) == 0 else { throw .failed("cannot remove \(path): \(errorText(errno))") }
     }

@@ -19,6 +19,8 @@ package final class StateRepair {
     private let directory: DataDirectory
     private let marker: DamageMarker
     private let log: LogStore
+    /// Whether the member may have applied entries to wrong rows, and so recorded wrong outcomes.
+    private var isHistoryInDoubt = false
 
     /// Opens the log, and throws unless it is intact. The caller holds the directory's lock.
     package init(_ directory: DataDirectory) throws(StorageError) {
@@ -38,13 +40,30 @@ package final class StateRepair {
     /// Where to put a replacement. The directory is emptied at start-up.
     package var replacementPath: String { directory.transfer + "/replacement" }
 
-    /// Removes the leftovers of an attempt and, if space is short, the files that an earlier healing has kept.
-    package func makeRoom() throws(StorageError) {
+    /// Checks the state database once more, and removes the marker if it is sound. The error that led here may have been a passing
+    /// one, and this may be the last good copy.
+    ///
+    /// - Returns: False if the state is sound. A cancelled check returns true.
+    package func confirmDamage(isCancelled: @escaping () -> Bool) throws(StorageError) -> Bool {
+        guard FileOperations.exists(directory.stateDatabase), !marker.hasFiles, try log.pendingInstallation() == nil else {
+            return true
+        }
+        do throws(StorageError) {
+            let state = try StateCheck.run(directory.stateDatabase, isCancelled: isCancelled)
+            guard state.applied.index >= log.compactionPoint.position.index else { return true }
+        } catch {
+            guard error.writeStall == nil else { throw error }
+            // No row of a page with a wrong checksum was ever used.
+            isHistoryInDoubt = error.isCorruption && !error.description.contains("the checksum of page")
+            return true
+        }
+        try marker.remove()
+        return false
+    }
+
+    /// Removes the leftovers of an attempt.
+    package func discardReplacement() throws(StorageError) {
         for suffix in SnapshotFile.suffixes { try FileOperations.remove(replacementPath + suffix) }
-        guard let bytes = FileOperations.size(directory.stateDatabase), let free = FileOperations.freeBytes(directory.member),
-            free < 2 * bytes + SpaceBudget.headroomBytes
-        else { return }
-        try FileOperations.removeTree(marker.keptPath)
     }
 
     /// Checks that the verified snapshot at `replacementPath` fits the log.
@@ -83,6 +102,8 @@ package final class StateRepair {
         let state = try replay.run(upTo: max(recorded, log.compactionPoint.position.index.value), into: replacementPath).state
         try contents.requireCoverage(of: state, file: directory.history)
         try requireChain(after: contents.link(at: state.applied.index))
+        // The replay has reproduced every state that was recorded after a sound base snapshot.
+        isHistoryInDoubt = false
         return .stateWithinLog
     }
 
@@ -93,7 +114,7 @@ package final class StateRepair {
         try marker.create(reason: reason)
         Failpoint.hit("heal.obtained")
         if replacement != .emptyState { try SnapshotInstall.stage(replacementPath, in: directory) }
-        try marker.setAside()
+        try marker.setAside(withHistory: isHistoryInDoubt)
         if case .stateBeyondLog(let manifest) = replacement { try log.beginInstall(manifest) }
         if replacement != .emptyState { try SnapshotInstall.swap(in: directory) }
         if try log.pendingInstallation() != nil { try log.finishInstall() }

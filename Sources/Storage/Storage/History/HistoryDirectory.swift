@@ -164,13 +164,26 @@ private struct Listing {
         throw .rejected("\(foreign.path) belongs to timeline \(foreign.timeline), not to \(expected); move it out of \(path)")
     }
 
-    /// Joins the files to one history. A segment that proves to be damaged on the way becomes unreadable.
+    /// Joins the files to one history. A segment that proves to be damaged or is outvoted on the way becomes unreadable.
     mutating func link(current: HistoryPosition?) throws(StorageError) -> RecordedHistory {
         while true {
             do throws(StorageError) {
-                let history = try RecordedHistory(segments, bases: bases.map(\.mark.position), current: current)
-                for base in bases { try require(base, agreesWith: history) }
-                return history
+                let voters = segments
+                var outvoted: [String: UInt64] = [:]
+                func isSettled(at index: UInt64) -> Bool {
+                    guard let losers = ArchiveVote(voters, at: index).outvoted else { return false }
+                    for loser in losers { outvoted[loser.path] = index }
+                    return true
+                }
+                let history = try RecordedHistory(
+                    segments, bases: bases.map(\.mark.position), current: current, isSettled: isSettled)
+                if outvoted.isEmpty { for base in bases { try require(base, agreesWith: history, isSettled) } }
+                if outvoted.isEmpty { return history }
+                for segment in voters {
+                    guard let index = outvoted[segment.path] else { continue }
+                    unreadable.append(.init(file: segment.header.file, error: ArchiveVote.error(for: segment.path, at: index)))
+                }
+                segments.removeAll { outvoted[$0.path] != nil }
             } catch {
                 guard case .corrupted(let file, _, _) = error, let offset = segments.firstIndex(where: { $0.path == file }),
                     (try? segments[offset].open().verify()) == nil
@@ -180,7 +193,9 @@ private struct Listing {
         }
     }
 
-    private func require(_ base: BaseSnapshot, agreesWith history: RecordedHistory) throws(StorageError) {
+    private func require(_ base: BaseSnapshot, agreesWith history: RecordedHistory, _ isSettled: (UInt64) -> Bool)
+        throws(StorageError)
+    {
         let mark = base.mark
         var conflict = bases.first { $0.mark.index == mark.index && $0.mark != mark }?.path
         if let item = history.parts.first(where: { $0.start <= mark.index && mark.index <= $0.end })?.segment {
@@ -192,7 +207,10 @@ private struct Listing {
                 } else {
                     try segment.position(at: mark.index) == (mark.position, mark.term)
                 }
-            if !isSame { conflict = item.path }
+            let isAccepted =
+                isSame
+                || ArchiveVote(segments, at: mark.index).confirms(mark, against: item.header.file.member) && isSettled(mark.index)
+            if !isAccepted { conflict = item.path }
         }
         guard let conflict else { return }
         throw .rejected(

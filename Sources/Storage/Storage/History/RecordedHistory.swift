@@ -25,8 +25,12 @@ package final class RecordedHistory: ChangeSource {
     ///   - bases: The states of base snapshots. One that no segment reaches forms an empty window.
     ///   - current: The present state of the member, if the segments are its own. Without a segment that reaches it, it forms an
     ///     empty window, because nothing has changed since.
+    ///   - isSettled: Is asked whether segments may disagree at an index, because the caller decides between them.
     /// - Throws: `corrupted` if two segments disagree about an entry, so that they belong to different histories.
-    package init(_ segments: [SegmentCatalog.Item], bases: [HistoryPosition] = [], current: HistoryPosition? = nil)
+    package init(
+        _ segments: [SegmentCatalog.Item], bases: [HistoryPosition] = [], current: HistoryPosition? = nil,
+        isSettled: (UInt64) -> Bool = { _ in false }
+    )
         throws(StorageError)
     {
         let ordered = segments.sorted {
@@ -41,10 +45,10 @@ package final class RecordedHistory: ChangeSource {
             }
             // No earlier segment starts later than this one, so the one that ends first ends within the other.
             guard header.end.index > last.end else {
-                try RecordedHistory.require(last.segment, agreesWithEndOf: segment)
+                try RecordedHistory.require(last.segment, agreesWithEndOf: segment, isSettled)
                 continue
             }
-            try RecordedHistory.require(segment, agreesWithEndOf: last.segment)
+            try RecordedHistory.require(segment, agreesWithEndOf: last.segment, isSettled)
             parts.append(Part(segment: segment, start: last.end))
             windows[windows.count - 1].end = header.end.position
         }
@@ -56,7 +60,9 @@ package final class RecordedHistory: ChangeSource {
         }
     }
 
-    private static func require(_ segment: SegmentCatalog.Item, agreesWithEndOf other: SegmentCatalog.Item) throws(StorageError) {
+    private static func require(
+        _ segment: SegmentCatalog.Item, agreesWithEndOf other: SegmentCatalog.Item, _ isSettled: (UInt64) -> Bool
+    ) throws(StorageError) {
         let mark = other.header.end
         let isSame =
             if let own = [segment.header.start, segment.header.end].first(where: { $0.index == mark.index }) {
@@ -64,7 +70,7 @@ package final class RecordedHistory: ChangeSource {
             } else {
                 try segment.open().position(at: mark.index) == (mark.position, mark.term)
             }
-        guard isSame, segment.header.timeline.cluster == other.header.timeline.cluster else {
+        guard isSame || isSettled(mark.index), segment.header.timeline.cluster == other.header.timeline.cluster else {
             throw .corrupted(
                 file: segment.path, location: "index \(mark.index)",
                 reason: "it belongs to another history than \(other.path); move the files of one of the two away")

@@ -11,7 +11,7 @@ final class ReplayRun {
     private static let batch = PageLimit(items: 2000, bytes: 4 << 20)
 
     private(set) var comparisons = HistoryReplay.Comparisons()
-    /// The errors of segments that could not be read.
+    /// The errors of segments that could not be read or were outvoted.
     private(set) var skipped: [StorageError] = []
     /// The entry that no file could supply, if that ended the run.
     private(set) var unreadableIndex: UInt64?
@@ -29,6 +29,7 @@ final class ReplayRun {
     private var candidates: [SegmentCatalog.Item] = []
     /// The recorded states that lie ahead, by index.
     private var expected: [UInt64: [(mark: StateMark, file: String)]] = [:]
+    private var outvoted: Set<String> = []
     private var storedIndex: UInt64?
 
     private var index: UInt64 { machine.applied.index.value }
@@ -92,9 +93,10 @@ final class ReplayRun {
     /// Continues in memory up to the next recorded state, which shows that the result was on the way to it.
     private func confirmByNextHash() throws(StorageError) {
         try admitSegments(startingUpTo: index)
-        guard comparisons.lastHashIndex != index, let item = nextSegment(), let next = expected.keys.min() else { return }
         (storedIndex, isStopped) = (nil, false)
-        try apply(item, upTo: min(next, item.header.end.index), isKept: false)
+        while comparisons.lastHashIndex != index, let item = nextSegment(), let next = expected.keys.min(), next > index {
+            try apply(item, upTo: min(next, item.header.end.index), isKept: false)
+        }
     }
 
     // MARK: Entries
@@ -124,7 +126,7 @@ final class ReplayRun {
     /// - Parameter isKept: False if the entries are applied only in memory.
     private func apply(_ item: SegmentCatalog.Item, upTo end: UInt64, isKept: Bool) throws(StorageError) {
         var (segment, limit) = (Segment?.none, ReplayRun.batch)
-        while index < end, !isStopped {
+        while index < end, !isStopped, !outvoted.contains(item.path) {
             var entries: [RecordedEntry] = []
             do {
                 if segment == nil { segment = try item.open() }
@@ -137,9 +139,10 @@ final class ReplayRun {
                 // The entries before the damage are still good.
                 limit = PageLimit(items: limit.items / 8)
             }
-            for recorded in entries where !isStopped {
+            for recorded in entries where !isStopped && !outvoted.contains(item.path) {
                 _ = try machine.apply(recorded.entry)
-                guard machine.revisions.current == recorded.revision, machine.tree.index == recorded.keysIndex else {
+                let isSame = machine.revisions.current == recorded.revision && machine.tree.index == recorded.keysIndex
+                guard isSame || outvote(item.path) else {
                     throw mismatch(item.path, "revision \(recorded.revision) and v2 index \(recorded.keysIndex)")
                 }
                 try compareRecordedStates()
@@ -211,13 +214,27 @@ final class ReplayRun {
     private func compareRecordedStates() throws(StorageError) {
         guard let marks = expected.removeValue(forKey: index) else { return }
         let found = StateMark(machine.state)
-        for (mark, file) in marks where mark != found {
+        for (mark, file) in marks where mark != found && !outvote(file) {
             let position = mark.position
             throw mismatch(
                 file, "the state hash \(mark.hash.hex), revision \(position.revision) and v2 index \(position.keysIndex)")
         }
+        guard marks.contains(where: { $0.mark == found }) else { return }
         if comparisons.lastHashIndex != index { comparisons.hashes += 1 }
         comparisons.lastHashIndex = index
+    }
+
+    /// Stops using a segment that contradicts the replay, if two other members agree with it. Their hashes must still be reproduced.
+    private func outvote(_ path: String) -> Bool {
+        let voters = (replay.history?.segments ?? []).filter { !outvoted.contains($0.path) }
+        guard let member = voters.first(where: { $0.path == path })?.header.file.member,
+            ArchiveVote(voters, at: index).confirms(StateMark(machine.state), against: member)
+        else { return false }
+        outvoted.insert(path)
+        skipped.append(ArchiveVote.error(for: path, at: index))
+        candidates.removeAll { $0.path == path }
+        expected = expected.mapValues { $0.filter { $0.file != path } }.filter { !$0.value.isEmpty }
+        return true
     }
 
     private func mismatch(_ file: String, _ recorded: String) -> StorageError {

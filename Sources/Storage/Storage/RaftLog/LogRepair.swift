@@ -97,7 +97,7 @@ package struct LogRepair {
     private func durableState(historyEvents: Int) throws(StorageError) -> LogPosition {
         let state = try StateWriter(directory.stateDatabase, historyEvents: historyEvents)
         defer { state.closeWithoutWriting() }
-        try Verification.requireStateHash(of: state.reader(), at: directory.stateDatabase)
+        try StateCheck.run(directory.stateDatabase)
         guard try state.checkpoint(.full, timeoutMilliseconds: 1000).isComplete else {
             throw Self.blocked(directory.stateDatabase)
         }

@@ -8,6 +8,12 @@ package final class CancellationToken: Sendable {
 
     package init() {}
 
+    /// A token that cancels itself when the worker finds `condition` true.
+    package convenience init(when condition: @escaping @Sendable () -> Bool) {
+        self.init()
+        throttle { [weak self] in if condition() { self?.cancel() } }
+    }
+
     package var isCancelled: Bool { flag.load(ordering: .relaxed) }
 
     package func cancel() {

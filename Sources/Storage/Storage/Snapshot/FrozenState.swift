@@ -25,6 +25,20 @@ package final class FrozenState: Sendable {
         return try result.get()
     }
 
+    /// Like `reading`, with a reader whose queries `cancellation` paces and interrupts.
+    func withReader(_ cancellation: CancellationToken, _ body: (StateReader) throws(StorageError) -> Void) throws(StorageError) {
+        // Before SQLite 3.41, the integrity check reads all pages without calling the progress handler.
+        file.check.withLock { $0 = cancellation }
+        defer { file.check.withLock { $0 = nil } }
+        do throws(StorageError) {
+            try reading { () throws(StorageError) in
+                let connection = try connect()
+                defer { connection.close() }
+                try body(StateReader(connection))
+            }
+        } catch { throw cancellation.isCancelled ? .rejected("the check of \(path) was cancelled") : error }
+    }
+
     /// Also counts as a use of the file.
     func requireFrozen() throws(StorageError) {
         file.isUsed.store(true, ordering: .relaxed)
@@ -41,6 +55,9 @@ private final class FrozenFile: EarlierFile, Sendable {
     let saved: SavedPages
     let isUsed = Atomic(true)
     let thawReason = Mutex<String?>(nil)
+    /// The token of the check that reads the file, if any.
+    let check = Mutex<CancellationToken?>(nil)
+    private let reads = Atomic(0)
     private let pageBytes: Int
 
     init(size: Int, pageBytes: Int, directory: String) {
@@ -61,7 +78,11 @@ private final class FrozenFile: EarlierFile, Sendable {
     }
 
     func restore(_ bytes: UnsafeMutableRawBufferPointer, at offset: Int) -> Bool {
-        pages(in: offset..<offset + bytes.count).allSatisfy { start in
+        if reads.add(1, ordering: .relaxed).newValue.isMultiple(of: 32), let check = check.withLock({ $0 }) {
+            isUsed.store(true, ordering: .relaxed)
+            if check.isCancelledAfterPause() || thawReason.withLock({ $0 != nil }) { return false }
+        }
+        return pages(in: offset..<offset + bytes.count).allSatisfy { start in
             let part = max(start, offset)..<min(start + pageBytes, offset + bytes.count)
             let target = UnsafeMutableRawBufferPointer(rebasing: bytes[part.lowerBound - offset..<part.upperBound - offset])
             return saved.read(UInt32(start / pageBytes), into: target, from: part.lowerBound - start)

@@ -1,5 +1,4 @@
 import Codec
-import Glibc
 import Raft
 import SQLite
 import V2Store
@@ -102,21 +101,16 @@ package enum SnapshotFile {
     }
 
     /// Checks that a received, untrusted file belongs to this cluster and can be installed: the schema, the manifest, the
-    /// counters, the members and the users.
+    /// counters and, whatever its size, `StateCheck`.
     ///
-    /// The keys of a large file are not read: the sender has verified their pages, the transfer has a checksum, and `StateScrub`
-    /// checks them after the installation. None of that protects a file so old that it has no page checksums, which is therefore
-    /// verified completely, like a small one.
-    ///
-    /// - Parameters:
-    ///   - fullCheckBytes: The largest file that is verified completely. The default takes a few seconds.
-    ///   - checkVersion: Returns the reason, if any, why the receiver cannot run at the given cluster version.
+    /// - Parameter checkVersion: Returns the reason, if any, why the receiver cannot run at the given cluster version.
     package static func verify(
-        _ path: String, cluster: MemberID, fullCheckBytes: Int = 128 << 20, checkVersion: (String) -> String? = { _ in nil }
+        _ path: String, cluster: MemberID, cancellation: CancellationToken = CancellationToken(),
+        checkVersion: (String) -> String? = { _ in nil }
     ) throws(StorageError) -> SnapshotManifest {
         try FileOperations.requireFile(path, followLinks: false)
         guard
-            let connection = try ManifestDatabase.open(path, manifest: "snapshot", createdBy: manifestSQL, checksIntegrity: false)
+            let connection = try ManifestDatabase.open(path, manifest: "snapshot", createdBy: manifestSQL, cancellation)
         else {
             throw .corrupted(file: path, location: "the schema", reason: "it has no table snapshot with the expected definition")
         }
@@ -125,10 +119,7 @@ package enum SnapshotFile {
         guard manifest.cluster == cluster else {
             throw .rejected("\(path) is a snapshot of cluster \(manifest.cluster), not of \(cluster)")
         }
-        if !connection.hasPageChecksums || FileOperations.size(path) ?? 0 <= fullCheckBytes {
-            try ManifestDatabase.requireIntegrity(connection)
-            try ManifestDatabase.verify(connection) { [("snapshot.nodes", "\(manifest.nodes)", "\($0.summary.nodes)")] }
-        }
+        try ManifestDatabase.verify(connection) { [("snapshot.nodes", "\(manifest.nodes)", "\($0.summary.nodes)")] }
         let reader = try StateReader(connection)
         let state = try reader.state()
         _ = try reader.access()
@@ -144,27 +135,6 @@ package enum SnapshotFile {
             throw .corrupted(file: path, location: "table state", reason: "the v2 index or a revision is out of range")
         }
         return manifest
-    }
-
-    /// Reads the file once, in order, and throws unless each page has its checksum. For a transfer without a checksum of its own.
-    package static func verifyPages(_ path: String, isCancelled: () -> Bool = { false }) throws(StorageError) {
-        let (pageBytes, hasChecksums) = try mapErrors { () throws(SQLiteError) in
-            let connection = try Connection(path, as: .immutable)
-            defer { connection.close() }
-            _ = try connection.integer("PRAGMA page_count")
-            return (try connection.pageBytes(), connection.hasPageChecksums)
-        }
-        guard hasChecksums else { return }
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { throw FileOperations.makeError("cannot open \(path)", errno) }
-        defer { close(file) }
-        var page = [UInt8](repeating: 0, count: pageBytes)
-        for number in stride(from: 1, through: (FileOperations.size(path) ?? 0) / pageBytes, by: 1) {
-            guard !isCancelled() else { throw .failed("the verification of \(path) was cancelled") }
-            guard read(file, &page, pageBytes) == pageBytes, PageChecksum.isValid(page, number: UInt32(clamping: number)) else {
-                throw .corrupted(file: path, location: "page \(number)", reason: "its checksum is wrong")
-            }
-        }
     }
 
     /// Above any value that a restore may set, and far from overflowing.

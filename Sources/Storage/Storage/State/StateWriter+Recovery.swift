@@ -56,28 +56,7 @@ extension StateWriter {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
         defer { connection.close() }
         guard try mapErrors({ () throws(SQLiteError) in try Migrator.version(of: connection) }) > 0 else { return }
-        let result = try mapErrors { () throws(SQLiteError) in try connection.text("PRAGMA integrity_check(1)") ?? "" }
-        guard result == "ok" else { throw .corrupted(file: path, location: "PRAGMA integrity_check", reason: result) }
-        let reader = try StateReader(connection)
-        let state = try reader.state()
-        let found = try StateSummary(reader).hash
-        guard state.hash == found else {
-            throw .corrupted(
-                file: path, location: "table nodes",
-                reason:
-                    "the computed state hash is \(found.hex), but \(state.hash.hex) is stored; \(StorageError.corruptionRemedy)")
-        }
-        if let problem = try ValueLog.findProblem(reader) {
-            throw .corrupted(file: path, location: "table change_values", reason: "\(problem); \(StorageError.corruptionRemedy)")
-        }
-        if let problem = try reader.findMVCCProblem(state) {
-            throw .corrupted(
-                file: path, location: "tables newest, deleted and revisions",
-                reason: "\(problem); \(StorageError.corruptionRemedy)")
-        }
-        if let problem = try reader.findEventProblem(state) {
-            throw .corrupted(file: path, location: "table events", reason: "\(problem); \(StorageError.corruptionRemedy)")
-        }
+        let state = try StateCheck.run(StateReader(connection)).state
         // On a full disk the WAL stays, and the next start verifies the file again.
         guard FileOperations.hasSpaceToCheckpoint(at: path) else { return }
         do {

@@ -81,7 +81,7 @@ int etclite_disk_append(const char *path, const void *bytes, int64_t count);
 int etclite_disk_overwrite(const char *path, const void *bytes, int64_t count);
 /* True while the volume of `path` is full. */
 int etclite_disk_is_full(const char *path);
-/* Both return 0, or -1 if the file does not exist. */
+/* Both take a file, or a directory with its contents, and return 0, or -1 if it does not exist. */
 int etclite_disk_remove(const char *path);
 int etclite_disk_rename(const char *old_path, const char *new_path);
 /* Syncs a file, or the entries of a directory. Returns 0 or a SQLite code. */

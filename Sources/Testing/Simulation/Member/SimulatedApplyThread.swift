@@ -73,10 +73,14 @@ final class SimulatedApplyThread: StateQueue {
             machine.largeDeletionLimit = large == 0 ? nil : LargeDeletionLimit(RangeLimit(keys: large))
             let outcome = try applyOrDiverge(entry, to: machine)
             if !machine.largeDeletions.isEmpty { world.count("large deletions") }
-            world.applied(entry, outcome, on: member)
-            let hash = exactHash(of: machine, after: entry, outcome)
-            world.checks.applied(entry, hash: hash, by: loop.id)
-            if machine.isRecording { world.checks.history.applied(entry, outcome, hash: hash) }
+            if let reference = loop.host.reference {
+                reference.apply(entry, for: member)
+            } else {
+                world.applied(entry, outcome, to: machine, on: member)
+                let hash = exactHash(of: machine, after: entry, outcome)
+                world.checks.applied(entry, hash: hash, by: loop.id)
+                if machine.isRecording { world.checks.history.applied(entry, outcome, hash: hash) }
+            }
             batch.add(entry, world.settings.plantedBug?.distort(outcome) ?? outcome, of: machine)
         }
         queuedEntries -= entries.count
@@ -116,6 +120,7 @@ final class SimulatedApplyThread: StateQueue {
             try member.swapState()
             try member.log.finishInstall()
             let machine = member.stateMachine
+            loop.host.reference = nil
             world.count("snapshots installed")
             world.checks.installed(position, hash: machine.state.hash, by: loop.id)
             loop.post(.installed(AppliedState(machine)))

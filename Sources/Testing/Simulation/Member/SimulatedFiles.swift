@@ -19,6 +19,15 @@ final class SimulatedFiles: ReplicaFiles {
 
     func recordDivergence() { loop.host.isDiverged = true }
     func ensureBallastFile() {}
+    func suspendArchiving(_ isSuspended: Bool) {}
+
+    func checkState(onSound: @escaping () -> Void) {
+        loop.run(after: loop.random.within(1_000...2_000_000)) { [loop] (member) throws(StorageError) in
+            loop.world.count("checks after a suspicion")
+            try StateCheck.run(member.directory.stateDatabase)
+            onSound()
+        }
+    }
 
     func remove(_ path: String) {
         verified[path] = nil
@@ -105,9 +114,10 @@ final class SimulatedFiles: ReplicaFiles {
             return reply(.failed("interrupted"))
         }
         try FileOperations.synchronize(path)
-        verified[path] = try SnapshotFile.verify(path, cluster: World.cluster)
-        // The server leaves the keys to the scrub. Here they show whether the stream was one consistent state.
-        try Verification.requireStateHash(of: StateReader(path: path, as: .immutable), at: path)
+        do { verified[path] = try SnapshotFile.verify(path, cluster: World.cluster) } catch {
+            guard error.isCorruption, loop.world.hadPageFault else { throw error }
+            loop.world.count("damaged snapshots rejected")
+        }
         loop.world.count("snapshots received")
         loop.host.history.gapEnds.insert(sent.position.index.value)
         let announced = SnapshotCopy(
@@ -118,7 +128,9 @@ final class SimulatedFiles: ReplicaFiles {
     /// Reports the result of the verification in `receive`, where a storage error can end the process.
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
         let snapshot = verified[path].map { SnapshotCopy(path, $0) }
-        loop.execute { completion(snapshot.map { .success($0) } ?? .failure(CopyFailure("not received", isDiskFull: false))) }
+        loop.execute {
+            completion(snapshot.map { .success($0) } ?? .failure(CopyFailure("unsound", isDiskFull: false, isCorruption: true)))
+        }
     }
 
     func takeVerified(_ path: String) -> SnapshotManifest? { verified.removeValue(forKey: path) }

@@ -43,6 +43,8 @@ final class SimulatedMember {
     var id: MemberID { loop.id }
     var directory: DataDirectory { loop.host.directory }
     var machine: ReplicaMachine { replica.node.machine }
+    /// A member answers from a stale page until it notices, so clients that check their answers avoid it.
+    var servesClients: Bool { isPublished && loop.host.reference == nil }
     private var world: World { loop.world }
 
     init(_ stores: OpenedMember, on loop: SimulatedLoop) throws(StorageError) {
@@ -73,6 +75,7 @@ final class SimulatedMember {
     func start() {
         replica.start { [weak self] in self?.isPublished = true }
         links.connect()
+        if loop.host.reference != nil { world.scheduleScrub(of: self) }
         if archiver != nil { loop.run(after: 0) { (member) throws(StorageError) in try member.archiver?.run() } }
     }
 
@@ -148,8 +151,10 @@ final class SimulatedMember {
         switch finding {
         case .diverged where world.settings.divergingHost == world.hostIndex(of: id): world.count("divergences found")
         case .diverged: world.checks.report("false alarm", "\(id): \(finding)")
-        case .disputed, .resolved, .peerStatus:
-            if world.settings.divergingHost == nil { world.checks.report("false alarm", "\(id): \(finding)") }
+        case .outvoted, .disputed, .resolved, .peerStatus:
+            if world.settings.divergingHost == nil, !world.hadPageFault {
+                world.checks.report("false alarm", "\(id): \(finding)")
+            }
         }
     }
 }

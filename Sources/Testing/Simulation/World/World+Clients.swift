@@ -10,8 +10,8 @@ extension World {
     /// Returns a member that accepts clients. It is usually the leader, because followers only forward, but sometimes another
     /// member, which may wrongly believe that it leads.
     func pickServer(_ random: inout SimulatedRandom, leaderPercent: Double = 30) -> SimulatedMember? {
-        if random.happens(leaderPercent), let leader, leader.isPublished { return leader }
-        let members = runningMembers.filter { $0.isPublished && !$0.loop.host.isFull && !$0.replica.membership.isLearner }
+        if random.happens(leaderPercent), let leader, leader.servesClients { return leader }
+        let members = runningMembers.filter { $0.servesClients && !$0.loop.host.isFull && !$0.replica.membership.isLearner }
         let awake = members.filter { $0.pausedUntil <= now }
         let choice = random.happens(80) ? awake : members
         return choice.isEmpty ? nil : random.pick(choice)
@@ -150,11 +150,11 @@ extension World {
     }
 
     /// Called by the apply thread, before any client can learn the outcome.
-    func applied(_ entry: LogEntry, _ outcome: AppliedOutcome, on member: SimulatedMember) {
+    func applied(_ entry: LogEntry, _ outcome: AppliedOutcome, to machine: StateMachine, on member: SimulatedMember) {
         recordFailover(entry.payload.request)
         if case .membership = outcome { handleMembershipChange(at: entry.index, on: member) }
-        checks.checkMVCCResult(entry, outcome, of: member.stateMachine, by: member.id)
-        observe(entry, outcome, hasLargeDeletions: !member.stateMachine.largeDeletions.isEmpty)
+        checks.checkMVCCResult(entry, outcome, of: machine, by: member.id)
+        observe(entry, outcome, hasLargeDeletions: !machine.largeDeletions.isEmpty)
         let clientOutcome: KeyOperation.Outcome?
         switch outcome {
         case .event: clientOutcome = .done

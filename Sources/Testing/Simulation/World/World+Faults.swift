@@ -55,6 +55,10 @@ extension World {
             // Counted when the image is restored.
             saveImage(of: victim)
             return nil
+        case .lostPageWrite, .misdirectedPageWrite:
+            // Counted when the page is replaced.
+            beginPageFault(kind, on: victim)
+            return nil
         case .fullLeader:
             guard let leader else { return nil }
             fillLeader(leader)
@@ -196,6 +200,7 @@ extension World {
         case .lossyNetwork: network.extraLossPercent = 0
         case .interruptedSnapshots: faults.interruptsSnapshots = false
         case .membership: retire(id)
+        case .lostPageWrite, .misdirectedPageWrite: finishPageFault(kind, on: id)
         case .oldDisk: advanceRollback()
         case .longReader: hosts[hostIndex(of: id)].member?.outsideReader = nil
         default: network.heal()

@@ -14,21 +14,22 @@ extension World {
     /// Whether a majority of voters stays intact without this member, given the other operations in progress.
     func mayLose(_ id: MemberID) -> Bool {
         let voters = MembershipRules.configuration(of: members).voters
-        let unreliable = hosts.count { voters.contains($0.id) && ($0.isGone || $0.isSuspect) && $0.id != id }
-        return faults.isOperatorIdle && voters.contains(id) && voters.count >= 3 && unreliable + 1 <= (voters.count - 1) / 2
+        let unreliable = hosts.count { voters.contains($0.id) && ($0.isGone || $0.isUnreliable) && $0.id != id }
+        return faults.isOperatorIdle && hosts[hostIndex(of: id)].reference == nil && voters.contains(id) && voters.count >= 3
+            && unreliable + 1 <= (voters.count - 1) / 2
     }
 
     func changeMembership() -> MemberID? {
         guard faults.isOperatorIdle, leader != nil else { return nil }
         let voters = MembershipRules.configuration(of: members).voters
         guard hosts.count < 15 else { return nil }
-        if voters.count > 2, faults.random.happens(50), !hosts.contains(where: \.isSuspect) {
+        if voters.count > 2, faults.random.happens(50), !hosts.contains(where: \.isUnreliable) {
             let id = faults.random.pick(voters)
             faults.toRemove.append(id)
             return id
         }
         // A new member counts before it runs: if one more member were lost, the cluster might never regain a majority.
-        let unreliable = hosts.count { voters.contains($0.id) && $0.isSuspect }
+        let unreliable = hosts.count { voters.contains($0.id) && $0.isUnreliable }
         guard voters.count < 7, unreliable == 0 || unreliable + 1 <= voters.count / 2 else { return nil }
         let id = addHost()
         faults.toAdd.append(id)

@@ -72,9 +72,10 @@ extension World {
         hosts[slot].incarnation += 1
         let process = MemberProcess(member: id, incarnation: hosts[slot].incarnation)
         do {
+            guard try healIfMarked(hosts[slot]) else { return restart(id, after: 1_000_000) }
             let stores = try OpenedMember(hosts[slot].directory)
-            if hosts[slot].isSuspect || stores.hasLostFrames { try compareWithHash(stores) }
-            if !hosts[slot].isSuspect {
+            if hosts[slot].isSuspect || stores.hasLostFrames && hosts[slot].reference == nil { try compareWithHash(stores) }
+            if !hosts[slot].isUnreliable {
                 if stores.hasLostFrames { count("starts with a gap in the WAL") }
                 if stores.wasVerifiedDespiteMarker { checks.report("start", "\(id) read its whole state without any corruption") }
             }
@@ -115,6 +116,9 @@ extension World {
         let isPowerLoss = disk.hasCrashed(volume)
         let wasInjected = disk.hasFailed(volume) || isPowerLoss
         traceEvent("\(process.member) stops: \(error)")
+        if !wasInjected, hosts[slot].reference != nil, error.isDamage(toStateOf: hosts[slot].directory) {
+            return restartToHeal(hosts[slot], after: error)
+        }
         if case .corrupted = error, !isPowerLoss, hosts[slot].isSuspect {
             count("corruption detected")
             terminate(process.member)

@@ -47,7 +47,8 @@ extension World {
 
     /// The healthy voters, if they are a majority and can all reach each other.
     private var healthyMajority: [MemberID]? {
-        guard settings.guaranteesProgress, !isCalm, faults.isOperatorIdle, faults.oldDisk == nil, !faults.interruptsSnapshots,
+        guard settings.guaranteesProgress, !isCalm, faults.isOperatorIdle, faults.oldDisk == nil,
+            !hosts.contains(where: { $0.reference != nil }), !faults.interruptsSnapshots,
             network.extraLossPercent == 0
         else { return nil }
         let voters = MembershipRules.configuration(of: newestMembership.members).voters
@@ -63,7 +64,7 @@ extension World {
         guard isKnown(id) else { return false }
         let host = hosts[hostIndex(of: id)]
         guard let member = host.member else { return false }
-        return member.pausedUntil <= now && !host.isFull && !host.isSlow && !host.isSuspect
+        return member.pausedUntil <= now && !host.isFull && !host.isSlow && !host.isUnreliable
     }
 
     /// Proposes a write that no client waits for.

@@ -59,6 +59,7 @@ extension World {
             checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
         }
         if checks.isPassing { checks.checkFinalState() }
+        if checks.isPassing { checkStates() }
         if checks.isPassing { checkArchive() }
         if checks.isPassing {
             // Operations that are still pending may have taken effect and been observed by other clients.
@@ -72,7 +73,10 @@ extension World {
             faults: faults.counts, counts: counts,
             completed: workload.succeeded, unknown: workload.unknown, applied: checks.applied.value,
             failoverTimes: failoverTimes, settings: settings.text)
-        for host in hosts { host.member.take()?.stop() }
+        for host in hosts {
+            host.member.take()?.stop()
+            host.reference = nil
+        }
         time = SimulatedTime()
         return outcome
     }
@@ -191,7 +195,7 @@ extension World {
             return false
         }
         stopClients()
-        guard servedInCalm >= 10 else { return false }
+        guard servedInCalm >= 10, !hosts.contains(where: { $0.reference != nil && isMember($0.id) }) else { return false }
         let core = leader.machine.core
         for voter in core.configuration.voters {
             guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index else {

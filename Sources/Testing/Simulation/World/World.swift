@@ -187,6 +187,11 @@ final class SimulatedHost {
     var isSuspect = false
     /// Stands in for the divergence marker file.
     var isDiverged = false
+    /// Present from a lost page write until the state is sound again.
+    var reference: ReferenceState?
+    /// The state database at the start of a page fault.
+    var earlierState: [UInt8]?
+    var isUnreliable: Bool { isSuspect || reference != nil }
     var history = HistorySafety.Host()
 
     let volume: String

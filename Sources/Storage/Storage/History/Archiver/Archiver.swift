@@ -27,6 +27,8 @@ package final class Archiver {
     private var hasReportedMissingBase = false
     /// When an interruption of the recording was last reported, and whether its end has not been.
     private var reportedInterruption: (at: Int64, isOpen: Bool)?
+    /// While the member is under suspicion, it makes no base snapshot and archives nothing.
+    package var isSuspended = false
     /// As of the last step.
     package private(set) var status = ArchiverStatus()
 
@@ -62,7 +64,7 @@ package final class Archiver {
         let progress = inventory.update(at: time, retention: settings.retention)
         reportInterruption(progress, at: now)
         applyRetention(progress, at: now, neededBytes: neededBytes)
-        if inventory.isComplete {
+        if inventory.isComplete, !isSuspended {
             if !isStopping { startBaseIfDue(progress, at: time) }
             for (offset, shipper) in shippers.enumerated() {
                 shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: now)

@@ -18,6 +18,14 @@ package enum ArchiverEvent: Sendable {
     case progressNotStored(destination: String, StorageError)
     case unarchivedAtShutdown(destination: String, first: UInt64)
 
+    /// The corruption that was met while the state database was read or copied.
+    package var corruption: StorageError? {
+        switch self {
+        case .interrupted(_, let error), .baseFailed(let error, _): error.isCorruption ? error : nil
+        default: nil
+        }
+    }
+
     package var isWarning: Bool {
         switch self {
         case .segmentClosed, .resumed, .baseMade, .shippingRecovered: false

@@ -23,9 +23,8 @@ struct BaseMaker {
         let startedAt: Int64
     }
 
-    /// A base snapshot up to this size is compacted and fully verified. That holds back checkpoints and reads the file many times,
-    /// so a larger one is streamed with fewer checks. It is fully verified when it is used.
-    private static let maxVerifiedBytes = Failpoint.limit("ETCLITE_VERIFIED_BASE_BYTES", otherwise: 128 << 20)
+    /// A base snapshot up to this size is compacted. That holds back checkpoints, so a larger one is streamed.
+    private static let maxCompactedBytes = Failpoint.limit("ETCLITE_COMPACTED_BASE_BYTES", otherwise: 128 << 20)
 
     private let stateDatabase: String
     private let history: String
@@ -64,7 +63,7 @@ struct BaseMaker {
 
     /// The size of the next base snapshot. A streamed one includes the free pages.
     func expectedBytes(inUse bytes: Int) -> Int {
-        bytes > Self.maxVerifiedBytes ? max(bytes, FileOperations.size(stateDatabase) ?? 0) : bytes
+        bytes > Self.maxCompactedBytes ? max(bytes, FileOperations.size(stateDatabase) ?? 0) : bytes
     }
 
     func mayStart(at now: Int64) -> Bool { running == nil && staged == nil && now >= backoff.notBefore }
@@ -85,7 +84,7 @@ struct BaseMaker {
         let job = ArchiverJob(.base, on: host) { [freeze = host.freeze] (cancellation) throws(StorageError) in
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path))
             try FileOperations.remove(path)
-            if bytes > Self.maxVerifiedBytes, let frozen = freeze(cancellation) {
+            if bytes > Self.maxCompactedBytes, let frozen = freeze(cancellation) {
                 try BackupFile.write(frozen, identity: identity, to: path, cancellation)
             } else {
                 _ = try BackupFile.make(

@@ -1,0 +1,35 @@
+import Recovery
+import SQLite
+import Storage
+import TestSupport
+import Testing
+
+@Suite("An archive to which one member has sent wrong records")
+struct ArchiveVoteTests {
+    private let scratch = TestDirectory()
+
+    private static let wrongHashes = "UPDATE states SET state_hash = printf('%032d', 7) WHERE \"index\" > 35"
+    private static let wrongCounters = """
+        UPDATE states SET revision = revision + 1 WHERE "index" > 35; UPDATE log SET revision = revision + 1 WHERE "index" > 35
+        """
+
+    @Test(arguments: [wrongHashes, wrongCounters], [1, 2])
+    func onlyTwoGoodCopiesOutvoteIt(damage: String, goodCopies: Int) throws {
+        let (log, archive) = (ModelLog(), scratch("archive"))
+        let timeline = try ArchivingMember(scratch("bad"), log, member: 3, segmentEnds: [20, 60], bases: []).archive(to: archive)
+        try Connection(timeline + ArchivingMember.segment(21, 60, member: 3), as: .scratch).execute(damage)
+        try ArchivingMember(scratch("a"), log).archive(to: archive)
+        if goodCopies == 2 {
+            try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 48, 60], bases: [48]).archive(to: archive)
+        }
+        for index in [44, 60] {
+            let error = failure {
+                try ArchiveRestore(archive, to: .index(UInt64(index)))
+                    .run(as: Restore(name: nil, peerURLs: nil, token: "t"), into: scratch("new\(index)"))
+            }
+            try #require(error.isEmpty == (goodCopies == 2), "\(error)")
+            if error.isEmpty { #expect(try ModelLog.State(of: scratch("new\(index)"), bump: 1_000_000_000) == log.states[index]) }
+        }
+        if goodCopies == 2 { #expect(try "\(RestoreVerification(archive).problems)".contains("two other members contradict it")) }
+    }
+}
