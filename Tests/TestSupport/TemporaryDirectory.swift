@@ -13,8 +13,8 @@ package final class TemporaryDirectory: Sendable {
         return UInt64(status.f_bavail) * UInt64(status.f_frsize) >= 4 << 30 ? memory : "/tmp"
     }()
 
-    package init() throws {
-        var template = Array("\(Self.root)/etclite-test-XXXXXX".utf8CString)
+    package init(onDisk: Bool = false) throws {
+        var template = Array("\(onDisk ? "/var/tmp" : Self.root)/etclite-test-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { throw SystemCallError(call: "mkdtemp", code: errno) }
         path = String(decoding: template.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }

@@ -12,7 +12,7 @@ struct CheckpointPrefetchTests {
     private let path: String
 
     init() throws {
-        directory = try TemporaryDirectory()
+        directory = try TemporaryDirectory(onDisk: true)
         path = directory.file("log.db")
         try LogStore.create(path, identity: Logs.identity, hardState: HardState(term: 5))
     }
