@@ -64,7 +64,7 @@ struct DivergenceTests {
         try injectDivergence(in: cluster.members[1])
         try cluster.members[1].start()
         for member in cluster.members {
-            try member.awaitLog("refuses clients. Start or upgrade the missing members", within: 30)
+            try member.awaitLog("refuses clients. Start the missing members", within: 30)
             try expectRejections(from: member)
         }
     }

@@ -14,7 +14,7 @@ enum ComparisonLog {
             log.error("\(describe(difference, "the majority")); it refuses clients while both sides check their files")
         case .disputed(let difference):
             let advice =
-                "Start or upgrade the missing members; if there are none, stop all members, compare them with etcliteutl, "
+                "Start the missing members; if there are none, stop all members, compare them with etcliteutl, "
                 + "and start the correct one with --force-new-cluster"
             log.error(
                 "\(describe(difference, "a peer")), and neither has a majority; it raises CORRUPT and refuses clients. \(advice)")
