@@ -119,7 +119,7 @@ private enum PeerSeeds {
         func word(_ value: UInt64) -> [UInt8] { value.inLittleEndian }
         func body(_ parts: [UInt8]...) -> [UInt8] { Array(parts.joined()) }
         func hello(purpose: UInt8) -> [UInt8] {
-            body([1, 1, purpose], word(9), word(2), word(1), text("3.5.0"), text("3.0.0"), [15])
+            body([1, Handshake.protocolVersion, purpose], word(9), word(2), word(1), text("3.5.0"), text("3.0.0"))
         }
         let (heartbeat, file) = (encode([raft(.heartbeat(round: 1, commit: 2))]), bytes("contents"))
         var end = ByteWriter()
