@@ -67,7 +67,7 @@ struct ExpiryTests {
         try await second.stop()
     }
 
-    @Test("The clock starts no earlier than the newest entry, and advances from there")
+    @Test("The TTL clock starts no earlier than the newest entry, and advances from there")
     func clockStartsNoEarlierThanNewestEntry() async throws {
         #expect(WallClock.systemTime > 1_600_000_000 * Self.second)
         let ahead = WallClock.systemTime + 3600 * Self.second
@@ -82,10 +82,11 @@ struct ExpiryTests {
         try log.write(nil, [LogEntry(index: index, term: log.tail.position.term, payload: payload)])
         try log.close()
         let host = try await TestReplica(path)
-        #expect(try await host.status().now >= ahead)
+        #expect(try await host.status().ttlNow >= ahead)
         let stream = try await host.watch("/ttl", isStream: true)
         try await eventually(seconds: 3) { !stream.events.isEmpty }
-        #expect(try #require(stream.events.first).time >= ahead + Self.second / 2)
+        let (event, offset) = (try #require(stream.events.first), try await host.status().ttlClockOffset)
+        #expect(event.time < ahead && event.time + offset >= ahead + Self.second / 2)
         try await host.stop()
     }
 }

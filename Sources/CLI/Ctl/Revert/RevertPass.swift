@@ -25,7 +25,7 @@ struct RevertPass {
         _ plan: RevertPlan?, _ writer: inout Writer, _ body: (RevertStep, inout Writer) async throws -> Void
     ) async throws {
         let lost = if let plan { plan.lostDirectories } else { try await source.lostDirectories() }
-        if !lost.isComplete { warn("you may not read all parent directories; one that is gone is created again without its TTL") }
+        if !lost.isComplete { warn("a parent directory that you may not read, if it is gone, is created again without its TTL") }
         var planner = RevertPlanner(options, lost: lost)
         var hasWarned = false
         func visit(_ page: RevertPage) async throws {
