@@ -1,7 +1,7 @@
 import History
 import Raft
 
-/// What the members that feed an archive have recorded at one log index, so that one bad copy does not veto two good ones.
+/// The states that the members of an archive have recorded at one log index, so that one bad copy does not veto two good ones.
 ///
 /// Every segment has the counters after each entry, but a state hash only where its member flushed. The vote is therefore on the
 /// counters, and a replay decides between hashes.
