@@ -54,7 +54,7 @@ struct EtcdFormatTests {
     func v3DatabaseYieldsHistoryRevisionAndLeases() throws {
         let database = try MVCCDatabase(directory.database)
         #expect(try database.keys().revision == 14)
-        #expect(database.leases.map(\.seconds) == [500] && !database.auth.isEnabled && !database.hasAlarms)
+        #expect(database.leases.map(\.seconds) == [500] && !database.auth.isEnabled && database.alarms.isEmpty)
         let keys = try directory.keys()
         #expect(keys.map(\.modified) == Array(2...14))
         #expect(keys.suffix(2).map { String(decoding: $0.key, as: UTF8.self) } == ["k2", "k1"])

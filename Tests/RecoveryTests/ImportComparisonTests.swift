@@ -33,6 +33,11 @@ struct ImportComparisonTests {
         #expect(verdicts(unanswered, vote(2, 0...5)) == [.incomplete, .incomplete])
     }
 
+    @Test func membersWithoutCommonRevisionsWaitForTheThird() {
+        #expect(verdicts(vote(1, 6...9), vote(2, 0...3)) == [.incomplete, .incomplete])
+        #expect(verdicts(vote(1, 6...9), vote(2, 0...3), vote(3)).allSatisfy { $0 == .proceed })
+    }
+
     @Test func twoMembersOutvoteTheThird() {
         #expect(verdicts(vote(1), vote(2), vote(3, damage: 4)) == [.proceed, .proceed, .suspect])
         var skipped = vote(3)

@@ -139,7 +139,7 @@ struct AdmissionTests {
         _ = policy.poll()
         let reason = policy.poll().failure ?? ""
         #expect(reason.contains("crl.pem") && reason.contains("signature"), "\(reason)")
-        // The same serial number from another CA identifies a different certificate.
+        // As in etcd, the serial number of a presented certificate counts whatever the list's issuer.
         try directory.write(other.revocations([good]), "crl.pem")
         _ = policy.poll()
         #expect(try rejection(policy, good) != nil)

@@ -51,7 +51,7 @@ extension UnclearTime {
             }
         let names = choices.map { areRevisions ? "@\($0)" : "index \($0)" }.joined(separator: " or ")
         return problem + (choices.isEmpty ? "" : ". It may mean \(names)")
-            + "; check with the history command, and name \(areRevisions ? "a revision" : "an index") instead"
+            + "; run the history command without a time, and name \(areRevisions ? "a revision" : "an index") instead"
     }
 }
 

@@ -49,6 +49,7 @@ package struct TimeSearch {
     /// The latest time since the last crossing; nil while the clock is before `time`.
     private var peak: Int128?
     private var hasEarlierEntry = false
+    private var firstLaterEntry: (index: UInt64, time: Int128)?
 
     /// - Parameters:
     ///   - last: The index of the last entry.
@@ -58,14 +59,28 @@ package struct TimeSearch {
         at time: Int64, steps: [ClockStep], last: UInt64, scan: (inout TimeSearch) throws(HistoryError) -> Void
     ) throws(HistoryError) -> UInt64? {
         guard time < .max else { return last }
-        let doubts = steps.filter { Int128(time) >= Int128($0.time) - Int128(max($0.size, 0)) - maxDoubt }
+        var readings = [TimeSearch(Int128(time), [])]
+        try scan(&readings[0])
+        let doubts = steps.filter(readings[0].isInDoubt)
+        if !doubts.isEmpty {
+            readings.append(TimeSearch(Int128(time), doubts))
+            try scan(&readings[1])
+        }
         var (found, hasEarlierEntry) = ([UInt64?](), false)
-        for steps in doubts.isEmpty ? [[]] : [[], doubts] {
-            var search = TimeSearch(Int128(time), steps)
-            try scan(&search)
+        for var search in readings {
             if search.peak == nil { search.crossings.append(last) }
             for index in search.crossings.prefix(maxChoices) where !found.contains(index) { found.append(index) }
             hasEarlierEntry = hasEarlierEntry || search.hasEarlierEntry
+        }
+        // Between a step back and its reversal, the clock was slow by an amount that a downtime may have partly hidden.
+        for (back, forward) in zip(steps, steps.dropFirst())
+        where Int128(back.size) <= -minCorrection && abs(Int128(back.size) + Int128(forward.size)) < minCorrection {
+            let before = max(back.index, 1) - 1
+            if Int128(time) >= Int128(back.time) - Int128(back.size) - maxDisorder, time < forward.time,
+                found.contains(where: { $0 ?? 0 > before }), !found.contains(before)
+            {
+                found.append(before)
+            }
         }
         let choices = found.compactMap { $0 }.sorted()
         guard found.count == 1 else { throw .unclearTime(UnclearTime(.ambiguous, choices: choices)) }
@@ -80,6 +95,12 @@ package struct TimeSearch {
     }
 
     private init(_ time: Int128, _ steps: [ClockStep]) { (self.time, self.steps) = (time, steps) }
+
+    /// An entry that precedes a step but is dated after it had the wrong time, however long ago that was.
+    private func isInDoubt(_ step: ClockStep) -> Bool {
+        if let entry = firstLaterEntry, entry.index < step.index, entry.time > Int128(step.time) { return true }
+        return time >= Int128(step.time) - Int128(max(step.size, 0)) - Self.maxDoubt
+    }
 
     /// Adds the state at which a window starts. The states before it are unknown.
     package mutating func startWindow(at start: HistoryPosition) { add(start.index, start.time, previous: nil) }
@@ -99,6 +120,7 @@ package struct TimeSearch {
         guard recorded != 0 else { return }
         let entryTime = corrected(recorded, at: index)
         if entryTime > time {
+            if firstLaterEntry == nil { firstLaterEntry = (index, entryTime) }
             if peak == nil { crossings.append(previous) }
             peak = max(peak ?? entryTime, entryTime)
         } else if peak.map({ $0 - entryTime > Self.maxDisorder }) ?? true {

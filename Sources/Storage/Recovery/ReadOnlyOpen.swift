@@ -77,6 +77,10 @@ package enum ReadOnlyOpen {
             guard Archive(path) == nil else {
                 throw .rejected("\(path) is an archive; to restore from it, name it with --archive")
             }
+            if FileOperations.exists(DataDirectory(path: path).log) {
+                _ = try directory(path)
+                throw .rejected("\(path) is a data directory, not a backup; make one with etcliteutl backup")
+            }
             let isMemberDirectory = ["wal", "snap"].contains { FileOperations.exists("\(path)/\($0)") }
             throw .rejected(
                 "\(path) is neither a backup nor an etcd data directory"

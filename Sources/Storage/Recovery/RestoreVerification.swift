@@ -92,7 +92,7 @@ package struct RestoreVerification: Sendable {
             } catch .diskFull(let text) { throw .diskFull(text) } catch { report(error) }
         }
         if history.windows.isEmpty {
-            problems.append("\(history.path) has nothing that can be restored; unpack or fetch its files, or remove it")
+            problems.append("\(history.path) has nothing that can be restored; unpack or fetch its files, or move it away")
         }
     }
 

@@ -89,6 +89,24 @@ struct LostPageWriteTests {
         expect("acknowledged", in: cluster, healed: isReceiverHealing ? ["a", "c"] : ["a"])
     }
 
+    @Test func singleMemberDoesNotUndoAWriteThatItAcknowledgedFromAStalePage() throws {
+        let server = try Server(testDir("data"), flags: ["--scrub-interval", "0"])
+        try #require(try server.client().put("/k", "old").isSuccess)
+        try server.stop()
+        let page = try EarlierPage(of: server.directory)
+        try server.restart()
+        try #require(try server.client().put("/k", "new").isSuccess)
+        try server.stop()
+        try page.restore()
+        try server.restart()
+        try #require(try server.client().request("PUT", "/v2/keys/k?prevValue=old&value=swapped").isSuccess)
+        try server.stop()
+        try FileManager.default.createDirectory(
+            atPath: server.directory + "/member/needs-healing", withIntermediateDirectories: true)
+        try server.respawn()
+        #expect(server.child.wait(seconds: 60) == .exit(1) && server.log.contains("cannot heal"), "\(server.log)")
+    }
+
     enum Detector: CaseIterable { case scrub, scrubOfFrozenFile, baseSnapshot, backup }
 
     @Test(arguments: Detector.allCases)

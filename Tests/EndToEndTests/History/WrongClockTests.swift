@@ -56,6 +56,17 @@ struct WrongClockTests {
         for run in runs { #expect(!run.succeeded && run.text.contains(/ambiguous.*may mean index \d+/), "\(run.text)") }
     }
 
+    @Test func oneRunWithASlowClockEndsNoTTL() throws {
+        let (clock, store) = (try WrongClock(seconds: -7200), try RevertFixture())
+        try store.v2.put("/old", "v", ["ttl": "1000"])
+        try store.server.stop()
+        try store.server.restart(environment: clock.environment)
+        try store.ctl("put", "/k", "good")
+        try store.server.stop()
+        try store.server.restart(environment: [:])
+        #expect(try store.server.client().get("/old").text.contains(/"ttl":\d{3,4}/))
+    }
+
     @Test func timeBeforeTheFirstEntryOrLongAfterAnArchiveIsRefused() throws {
         let files = try TestDirectory()
         let store = try RevertFixture(flags: ["--archive-dir", files("archive")])

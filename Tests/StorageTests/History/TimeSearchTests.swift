@@ -8,7 +8,7 @@ struct TimeSearchTests {
     /// The entries have the indexes from 1 on. Times are in minutes.
     private func resolve(_ time: Int64, in times: [Int64], steps: [Int: Int64] = [:]) -> String {
         let minute: Int64 = 60_000_000_000
-        let steps = steps.map { ClockStep(index: UInt64($0), time: times[$0 - 1] * minute, size: $1 * minute) }
+        let steps = steps.sorted(by: <).map { ClockStep(index: UInt64($0), time: times[$0 - 1] * minute, size: $1 * minute) }
         do throws(HistoryError) {
             let index = try TimeSearch.index(at: time * minute, steps: steps, last: UInt64(times.count)) { search in
                 for (offset, time) in times.enumerated() { search.addEntry(UInt64(offset + 1), time: time * minute) }
@@ -31,6 +31,14 @@ struct TimeSearchTests {
         #expect(resolve(115, in: [100, 170, 180, 121], steps: [4: -60]) == "ambiguous [1, 2]")
         #expect(resolve(115, in: [50, 60, 121, 130], steps: [3: 60]) == "ambiguous [1, 2]")
         #expect(resolve(125, in: [50, 60, 121, 130], steps: [3: 60]) == "3")
+    }
+
+    @Test func timeWithinARunWithASlowClockIsAmbiguous() {
+        #expect(resolve(105, in: [100, 40, 41, 120], steps: [2: -60, 4: 60]) == "ambiguous [1, 3]")
+    }
+
+    @Test func clockThatWasAheadForDaysStillCastsDoubt() {
+        #expect(resolve(2000, in: [100, 91_000, 93_000, 5000], steps: [4: -90_000]) == "ambiguous [1, 2]")
     }
 
     @Test func stepsThatCancelOutOrComeDaysLaterCastNoDoubt() {

@@ -34,6 +34,28 @@ struct ScrubTests {
         }
     }
 
+    @Test func staleFreelistIsFoundBeforeItHandsOutAPageInUse() throws {
+        let temporary = try TemporaryDirectory()
+        let path = temporary.file("tree.db")
+        try makeState(path).close()
+        func edit(_ sql: String) throws -> [UInt8] {
+            let connection = try Connection(path, as: .stateWriter)
+            try connection.execute(sql)
+            try connection.checkpoint(.truncate)
+            connection.close()
+            return try Files.read(path)
+        }
+        let earlier = try edit(
+            "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(80000); UPDATE state SET filler = NULL")
+        var bytes = try edit("UPDATE state SET filler = zeroblob(20000)")
+        try StateCheck.run(path)
+        // The header has the number of the first trunk page of the freelist at offset 32.
+        let trunk = (Int(bytes[35]) - 1) * 4096..<Int(bytes[35]) * 4096
+        bytes[trunk] = earlier[trunk]
+        try Files.write(bytes, to: path)
+        #expect(throws: StorageError.self) { try StateCheck.run(path) }
+    }
+
     @Test func frozenStateIsSoundWhileWritesAndCheckpointsGoOn() throws {
         let temporary = try TemporaryDirectory()
         let fixture = try makeState(temporary.file("tree.db"))

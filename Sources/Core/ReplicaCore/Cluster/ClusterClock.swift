@@ -42,7 +42,9 @@ final class ClusterClock {
         let (base, bootTime) = (agreedBase(of: voters, nearest: systemBase), timers.bootTime)
         let time = Self.clamped(Int128(base + bootTime))
         let continued = max(time, Self.validTimes.contains(lastTime) ? lastTime : 0)
-        let ttlTime = Self.clamped(Int128(continued) + Int128(offset))
+        // After a run with a slow clock, its correction looks like a downtime. In doubt it counts as a step, which ends no TTL.
+        let isCorrected = offset > Self.maxError && Int128(time) >= Int128(lastTime) + Int128(offset)
+        let ttlTime = Self.clamped(Int128(continued) + Int128(isCorrected ? 0 : offset))
         ttlBase = ttlTime - bootTime
         ttlClockOffset = ttlTime - (continued - time > Self.maxError ? time : continued)
     }

@@ -40,7 +40,9 @@ struct Healer {
         let obstacles =
             configuration.healsAutomatically ? try replaceState(because: reason) : "--auto-heal is off"
         guard let obstacles else { return }
-        let advice = peerURLs.isEmpty ? "" : " Start it again when another member is running, or replace it."
+        let advice =
+            peerURLs.isEmpty
+            ? "" : " If no other member is running, start one and then this one again. Otherwise replace this member."
         let step = configuration.healsAutomatically ? NextStep.salvage(directory) : NextStep.findRemedy(directory)
         throw StartupError.fatal(step.appended(to: "\(reason). This member cannot heal, and stays down: \(obstacles).\(advice)"))
     }

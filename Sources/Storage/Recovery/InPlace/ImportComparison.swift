@@ -40,8 +40,11 @@ package struct ImportComparison {
         for one in sound {
             if let other = sound.first(where: { differs(one, $0) }) { return .disputed(one.member, other.member) }
         }
+        // A member that lags behind the compaction of another confirms nothing, but a silent voter still might.
+        let needsNoOther = confirmedRevision > 0 || voters.allSatisfy(all.map(\.member).contains)
         let hasAllHashes = sound.allSatisfy { other in
-            Self.commonRevisions(own, other).map { Self.hash(of: own, $0) != nil && Self.hash(of: other, $0) != nil } ?? true
+            Self.commonRevisions(own, other).map { Self.hash(of: own, $0) != nil && Self.hash(of: other, $0) != nil }
+                ?? needsNoOther
         }
         return hasAllHashes && isMajority(sound.map(\.member)) ? .proceed : .incomplete
     }

@@ -52,7 +52,11 @@ package final class StateRepair {
             let state = try StateCheck.run(directory.stateDatabase, isCancelled: isCancelled)
             guard state.applied.index >= log.compactionPoint.position.index else { return true }
         } catch {
-            guard error.writeStall == nil else { throw error }
+            // SQLITE_NOMEM and SQLITE_CANTOPEN say nothing about the contents, unlike a failed read or a missing table.
+            let isUndecided = ["(SQLite 7)", "(SQLite 7,", "(SQLite 14)", "(SQLite 14,"].contains {
+                error.description.contains($0)
+            }
+            guard error.writeStall == nil, !isUndecided else { throw error }
             // No row of a page with a wrong checksum was ever used.
             isHistoryInDoubt = error.isCorruption && !error.description.contains("the checksum of page")
             return true
@@ -87,12 +91,13 @@ package final class StateRepair {
 
     /// Builds a replacement from this member's own log and history.
     package func rebuild(isCancelled: @escaping @Sendable () -> Bool) throws(StorageError) -> Replacement {
-        if log.compactionPoint == .origin {
+        // Only the history shows whether clients got answers from wrong rows, which applying the log again would undo.
+        if log.compactionPoint == .origin, !isHistoryInDoubt || HistoryFile.all(in: directory.history).isEmpty {
             try requireChain(after: .origin)
             return .emptyState
         }
         let history = try HistoryDirectory(of: directory, cluster: identity.cluster)
-        guard let recorded = history.restorable.last?.end.index else {
+        guard let recorded = (log.compactionPoint == .origin ? history.windows : history.restorable).last?.end.index else {
             throw .rejected("the log was compacted, and \(directory.history) has no base snapshot")
         }
         let (contents, cancellation) = (try LogContents(log.connection), CancellationToken())

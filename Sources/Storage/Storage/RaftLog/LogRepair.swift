@@ -50,7 +50,8 @@ package struct LogRepair {
         defer { log.connection.close() }
         do throws(StorageError) {
             try log.visit(from: log.compactionPoint) { _, _ in true }
-            return try mapErrors { () throws(SQLiteError) in try log.connection.text("PRAGMA integrity_check(1)") } != "ok"
+            try mapErrors { () throws(SQLiteError) in try log.connection.checkIntegrity() }
+            return false
         } catch { return error.isCorruption }
     }
 

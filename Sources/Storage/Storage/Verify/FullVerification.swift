@@ -67,7 +67,7 @@ package final class FullVerification {
         if DivergenceMarker.exists(in: directory) {
             report(
                 DivergenceMarker.path(in: directory), "the file",
-                "this member's state differs from the majority's; start it, so that it heals from another member, or replace it"
+                "this member's state differs from the majority's, so it serves no clients"
             )
         }
         let damage = DamageMarker(in: directory)
@@ -176,7 +176,8 @@ package final class FullVerification {
                 let rows = try connection.prepare("PRAGMA integrity_check(\(FullVerification.maxFindings))")
                 var problems: [String] = []
                 while try rows.step() { problems.append(rows.text(0)) }
-                return problems
+                // See `Connection.checkIntegrity`.
+                return problems == ["ok"] ? [try connection.text("PRAGMA integrity_check(sqlite_schema)") ?? ""] : problems
             }
         }
         guard let problems else { return false }
