@@ -38,7 +38,8 @@ struct InspectCommandTests {
         let lines = try await StubServer.run(respond: { _, _ in .json(200, "{}") }) { other in
             let peers = #"[{"member":2,"clientURLs":["\#(other.url)/v3/auth/disable?","\#(other.url)"]}]"#
             let status =
-                #"{"origin":{"cluster":1,"member":1,"peers":\#(peers)},"isRecording":true,"windows":[],"problems":[],"#
+                #"{"origin":{"cluster":1,"member":1,"peers":\#(peers),"time":0,"ttlTime":0},"#
+                + #""isRecording":true,"windows":[],"problems":[],"#
                 + #""current":{"index":1,"time":0,"revision":1,"keysIndex":0}}"#
             try await StubServer.run(respond: { _, _ in .json(200, status) }) { server in
                 await etcdctl3(["--endpoints", server.url, "status"])

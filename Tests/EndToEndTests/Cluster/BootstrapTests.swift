@@ -112,16 +112,17 @@ struct BootstrapTests {
         #expect(try members[1].client().get("/kept").decodeBody().node?.value == "1")
     }
 
-    @Test("Bootstrapping a new cluster with a member of a running one fails with a hint")
-    func bootstrappingAgainstRunningClusterFailsWithHint() throws {
+    @Test("Bootstrapping a new cluster with a member of a running one waits with a hint")
+    func bootstrappingAgainstRunningClusterWaitsWithHint() throws {
         let testDir = try TestDirectory()
         let one = try ManualMember("a", in: testDir)
         let other = try ManualMember("b", in: testDir)
         try one.spawn([one])
         try one.awaitReady()
         try other.spawn([one, other])
-        #expect(try other.awaitTermination() == .exit(1))
+        #expect(eventually { other.log.contains("waiting for a majority") })
         #expect(other.log.contains("use --initial-cluster-state existing"), "\(other.log)")
+        #expect(!Files.exists(testDir("b/member/log.db")))
     }
 
     @Test("As in etcd 0.4, the first member bootstraps, the others join with -peers, and all restart with the same flags")

@@ -59,7 +59,7 @@ struct FailpointTests {
             PointInTimeRestoreTests.failpoints + Self.clusterFailpoints + ForceNewClusterTests.failpoints
             + SpaceReclamationTests.failpoints + Self.importFailpoints
             + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints + ArchiverTests.failpoints
-            + V3LargeDeletionTests.failpoints + V3ReadPoolTests.failpoints
+            + V3LargeDeletionTests.failpoints + V3ReadPoolTests.failpoints + LogRepairTests.failpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
 

@@ -36,7 +36,9 @@ struct LogRepairTests {
         #expect(try server.files().files.count == 600)
     }
 
-    @Test(arguments: ["log-repair.before-rename", "log-repair.after-rename"], [false, true])
+    static let failpoints = ["log-repair.before-rename", "log-repair.after-rename"]
+
+    @Test(arguments: failpoints, [false, true])
     func repairAtStartSurvivesAKill(failpoint: String, hasWALDirectory: Bool) throws {
         let server = try Server(testDir("data"), flags: hasWALDirectory ? ["--wal-dir", testDir("wal")] : [])
         try write(40, to: server)

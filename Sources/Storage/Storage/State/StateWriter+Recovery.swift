@@ -56,7 +56,13 @@ extension StateWriter {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
         defer { connection.close() }
         guard try mapErrors({ () throws(SQLiteError) in try Migrator.version(of: connection) }) > 0 else { return }
-        let state = try StateCheck.run(StateReader(connection)).state
+        let state: StateMetadata
+        do { state = try StateCheck.run(StateReader(connection)).state } catch {
+            guard case .corrupted(_, let location, let reason) = error, !reason.hasSuffix(StorageError.corruptionRemedy) else {
+                throw error
+            }
+            throw .corrupted(file: path, location: location, reason: "\(reason); \(StorageError.corruptionRemedy)")
+        }
         // On a full disk the WAL stays, and the next start verifies the file again.
         guard FileOperations.hasSpaceToCheckpoint(at: path) else { return }
         do {
