@@ -17,11 +17,13 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     case failed(String)
 
     package init(_ error: SQLiteError) {
+        // SQLITE_CONSTRAINT_PRIMARYKEY: a stale page has brought back a row. Healing checks the file before it replaces it.
+        let isStaleRow = error.extendedCode == 1555 && error.file.hasSuffix("/member/tree.db")
         if error.isDiskFull {
             self = .diskFull(error.description)
         } else if error.isLocked {
             self = .locked(file: error.file)
-        } else if error.isCorruption {
+        } else if error.isCorruption || isStaleRow {
             // A long statement would bury the rest of the message.
             let location = error.sql.map { $0.utf8.count > 100 ? "one of its pages" : $0 }
             self = .corrupted(file: error.file, location: location ?? "the file", reason: error.message)

@@ -56,6 +56,12 @@ struct ScrubTests {
         #expect(throws: StorageError.self) { try StateCheck.run(path) }
     }
 
+    @Test func duplicateRowInTheStateDatabaseLeadsToHealing() {
+        let directory = DataDirectory(path: "/data")
+        let error = SQLiteError(extendedCode: 1555, message: "UNIQUE constraint failed", file: directory.stateDatabase)
+        #expect(StorageError(error).isDamage(toStateOf: directory))
+    }
+
     @Test func frozenStateIsSoundWhileWritesAndCheckpointsGoOn() throws {
         let temporary = try TemporaryDirectory()
         let fixture = try makeState(temporary.file("tree.db"))
