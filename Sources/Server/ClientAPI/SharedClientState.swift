@@ -5,6 +5,7 @@ import Synchronization
 /// The state of the client API that must be one for the whole member, however many event loops serve clients.
 /// docs/architecture/threads.md lists what each loop has for itself.
 package final class SharedClientState: Sendable {
+    let grantedClaims = GrantedClaims()
     /// The number of loops that serve clients. Each gets this fraction of the queues for passwords and tokens.
     let loopCount: Int
     let passwords = PasswordQueue()

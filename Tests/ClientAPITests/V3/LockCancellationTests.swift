@@ -51,6 +51,14 @@ struct LockCancellationTests {
         #expect(queue == [1, 2])
     }
 
+    @Test("As in etcd, the holder writes nothing when it repeats its call", arguments: methods)
+    func repeatOfAGrantedCallWritesNothing(method: String) throws {
+        try call(method, lease: 1)
+        let revision = replica.store.store.current
+        try call(method, lease: 1)
+        #expect(replica.store.store.current == revision)
+    }
+
     @Test("A waiter loses its key when it repeats its call and cancels it", arguments: methods)
     func cancelledRepeatRemovesWaiterKey(method: String) throws {
         try call(method, lease: 1)
@@ -91,6 +99,8 @@ struct LockCancellationTests {
         try call(method, lease: 2, first)
         // The member of the first call hangs: it keeps the cleanup, and runs it once the repeated call holds the lock.
         let cleanUp = try #require(first.undoOnCancel)
+        first.undoOnCancel = nil
+        first.cancel()
         _ = replica.store.apply(.operation(.delete(DeleteRequest(KeyRange(Array("l/1".utf8))))))
         try call(method, lease: 2)
         cleanUp()

@@ -51,7 +51,7 @@ final class Concurrency {
         _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
         var bytes: Int?
-        for case .put(let put) in txn.success { bytes = (bytes ?? 0) + put.key.count + put.value.count }
+        for case .put(let put) in txn.success + txn.failure { bytes = (bytes ?? 0) + put.key.count + put.value.count }
         do throws(V3Error) {
             if let bytes, bytes > context.limits.maxRequestBytes { throw .requestTooLarge }
             // After the permissions, because a write that exceeds the quota raises an alarm.
@@ -78,26 +78,35 @@ final class Concurrency {
         let prefix: [UInt8]
         /// The key's create revision, which is its position in the queue.
         let created: Int64
-        /// The revision at which this call wrote the key.
-        let written: Int64
+        /// The revision of this call's transaction, and whether that wrote the key.
+        let revision: Int64
+        let isWritten: Bool
     }
 
     /// Writes the key of `lease` under `name`, and withdraws it if the call is cancelled.
     ///
     /// Unlike in etcd, a repeated call writes the key again. It keeps its position, and the earlier call can no longer withdraw it.
+    /// That is unnecessary if this member has granted the earlier call.
     func claim(
         _ name: [UInt8], value: [UInt8], lease: Int64, _ caller: V3Caller, _ body: @escaping (Result<Claim, V3Error>) -> Void
     ) {
         let key = Self.key(name, lease: lease)
         var put = PutRequest(key: key, value: value)
         put.lease = lease
-        change(Txn(success: [.range(RangeRequest(KeyRange(key))), .put(put)]), caller) { [self] result in
+        let (range, granted) = (KeyRange(key), context.shared.grantedClaims.revision(of: key))
+        var txn = Txn(success: [.range(RangeRequest(range)), .put(put)])
+        if let granted {
+            let isUnchanged = [Compare(range, .equal, .modified(granted)), Compare(range, .equal, .value(value))]
+            txn = Txn(compares: isUnchanged, success: [.range(RangeRequest(range))], failure: txn.success)
+        }
+        change(txn, caller) { [self] result in
             switch result {
             case .failure(let error): body(.failure(error))
             case .success((_, let results, let revision)):
                 guard case .range(let found)? = results.first else { return body(.failure(.malformed)) }
                 let created = found.keyValues.first?.created ?? revision
-                let claim = Claim(key: key, prefix: Self.prefix(name), created: created, written: revision)
+                let claim = Claim(
+                    key: key, prefix: Self.prefix(name), created: created, revision: revision, isWritten: results.count > 1)
                 // The caller may have cancelled while its key was being committed.
                 if caller.isCancelled { return withdraw(claim, caller) }
                 caller.undoOnCancel = { [self] in withdraw(claim, caller) }
@@ -128,14 +137,18 @@ final class Concurrency {
         }
     }
 
-    /// Reports the current revision if `key` still exists as it was created at `revision`. While a call waits, its lease may
+    /// Reports the current revision if the key still exists as it was created. While a call waits, its lease may
     /// expire, and another call may create the key again at the end of the queue.
     func confirmOwnership(
-        of key: [UInt8], createdAt revision: Int64, otherwise lost: V3Error, _ caller: V3Caller,
+        of claim: Claim, otherwise lost: V3Error, _ caller: V3Caller,
         _ body: @escaping (Result<Int64, V3Error>) -> Void
     ) {
-        read(RangeRequest(KeyRange(key)), caller) { result in
-            body(result.flatMap { found, current in found?.created == revision ? .success(current) : .failure(lost) })
+        read(RangeRequest(KeyRange(claim.key)), caller) { [context] result in
+            if case .success((let found?, _)) = result, found.created == claim.created, claim.isWritten, !caller.isCancelled {
+                caller.undoOnCancel = nil
+                context.shared.grantedClaims.add(claim.key, writtenAt: claim.revision)
+            }
+            body(result.flatMap { found, current in found?.created == claim.created ? .success(current) : .failure(lost) })
         }
     }
 
@@ -154,9 +167,10 @@ final class Concurrency {
     /// A key that an earlier call created is deleted only if an older key precedes it. Otherwise it holds the lock or the
     /// leadership, and the client of the earlier call may rely on that.
     func withdraw(_ claim: Claim, _ caller: V3Caller) {
-        let deletion = Self.deletion(claim.key, if: [Compare(KeyRange(claim.key), .equal, .modified(claim.written))])
+        guard claim.isWritten else { return }
+        let deletion = Self.deletion(claim.key, if: [Compare(KeyRange(claim.key), .equal, .modified(claim.revision))])
         let isOldest = Compare(KeyRange(claim.prefix, .end(ofPrefix: claim.prefix)), .greater, .created(claim.created - 1))
-        let isNew = claim.created == claim.written
+        let isNew = claim.created == claim.revision
         change(isNew ? deletion : Txn(compares: [isOldest], failure: [.txn(deletion)]), caller, isCleanup: true) { _ in }
     }
 

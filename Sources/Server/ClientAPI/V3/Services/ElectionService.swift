@@ -37,10 +37,10 @@ final class ElectionService {
             case .success(let claim):
                 concurrency.waitForEarlier(below: claim.prefix, createdUpTo: claim.created - 1, caller) { [self] error in
                     if let error { return completion(.failure(error)) }
-                    concurrency.confirmOwnership(of: claim.key, createdAt: claim.created, otherwise: Self.notLeader, caller) {
+                    concurrency.confirmOwnership(of: claim, otherwise: Self.notLeader, caller) {
                         [context] result in
                         // As in etcd, the header has the revision at which the campaign started.
-                        let header = context.header(claim.written)
+                        let header = context.header(claim.revision)
                         completion(result.map { _ in .leadership(name, claim.key, created: claim.created, lease: lease, header) })
                     }
                 }

@@ -36,20 +36,19 @@ final class LockService {
                         concurrency.withdraw(claim, caller)
                         return completion(.failure(error))
                     }
-                    respond(with: claim.key, createdAt: claim.created, caller, completion)
+                    respond(with: claim, caller, completion)
                 }
             }
         }
     }
 
-    private func respond(with key: [UInt8], createdAt created: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
-    {
+    private func respond(with claim: Concurrency.Claim, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         let expired = V3Error(.unknown, "mutex: session is expired")
-        concurrency.confirmOwnership(of: key, createdAt: created, otherwise: expired, caller) { [context] result in
+        concurrency.confirmOwnership(of: claim, otherwise: expired, caller) { [context] result in
             completion(
                 result.map { revision in
                     var buffer = ByteBuffer(header: context.header(revision))
-                    buffer.writeField(2, key)
+                    buffer.writeField(2, claim.key)
                     return buffer
                 })
         }
