@@ -2,17 +2,17 @@ import Foundation
 import SQLite
 import Testing
 
-/// The page of the v2 keys of a stopped member. Writing it back later is what a lost write leaves: old rows with a valid checksum.
+/// The root page of a table of a stopped member. Writing it back later is what a lost write leaves: old rows with a valid checksum.
 private struct EarlierPage {
     private let path: String
     private let offset: Int
     private let bytes: [UInt8]
 
-    init(of directory: String) throws {
+    init(of directory: String, table: String = "nodes") throws {
         path = directory + "/member/tree.db"
         let connection = try Connection(path, as: .immutable)
         defer { connection.close() }
-        offset = Int(try connection.integer("SELECT rootpage - 1 FROM sqlite_schema WHERE name = 'nodes'") ?? 0) * 4096
+        offset = Int(try connection.integer("SELECT rootpage - 1 FROM sqlite_schema WHERE name = '\(table)'") ?? 0) * 4096
         bytes = Array(try Files.read(path)[offset..<offset + 4096])
     }
 
@@ -46,6 +46,18 @@ struct LostPageWriteTests {
         try cluster.start()
         try set("acknowledged", in: cluster)
         return (cluster, pages)
+    }
+
+    /// Restarts `server` with the page from before `/k` became "acknowledged".
+    private func loseWrite(on server: Server) throws {
+        try #require(try server.client().put("/k", "old").isSuccess)
+        try server.stop()
+        let page = try EarlierPage(of: server.directory)
+        try server.restart()
+        try #require(try server.client().put("/k", "acknowledged").isSuccess)
+        try server.stop()
+        try page.restore()
+        try server.restart()
     }
 
     private func compactLogs(of cluster: LocalCluster) throws {
@@ -91,20 +103,26 @@ struct LostPageWriteTests {
 
     @Test func singleMemberDoesNotUndoAWriteThatItAcknowledgedFromAStalePage() throws {
         let server = try Server(testDir("data"), flags: ["--scrub-interval", "0"])
-        try #require(try server.client().put("/k", "old").isSuccess)
-        try server.stop()
-        let page = try EarlierPage(of: server.directory)
-        try server.restart()
-        try #require(try server.client().put("/k", "new").isSuccess)
-        try server.stop()
-        try page.restore()
-        try server.restart()
+        try loseWrite(on: server)
         try #require(try server.client().request("PUT", "/v2/keys/k?prevValue=old&value=swapped").isSuccess)
         try server.stop()
         try FileManager.default.createDirectory(
             atPath: server.directory + "/member/needs-healing", withIntermediateDirectories: true)
         try server.respawn()
         #expect(server.child.wait(seconds: 60) == .exit(1) && server.log.contains("cannot heal"), "\(server.log)")
+    }
+
+    @Test func pageThatBringsBackCompactedRevisionsFailsTheCheck() throws {
+        let server = try Server(testDir("data"))
+        for value in ["1", "2", "3", "4"] { try #require(try V3JSONClient(port: server.port).put("k", value) != nil) }
+        try server.stop()
+        let page = try EarlierPage(of: server.directory, table: "revisions")
+        try server.restart()
+        try #require(try server.client().request("POST", "/v3/kv/compaction", json: #"{"revision":5,"physical":true}"#).isSuccess)
+        try server.stop()
+        try #require(try Program.etcliteutl("check", server.directory).succeeded)
+        try page.restore()
+        #expect(try Program.etcliteutl("check", server.directory).text.contains("a compaction has removed them"))
     }
 
     enum Detector: CaseIterable { case scrub, scrubOfFrozenFile, baseSnapshot, backup }
@@ -118,14 +136,7 @@ struct LostPageWriteTests {
         for number in 0..<(detector == .scrubOfFrozenFile ? 10 : 0) {
             try #require(try V3JSONClient(port: server.port).put("\(number)", String(repeating: "x", count: 1_000_000)) != nil)
         }
-        try #require(try server.client().put("/k", "old").isSuccess)
-        try server.stop()
-        let page = try EarlierPage(of: server.directory)
-        try server.restart()
-        try #require(try server.client().put("/k", "acknowledged").isSuccess)
-        try server.stop()
-        try page.restore()
-        try server.restart()
+        try loseWrite(on: server)
         if detector == .backup {
             #expect((try? server.client().request("POST", "/v3/maintenance/snapshot", json: "{}").text.contains("blob")) != true)
         }

@@ -44,6 +44,19 @@ struct LastCopyTests {
         #expect(try Server(testDir("data.restored")).files().files["/key"]?.value == "precious")
     }
 
+    @Test func logWithoutWALAndEndMarkerStartsOnlyOnTheOperatorsWord() throws {
+        let server = try makeMember()
+        for name in ["log.db-wal", "log.db.end"] { Files.remove(testDir("data/member/" + name)) }
+        for _ in 1...2 {
+            try server.respawn()
+            try #require(throws: Failure.self) { try server.waitUntilReady() }
+        }
+        let advice = try #require(server.messages.last?.components(separatedBy: "To confirm that, run: ").last)
+        try #require(try Run("/bin/sh", ["-c", advice]).succeeded, "\(advice)")
+        try server.restart()
+        #expect(try server.client().get("/key").text.contains("precious"))
+    }
+
     @Test func forcingASoleMemberStartsATimeline() throws {
         let server = try makeMember(["--archive-dir", testDir("archive")])
         try server.restart(moreFlags: ["--force-new-cluster"])

@@ -72,6 +72,7 @@ struct WrongClockTests {
         let store = try RevertFixture(flags: ["--archive-dir", files("archive")])
         try store.put(["/k": "v"])
         #expect(try store.revert("/", "--to", "1h ago", "--yes").text.contains("before the first recorded entry"))
+        #expect(try store.revert("/", "--to", "@1", "--until", time(in: 3600), "--yes").text.contains("is in the future"))
         #expect(try store.values() == ["/k": "v"])
         try store.server.stop()
         for run in [

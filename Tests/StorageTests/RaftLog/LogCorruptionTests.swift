@@ -220,7 +220,7 @@ struct TornTailTests {
         for index: UInt64 in 31...35 { try reopened.write(nil, [Logs.entry(index)]) }
         let wal = try Files.read(source + "-wal")
         #expect(wal.count > 32 + 20 * Logs.frameBytes, "the old frames are still there")
-        #expect(try frames <= 5 && WALFile.inspect(source + "-wal") == .intact(frames: frames + 5))
+        #expect(try frames < 5 && WALFile.inspect(source + "-wal") == .intact(frames: frames + 5))
         try DiskImage(of: source).restore(to: path)
         #expect(try Logs.contents(of: LogStore(path)).count == 35)
     }

@@ -38,8 +38,7 @@ struct LogStoreTests {
         guard case .intact(let frames) = try WALFile.inspect(path + "-wal") else {
             throw StorageError.rejected("the WAL is not intact")
         }
-        // The commit that restarts the WAL changes the schema, which is larger than the first page.
-        #expect(frames <= 5, "a clean shutdown leaves almost nothing to recover")
+        #expect(frames < 5, "a clean shutdown leaves almost nothing to recover")
     }
 
     @Test("Small commits stay within the preallocated WAL and are checkpointed")

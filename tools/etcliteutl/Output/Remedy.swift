@@ -19,8 +19,10 @@ struct Remedy {
         }
     }
 
+    /// Adds the next step, unless `reason` names one.
     static func error(_ reason: String, in path: String) -> RecoveryError {
-        .rejected("\(reason); for the remedy, run: etcliteutl check \(SafeText.shellQuoted(path))")
+        if reason.contains(" run: ") { return .rejected(reason) }
+        return .rejected("\(reason); for the remedy, run: etcliteutl check \(SafeText.shellQuoted(path))")
     }
 
     init(_ damage: Check.Damage, of path: String) {

@@ -174,6 +174,12 @@ final class HistoryClient {
             UnclearTime(.clocksDiffer, choices: [recorded, corrected].compactMap { $0?.index }.sorted()))
     }
 
+    /// Whether `moment` is a time that neither this host's clock nor the cluster's has reached.
+    func isInFuture(_ moment: Moment) -> Bool {
+        guard case .time(let time) = moment, moment != .latest else { return false }
+        return Int128(time) > Self.systemTime + max(clockDifference, 0) + Self.maxClockDifference
+    }
+
     /// Resolves the moment after which changes are listed, which may be before the first entry.
     func index(since moment: Moment) async throws -> UInt64 {
         do { return try await position(at: moment).index } catch let error as HistoryError {

@@ -80,6 +80,10 @@ final class RevertCommand {
                     v3: "\(plan.path) is for another cluster, prefix, --to or --until; run the command as it was printed")
             }
         } else {
+            for (flag, moment) in [("to", to), ("until", until), ("force-until", forceUntil)]
+            where moment.map(history.isInFuture) == true {
+                throw CommandError(v3: "--\(flag) is in the future; check its date and time zone")
+            }
             start = try await history.position(at: to)
             end = if let until { try await history.position(at: until) } else { history.now }
             guard start.index <= end.index else {

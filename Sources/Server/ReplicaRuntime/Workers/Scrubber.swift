@@ -104,9 +104,6 @@ package final class Scrubber: Sendable {
         guard let fileBytes = FileOperations.size(path) else { return false }
         let bytes = max(fileBytes, flushWorker.bytes.total)
         let isLarge = bytes > Self.maxUnfrozenBytes
-        // A freeze truncates the WAL, whose space a vacuum on a full disk needs.
-        let awaitsVacuum = flushWorker.bytes.free > bytes / 2
-        if isLarge, !isRequested, awaitsVacuum || FileOperations.freeBytes(path) ?? .max < Self.maxUnfrozenBytes { return false }
         do throws(StorageError) {
             if isLarge, let frozen = StateFreezer(flushWorker: flushWorker, archiveWorker: nil).freeze(cancellation) {
                 if !isRequested { Self.pace(cancellation, yieldingTo: flushWorker.vacuumWaiters) }

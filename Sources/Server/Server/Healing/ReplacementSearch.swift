@@ -13,6 +13,8 @@ struct ReplacementSearch {
     private var failures: [String: String] = [:]
     /// The start of the search, or the last time that a peer was serving another member.
     private var waitingSince = ContinuousClock.now
+    /// Doubles with each snapshot that was downloaded in vain, since an idle peer would send the same one again.
+    private var pauseMilliseconds = 500
 
     init(_ repair: StateRepair, peers: [String], client: PeerClient, replica: ReplicaConfiguration) {
         (self.repair, self.peers, self.client, self.replica) = (repair, peers, client, replica)
@@ -29,7 +31,7 @@ struct ReplacementSearch {
         if let found = try askPeers() { return found }
         if mayRebuild, let found = try rebuild() { return found }
         while !peers.isEmpty, .now < waitingSince + patience {
-            try client.pause(milliseconds: 500)
+            try client.pause(milliseconds: pauseMilliseconds)
             if let found = try askPeers() { return found }
         }
         try? repair.discardReplacement()
@@ -55,10 +57,11 @@ struct ReplacementSearch {
         return nil
     }
 
-    private func fetch(from url: String, isLeaderOnly: Bool) throws -> Found {
+    private mutating func fetch(from url: String, isLeaderOnly: Bool) throws -> Found {
         try repair.discardReplacement()
         let (identity, path, download) = (repair.identity, repair.replacementPath, SnapshotDownload(from: url, client: client))
         try client.wait { try await download.run(as: identity, isLeaderOnly: isLeaderOnly, to: path) }
+        pauseMilliseconds = min(2 * pauseMilliseconds, 8000)
         let manifest: SnapshotManifest
         do throws(StorageError) {
             manifest = try SnapshotFile.verify(

@@ -58,6 +58,15 @@ struct LogEndMarker {
                 + "For a cluster of one member, \(StorageError.corruptLogRemedy)")
     }
 
+    /// For a log without a WAL, such as a copy of only the `*.db` files.
+    static func requirePresence(for log: String) throws(StorageError) {
+        if FileOperations.exists(path(of: log)) { return }
+        throw .rejected(
+            "\(log)-wal and \(path(of: log)) are both missing, so acknowledged writes may be lost. Put them back. "
+                + "If the member was stopped cleanly, or has not run in this directory, nothing is lost. "
+                + "To confirm that, run: touch \(path(of: log))")
+    }
+
     /// The open marker file of a running member. Confined to the thread that writes the log.
     final class Writer {
         private let path: String

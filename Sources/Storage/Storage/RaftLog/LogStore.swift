@@ -66,6 +66,7 @@ package final class LogStore {
 
     /// The frames of an unfinished, unacknowledged transaction that were at the end of the WAL when it was opened.
     package let framesDropped: Int
+    private let wasWALEmpty: Bool
     private let insert: RowInserter
     private let saveHardState: Statement
     let deletePrefix: Statement
@@ -163,18 +164,16 @@ package final class LogStore {
     }
 
     /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after it. The
-    /// commit must change a page, or SQLite writes nothing.
+    /// commit must touch a page, or SQLite writes nothing.
     private static func restartWAL(_ connection: Connection) throws(SQLiteError) {
-        try connection.transaction { () throws(SQLiteError) in
-            try connection.execute("CREATE TABLE growth(filler BLOB); DROP TABLE growth")
-        }
+        try connection.execute("PRAGMA user_version = \(try connection.integer("PRAGMA user_version") ?? 0)")
     }
 
     /// Opens the log and checks the schema, the identity, the hard state and the end of the checksum chain.
     package init(_ path: String, checkpointBytes: Int = LogStore.checkpointBytes) throws(StorageError) {
         self.checkpointBytes = checkpointBytes
         let walFrames = try LogStore.frames(inWALOf: path)
-        framesDropped = walFrames.dropped
+        (framesDropped, wasWALEmpty) = (walFrames.dropped, walFrames.committed == 0)
         try WALFile.syncLastCommit(path + "-wal", frames: walFrames.committed)
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
         try LogStore.migrate(connection)
@@ -221,6 +220,7 @@ package final class LogStore {
 
     /// Verifies that the log has everything that its end marker records, and keeps the marker up to date from here on.
     func startMarkingEnd() throws(StorageError) {
+        if wasWALEmpty, hardState.vote != .none { try LogEndMarker.requirePresence(for: connection.path) }
         try LogEndMarker.require(LogEndMarker.read(of: connection.path), isReachedBy: LogContents(connection))
         endMarker = LogEndMarker.Writer(of: connection.path, member: identity.member)
         try advanceEndMarker()

@@ -187,7 +187,9 @@ extension StateWriter {
     ///   pointer map on which `StateStream` relies.
     package func freeze(savingIn directory: String) throws(StorageError) -> FrozenState? {
         let hasPointerMap = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA auto_vacuum") != 0 }
-        guard hasPointerMap, connection.hasPageChecksums, try reclaimSpace() else { return nil }
+        guard hasPointerMap, connection.hasPageChecksums else { return nil }
+        // The WAL file keeps its size, because a vacuum on a full disk has no other space.
+        guard try checkpointIfItFits(truncates: connection.needsSeal) else { return nil }
         return try frozen.add(connection, savingIn: directory)
     }
 

@@ -101,11 +101,15 @@ extension StateWriter {
 
     package var isWALFileTooLong: Bool { (FileOperations.size(connection.path + "-wal") ?? 0) > maxWALFileBytes }
 
-    /// Calls `truncateWAL`, unless the checkpoint cannot fit on the disk and would only use up the remaining space. Returns true
-    /// on success.
-    package func reclaimSpace() throws(StorageError) -> Bool {
+    /// Calls `truncateWAL` if the checkpoint fits on the disk. Returns true on success.
+    package func reclaimSpace() throws(StorageError) -> Bool { try checkpointIfItFits(truncates: true) }
+
+    /// A checkpoint that cannot fit would only use up the remaining space.
+    func checkpointIfItFits(truncates: Bool) throws(StorageError) -> Bool {
         if let free = FileOperations.freeBytes(connection.path), try free < checkpointGrowthBytes() { return false }
-        do { return try truncateWAL() } catch .diskFull { return false } catch { throw error }
+        do { return try truncates ? truncateWAL() : checkpointIfDue(force: true) } catch .diskFull { return false } catch {
+            throw error
+        }
     }
 
     /// See `LogStore.rescueWAL`. `durable` does not advance, because the database file may be the one that was removed.

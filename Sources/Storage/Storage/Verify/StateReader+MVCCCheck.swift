@@ -30,6 +30,7 @@ extension StateReader {
             (row[1] - scan.deleted, "keys in deleted have no deletion in revisions"),
             (row[2], "keys are both live and deleted"),
             (scan.orphans, "changes belong to keys that are neither live nor deleted since"),
+            (Int64(scan.unlinked.count), "changes are back although a compaction has removed them"),
             (scan.unordered, "changes are not in revision order"),
             (row[3], "keys have a lease that does not exist"),
             (row[4], "keys have a version or a revision out of range"),
@@ -49,6 +50,8 @@ private struct RevisionScan {
     private(set) var wrongValues: Int64 = 0
     /// The rows that are newer than anything that `newest` and `deleted` know of their key.
     private(set) var orphans: Int64 = 0
+    /// The superseded rows that compaction has passed. Only a link from a row that it has not reached explains them.
+    private(set) var unlinked: Set<Int64> = []
     private(set) var unordered: Int64 = 0
     /// A read at an old revision follows the links, and ends only if each leads backwards.
     private(set) var invalidLinks: Int64 = 0
@@ -66,16 +69,23 @@ private struct RevisionScan {
                 coalesce(newest.change, deleted.change, 0) < row.change,
                 row.previous NOT BETWEEN 0 AND row.change - 1 OR row.jump NOT BETWEEN 0 AND row.change - 1
                     OR row.depth NOT BETWEEN 1 AND \(maxCounter),
-                newest.sum, CASE WHEN newest.change = row.change AND newest.sum IS NOT NULL THEN row.value END
+                newest.sum, CASE WHEN newest.change = row.change AND newest.sum IS NOT NULL THEN row.value END,
+                row.previous
             FROM revisions AS row LEFT JOIN newest ON newest.key = row.key LEFT JOIN deleted ON deleted.key = row.key
             ORDER BY row.change
             """)
         defer { rows.reset() }
+        let purged = try connection.integer("SELECT purged_change FROM state") ?? 0
         while try rows.step() {
             let (change, revision) = (rows.integer(0), rows.integer(1))
             live += rows.integer(2)
             deleted += rows.integer(3)
             orphans += rows.integer(4)
+            if change > purged {
+                unlinked.remove(rows.integer(8))
+            } else if rows.integer(2) == 0 {
+                unlinked.insert(change)
+            }
             invalidLinks += rows.integer(5)
             if !rows.isNull(7), StateHash.sum(of: rows.bytes(7)) != UInt64(bitPattern: rows.integer(6)) { wrongValues += 1 }
             if revision < last.revision { unordered += 1 }

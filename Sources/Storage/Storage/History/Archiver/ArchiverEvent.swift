@@ -41,6 +41,8 @@ package enum ArchiverEvent: Sendable {
         case .interrupted(let index, .diskFull(let reason)):
             "the history has a gap from index \(index) on: \(reason); writes are not affected, but cannot be reverted. "
                 + "Raise --history-max-bytes, or free some disk space"
+        case .interrupted(let index, let error) where error.isCorruption:
+            "the history has a gap from index \(index) on: \(error). Check the disk; the other members have histories of their own"
         case .interrupted(let index, let error):
             "the history has a gap from index \(index) on: \(error); writes are not affected. "
                 + "Check the free disk space and --history-max-bytes"
