@@ -47,6 +47,8 @@ struct LastCopyTests {
     @Test func logWithoutWALAndEndMarkerStartsOnlyOnTheOperatorsWord() throws {
         let server = try makeMember()
         for name in ["log.db-wal", "log.db.end"] { Files.remove(testDir("data/member/" + name)) }
+        #expect(try !Program.etcliteutl("check", server.directory).succeeded)
+        #expect(try !Program.etcliteutl("compact", server.directory, "--into", testDir("compacted")).succeeded)
         for _ in 1...2 {
             try server.respawn()
             try #require(throws: Failure.self) { try server.waitUntilReady() }

@@ -40,7 +40,7 @@ struct LogEndMarker {
 
     /// Throws if the log lacks something that the marker records. A torn marker, or another member's, is ignored.
     static func require(_ stored: [UInt8], isReachedBy log: LogContents) throws(StorageError) {
-        guard stored.count == bytes else { return }
+        guard stored.count == bytes else { return try requireWALOrMarker(of: log.connection.path) }
         let words = (0..<4).map { number in
             stored.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: number * 8, as: UInt64.self)) }
         }
@@ -58,13 +58,13 @@ struct LogEndMarker {
                 + "For a cluster of one member, \(StorageError.corruptLogRemedy)")
     }
 
-    /// For a log without a WAL, such as a copy of only the `*.db` files.
-    static func requirePresence(for log: String) throws(StorageError) {
-        if FileOperations.exists(path(of: log)) { return }
-        throw .rejected(
-            "\(log)-wal and \(path(of: log)) are both missing, so acknowledged writes may be lost. Put them back. "
-                + "If the member was stopped cleanly, or has not run in this directory, nothing is lost. "
-                + "To confirm that, run: touch \(path(of: log))")
+    /// Rejects a copy of only the `*.db` files, since nothing tells whether it is complete.
+    private static func requireWALOrMarker(of log: String) throws(StorageError) {
+        if FileOperations.exists(path(of: log)) || FileOperations.size(log + "-wal") ?? 0 > 0 { return }
+        throw .corrupted(
+            file: log + "-wal", location: "its end",
+            reason: "it is missing, and so is \(path(of: log)), so acknowledged writes may be lost. Put both back. "
+                + "If the member was stopped cleanly, nothing is lost. To confirm that, run: touch \(path(of: log))")
     }
 
     /// The open marker file of a running member. Confined to the thread that writes the log.
@@ -98,6 +98,8 @@ struct LogEndMarker {
                 if code != 0 { throw FileOperations.makeError("cannot write \(path)", code) }
                 return
             }
+            // An operator's `touch` may have left a file of another user.
+            if descriptor < 0, FileOperations.size(path) == 0 { unlink(path) }
             if descriptor < 0 { descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600) }
             let count = descriptor < 0 ? -1 : pwrite(descriptor, bytes, bytes.count, 0)
             let code = count < 0 ? errno : ENOSPC

@@ -66,7 +66,6 @@ package final class LogStore {
 
     /// The frames of an unfinished, unacknowledged transaction that were at the end of the WAL when it was opened.
     package let framesDropped: Int
-    private let wasWALEmpty: Bool
     private let insert: RowInserter
     private let saveHardState: Statement
     let deletePrefix: Statement
@@ -173,7 +172,7 @@ package final class LogStore {
     package init(_ path: String, checkpointBytes: Int = LogStore.checkpointBytes) throws(StorageError) {
         self.checkpointBytes = checkpointBytes
         let walFrames = try LogStore.frames(inWALOf: path)
-        (framesDropped, wasWALEmpty) = (walFrames.dropped, walFrames.committed == 0)
+        framesDropped = walFrames.dropped
         try WALFile.syncLastCommit(path + "-wal", frames: walFrames.committed)
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
         try LogStore.migrate(connection)
@@ -220,7 +219,6 @@ package final class LogStore {
 
     /// Verifies that the log has everything that its end marker records, and keeps the marker up to date from here on.
     func startMarkingEnd() throws(StorageError) {
-        if wasWALEmpty, hardState.vote != .none { try LogEndMarker.requirePresence(for: connection.path) }
         try LogEndMarker.require(LogEndMarker.read(of: connection.path), isReachedBy: LogContents(connection))
         endMarker = LogEndMarker.Writer(of: connection.path, member: identity.member)
         try advanceEndMarker()
