@@ -58,6 +58,7 @@ let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package
 
 let targets: [Target] = [
     // Deterministic state machines and codecs, without I/O.
+    module("Core/Fairness", [deque]),
     module("Core/Raft", [algorithms, deque]),
     module("Core/V2Store", [algorithms]),
     module("Core/MVCC", [algorithms]),
@@ -67,7 +68,7 @@ let targets: [Target] = [
     .target(name: "EtcdProto", dependencies: [protobuf], path: "Sources/Server/EtcdProto", exclude: ["protos"]),
     .target(name: "CCRC32C", path: "Sources/Core/CCRC32C"),
     module("Core/Codec", ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"]),
-    module("Core/ReplicaCore", ["Raft", "V2Store", "MVCC", "Auth", "Codec", algorithms, deque, heap]),
+    module("Core/ReplicaCore", ["Fairness", "Raft", "V2Store", "MVCC", "Auth", "Codec", algorithms, deque, heap]),
     // Text formats that must match Go's, and so etcd's.
     module("Core/GoCompat"),
     // Password hashes in etcd's format.
@@ -86,14 +87,15 @@ let targets: [Target] = [
     module(
         "Server/ReplicaRuntime",
         [
-            "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", logging,
+            "Fairness", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History",
+            logging,
             deque,
         ] + nio),
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
-    module("Net/HTTPTransport", ["GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
+    module("Net/HTTPTransport", ["Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
-    module("Net/GRPCTransport", [nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
+    module("Net/GRPCTransport", ["Fairness", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec", protobuf]),
     module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
@@ -102,7 +104,7 @@ let targets: [Target] = [
         "Server/ClientAPI",
         [
             "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
-            "History", "InspectProto", "Bcrypt", "Codec", protobuf, logging, jwt,
+            "Fairness", "History", "InspectProto", "Bcrypt", "Codec", protobuf, logging, jwt,
         ] + nio
             + [
                 nioHTTP

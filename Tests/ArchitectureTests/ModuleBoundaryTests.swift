@@ -14,7 +14,8 @@ private enum Boundaries {
 
     static let modules: [String: Set<String>] = pure.merging(
         [
-            "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [], "SQLite": ["CSQLite", "CVFS"],
+            "Fairness": [], "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [],
+            "SQLite": ["CSQLite", "CVFS"],
             "Storage": ["History", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "ReplicaRuntime": [
                 "History", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
@@ -88,6 +89,7 @@ struct ModuleBoundaryTests {
     func moduleImportsOnlyWhatIsAllowed(module: String) throws {
         let own = try #require(Boundaries.modules[module], "the module \(module) is not in the table")
         let allowed = own.union(Boundaries.collections).union(Boundaries.outside[module] ?? [])
+            .union(["Fairness"])
             .union(Boundaries.goCompatUsers.contains(module) ? ["GoCompat"] : [])
         let files = SourceTree.files(ofModule: module)
         for file in files {
