@@ -43,6 +43,8 @@ package struct ReplicaConfiguration: Sendable {
     package var maxPendingProposals = 16384
     /// The limit for the payloads of pending proposals. A single proposal may be larger.
     package var maxPendingProposalBytes = 128 << 20
+    /// Limit on the data that a write returns. It cannot wait for memory, because a committed write is applied in one piece.
+    package var maxResponseBytes = 256 << 20
     /// The limit for each of: requests that wait for ReadIndex, and the v2 reads, v3 reads and v2 watches queued for the apply
     /// thread. Further ones are rejected.
     package var maxPendingReads = 65_536

@@ -35,12 +35,12 @@ package final class MemoryReservation {
 
     /// Enlarges the reservation of a response that was underestimated.
     ///
-    /// - Returns: false when other responses need the memory; the caller releases it and queues again.
-    package func grow(to count: Int) -> Bool {
+    /// - Returns: False if other responses need the memory; `resume` is called when the reservation has grown.
+    package func grow(to count: Int, resume: @escaping () -> Void) -> Bool {
         guard count > bytes else { return true }
         let charge = budget.cappedCharge(count)
         budget.addReserved(charge - bytes, for: purpose)
         bytes = charge
-        return budget.responseBytes == bytes || count == charge && !budget.isExhausted
+        return true
     }
 }

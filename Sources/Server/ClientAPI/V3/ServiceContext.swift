@@ -80,6 +80,15 @@ final class ServiceContext {
         withdraw(token, onCancelOf: caller)
     }
 
+    /// Reserves memory for a response that is about to be built.
+    ///
+    /// - Returns: Nil if the call has to wait. `resume` is then called on its turn, unless the caller cancels first.
+    func reserveResponse(bytes: Int, for caller: V3Caller, resume: @escaping (MemoryReservation) -> Void) -> MemoryReservation? {
+        budget.reserve(
+            bytes, for: .forResponse(bytes: bytes), timeout: .hours(24), isWanted: { !caller.isCancelled },
+            resume: { if let reservation = $0 { resume(reservation) } })
+    }
+
     /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch up with.
     var mayRejectOnStaleState: Bool {
         let isAuthenticationOn = authorizer.backend.isV3AuthEnabled || replica.isV2AuthEnabled

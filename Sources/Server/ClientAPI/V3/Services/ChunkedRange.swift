@@ -54,9 +54,7 @@ final class ChunkedRange {
     /// - Returns: False if the memory is not available yet; the read then restarts when it is.
     private func reserveMemory(for bytes: Int) -> Bool {
         if reservation != nil { return true }
-        let isWanted = { [caller] in !caller.isCancelled }
-        reservation = context.budget.reserve(bytes, for: .forResponse(bytes: bytes), isWanted: isWanted) { [self] reservation in
-            guard let reservation else { return completion(.failure(.tooManyRequests)) }
+        reservation = context.reserveResponse(bytes: bytes, for: caller) { [self] reservation in
             self.reservation = reservation
             start()
         }
@@ -87,12 +85,6 @@ final class ChunkedRange {
         Int(Double(bytes) / Double(max(1, sampleCount)) * Double(totalCount) * 1.06) + 64
     }
 
-    /// Restarts as a new request with a larger reservation, because the first chunks underestimated the size.
-    private func restart(bytes: Int) {
-        (first, sentKeys, body, reservation) = (nil, 0, ByteBuffer(), nil)
-        if reserveMemory(for: bytes) { start() }
-    }
-
     private func handleChunk(_ found: RangeResult, _ revision: Int64) {
         let first = self.first ?? (originalRequest.revision == 0 ? revision : originalRequest.revision, revision, found.count)
         let keys = originalRequest.limit == 0 ? first.count : min(first.count, originalRequest.limit)
@@ -114,9 +106,12 @@ final class ChunkedRange {
         sentKeys += Int64(found.keyValues.count)
         for state in found.keyValues { body.writeKeyValue(2, state) }
         guard body.readableBytes <= Int32.max else { return completion(.failure(.responseTooLarge)) }
-        if reservation?.grow(to: body.readableBytes) == false {
-            return restart(bytes: Self.estimateSize(body.readableBytes, of: sentKeys, among: keys))
-        }
+        let proceed = { [self] in finishChunk(found, first, keys) }
+        caller.onCancel { [weak self] in self?.reservation = nil }
+        if reservation?.grow(to: body.readableBytes, resume: proceed) != false { proceed() }
+    }
+
+    private func finishChunk(_ found: RangeResult, _ first: (revision: Int64, header: Int64, count: Int64), _ keys: Int64) {
         if found.hasMore, let last = found.keyValues.last, sentKeys < keys {
             var next = originalRequest
             next.range.start = last.key + [0]
