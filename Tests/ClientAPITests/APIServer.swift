@@ -31,7 +31,7 @@ final class APIServer: Sendable {
             if isReady { router.startServing(replica) }
             let responders: [any HTTPResponder] = [
                 router,
-                PeerHandler(replica: replica, configuration: configuration),
+                PeerHandler(configuration: configuration) { PeerPortInfo(replica.status, members: replica.members) },
             ]
             let listeners = responders.map { Listener(responder: $0, limits: limits, loop: loop) }
             router.listener = listeners.first

@@ -66,7 +66,8 @@ extension FuzzedPort {
             snapshotOffered: { _, _ in nil }, snapshotReceived: { _, _, _, reply in reply(nil) })
         let identity = PeerIdentity(cluster: MemberID(9), member: MemberID(1), serverVersion: "3.5.0", minimumVersion: "3.0.0")
         let links = PeerLinks(loop: loop, identity: identity, transferDirectory: directory, handlers: handlers)
-        let responder = PeerHandler(replica: FakeReplica(), configuration: ClientAPIConfiguration())
+        let replica = FakeReplica()
+        let responder = PeerHandler(configuration: .init()) { PeerPortInfo(replica.status, members: replica.members) }
         let listener = Listener(responder: responder, limits: HTTPServerLimits(), loop: loop)
         listener.secondaryProtocol = links.secondaryProtocol
         return FuzzedPort(listener) { links.close() }

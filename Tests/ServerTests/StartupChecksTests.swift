@@ -67,7 +67,7 @@ struct StartupChecksTests {
                 #"unknown log-level "foo" (only supports "debug", "info", "warn", "error", "panic", "fatal")"#
             ),
             (["--auto-compaction-mode=foo"], #"unknown auto-compaction-mode "foo""#),
-            (["--io-threads=65"], "--io-threads must be auto or between 0 and 64 (set to 65)"),
+            (["--io-threads=65"], "--io-threads must be auto or between 1 and 64 (set to 65)"),
             (["--max-connections=0"], "--max-connections must be between 1 and 1000000 (set to 0)"),
             (
                 ["--max-request-body-bytes=267382592"],

@@ -26,8 +26,8 @@ struct UsableCoresTests {
         #expect(UsableCores { files[$0] ?? Self.sixteen[$0] }.count == expected)
     }
 
-    @Test(arguments: [("1", 0), ("3", 0), ("7", 1), ("f", 2), ("ffff", 8), ("ffffffff", 8)])
-    func halfOfTheCoresServeConnectionsAboveTwo(mask: String, expected: Int) {
+    @Test(arguments: [("1", 1), ("3", 1), ("7", 1), ("f", 2), ("ffff", 8), ("ffffffff", 8)])
+    func halfOfTheCoresServeConnections(mask: String, expected: Int) {
         #expect(UsableCores { $0 == "/proc/self/status" ? "Cpus_allowed:\t\(mask)\n" : nil }.defaultIOThreads == expected)
     }
 }

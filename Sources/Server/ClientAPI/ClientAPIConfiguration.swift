@@ -31,6 +31,7 @@ package struct ClientAPIConfiguration: Sendable {
     package var featureGates: [FeatureGateState] = []
     /// The source of the scrub's metrics.
     package var scrubber: Scrubber?
+    package var loopTurns = LoopTurns()
     /// Whether the files that a healing has replaced still exist.
     package var hasDamagedFiles: @Sendable () -> Bool = { false }
 

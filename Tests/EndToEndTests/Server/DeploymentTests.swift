@@ -82,7 +82,7 @@ struct DeploymentTests {
     }
 
     @Test(arguments: [
-        ("io-threads: 65", "between 0 and 64"), ("history-retention: 7d", "such as 90m or 168h"),
+        ("io-threads: 65", "between 1 and 64"), ("history-retention: 7d", "such as 90m or 168h"),
         ("history-max-bytes: 10GB", "without a unit"), ("auto-heal: maybe", "true or false"),
     ])
     func ownSettingsInAConfigFileAreReadAsFlags(line: String, advice: String) throws {

@@ -18,11 +18,11 @@ struct SmallDiskTests {
         }
     }
 
-    @Test("A range delete that would not fit on the disk is refused, and smaller ones make space", arguments: [0, 2])
-    func deletionThatDoesNotFitIsRefused(ioThreads: Int) throws {
+    @Test("A range delete that would not fit on the disk is refused, and smaller ones make space")
+    func deletionThatDoesNotFitIsRefused() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 26)
-        let server = try Server(disk.path + "/data", flags: ["--history-retention", "0", "--io-threads", "\(ioThreads)"])
+        let server = try Server(disk.path + "/data", flags: ["--history-retention", "0"])
         let client = V3JSONClient(port: server.port)
         func key(_ number: Int) -> String { V3JSONClient.base64("/k/\(100_000 + number)" + String(repeating: "k", count: 140)) }
         for start in stride(from: 0, to: 30_000, by: 125) {

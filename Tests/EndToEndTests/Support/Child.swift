@@ -61,10 +61,9 @@ final class Child: Sendable {
         }
         // Few end-to-end tests depend on the cost of a password hash.
         variables["ETCLITE_BCRYPT_COST"] = "4"
-        // Most hosts have enough cores for connection loops, so the tests use them on any host.
         // The server rejects a setting that is both a flag and a variable.
         if !arguments.contains(where: { $0.hasPrefix("--io-threads") }) {
-            variables["ETCD_IO_THREADS"] = ProcessInfo.processInfo.environment["ETCLITE_TEST_IO_THREADS"] ?? "2"
+            variables["ETCD_IO_THREADS"] = ProcessInfo.processInfo.environment["ETCLITE_TEST_IO_THREADS"]
         }
         variables.merge(environment) { $1 }
         let argv = ([program] + arguments).map { strdup($0) } + [nil]

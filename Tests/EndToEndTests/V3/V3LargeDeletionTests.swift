@@ -82,7 +82,7 @@ struct V3LargeDeletionTests {
     func stalledWatchersDoNotExceedTheBudget() throws {
         let testDir = try TestDirectory()
         let environment = Self.environment.merging(["ETCLITE_CLIENT_MEMORY_BYTES": "\(12 << 20)"]) { one, _ in one }
-        let server = try Server(testDir("data"), flags: ["--io-threads", "0"], environment: environment)
+        let server = try Server(testDir("data"), flags: ["--io-threads", "1"], environment: environment)
         let client = V3JSONClient(port: server.port)
         for key in keys.prefix(200) { _ = try #require(try client.put(key, String(repeating: "v", count: 50_000))) }
         func watch(_ options: [String: Any]) throws -> HTTPClient {

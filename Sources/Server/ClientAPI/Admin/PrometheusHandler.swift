@@ -129,6 +129,7 @@ final class PrometheusHandler {
         writeMVCC(keys: keys, into: &page)
         writeIntegrity(into: &page)
         if let status = (replica as? any InspectionBackend)?.archiverStatus { HistoryMetrics(status: status).write(into: &page) }
+        configuration.loopTurns.write(into: &page)
         writeProcess(into: &page)
         exchange.respond(.ok, .prometheus, body: page)
     }

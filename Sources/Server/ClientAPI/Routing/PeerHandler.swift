@@ -1,7 +1,6 @@
 import HTTPTransport
 import NIOCore
 import ReplicaCore
-import ReplicaRuntime
 
 /// The cluster information that the peer port serves over HTTP.
 package struct PeerPortInfo: Sendable {
@@ -18,6 +17,10 @@ package struct PeerPortInfo: Sendable {
         self.members = members
         self.now = now
     }
+
+    package init(_ status: ReplicaStatus, members: [MemberRecord]) {
+        self.init(clusterID: status.clusterID, clusterVersion: status.clusterVersion, members: members, now: status.now)
+    }
 }
 
 /// Serves the peer port's HTTP endpoints, which check no users. Proxies, joining members and some clients read the member list here.
@@ -32,14 +35,6 @@ package final class PeerHandler: HTTPResponder {
     package init(configuration: ClientAPIConfiguration, info: @escaping () -> PeerPortInfo) {
         self.info = info
         self.configuration = configuration
-    }
-
-    package convenience init(replica: any V2Backend, configuration: ClientAPIConfiguration) {
-        self.init(configuration: configuration) {
-            let status = replica.status
-            return PeerPortInfo(
-                clusterID: status.clusterID, clusterVersion: status.clusterVersion, members: replica.members, now: status.now)
-        }
     }
 
     package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {

@@ -12,12 +12,6 @@ package protocol InspectionBackend: AnyObject {
     var archiverStatus: ArchiverStatus { get }
 }
 
-extension ReplicaService: InspectionBackend {
-    package func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
-        queues.threads?.inspect(work)
-    }
-}
-
 extension ReplicaThreads {
     func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
         let job = InspectionWorker.Job(cancellation: CancellationToken(), run: work)

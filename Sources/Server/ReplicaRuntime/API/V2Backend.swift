@@ -3,9 +3,9 @@ import NIOCore
 import ReplicaCore
 import V2Store
 
-/// The replica's interface for the v2 client API and the peer port.
+/// The replica's interface for the v2 client API.
 ///
-/// Confined to one event loop: the replica's for `ReplicaService`, a connection loop for `ReplicaProxy`. Every call is made on it,
+/// Confined to one connection loop, where `ReplicaProxy` implements it. Every call is made on it,
 /// and each completion handler runs on it exactly once, possibly before the call returns.
 package protocol V2Backend: AnyObject {
     var status: ReplicaStatus { get }

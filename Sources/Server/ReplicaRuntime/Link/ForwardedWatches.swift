@@ -39,27 +39,27 @@ final class ForwardedWatches {
 
     func watch(_ number: UInt64, _ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64) {
         let sink = ForwardedV2Watch(self, number, isStream: isStream)
-        let token = end.service.watch(path, recursive: recursive, isStream: isStream, since: since, sink: sink)
+        let token = end.replica.v2Watches.watch(path, recursive: recursive, isStream: isStream, since: since, sink: sink)
         if !sink.hasEnded { v2Tokens[number] = token }
     }
 
-    func cancel(v2 number: UInt64) { if let token = v2Tokens.removeValue(forKey: number) { end.service.cancel(token) } }
+    func cancel(v2 number: UInt64) { if let token = v2Tokens.removeValue(forKey: number) { end.replica.v2Watches.cancel(token) } }
 
     func open(_ number: UInt64) {
         let stream = ForwardedStream(self, number)
-        stream.token = end.service.openWatches(stream)
+        stream.token = end.replica.v3Watches.open(stream)
         streams[number] = stream
     }
 
     /// Does nothing if the stream has ended.
-    func withStream(_ number: UInt64, _ body: (ReplicaService, WatchStreamToken) -> Void) {
-        if let token = streams[number]?.token { body(end.service, token) }
+    func withStream(_ number: UInt64, _ body: (V3Watches, WatchStreamToken) -> Void) {
+        if let token = streams[number]?.token { body(end.replica.v3Watches, token) }
     }
 
     /// The connection loop has dropped the events of `watch` from `revision` on, and does so until it gets the reply.
     func rewind(watch: Int64, of number: UInt64, to revision: Int64) {
         streams[number]?.isPaused = true
-        withStream(number) { $0.replica.v3Watches.rewind(watch: watch, of: $1, to: revision) }
+        withStream(number) { $0.rewind(watch: watch, of: $1, to: revision) }
         end.reply(.call { $0.watches.handleRewound(watch: watch, of: number) })
     }
 

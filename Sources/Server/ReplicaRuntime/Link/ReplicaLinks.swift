@@ -55,7 +55,9 @@ final class ReplicaLinks {
     /// Runs before the update's messages leave for the peers. A client may hear of a new leader or of new permissions from
     /// another member, so those cannot wait for the end of the tick.
     private func handleUpdate() {
-        if service.authVersion != view.authVersion || service.replica.statistics.leader != view.status.leader { publish() }
+        if service.replica.accounts.version != view.authVersion || service.replica.statistics.leader != view.status.leader {
+            publish()
+        }
         scheduleFlush()
     }
 
@@ -96,20 +98,21 @@ final class LinkEnd {
     }
 
     var service: ReplicaService { links.service }
+    var replica: Replica { service.onLoop }
 
     /// Starts a request, whose result goes to the completion handler that the proxy keeps under `number`.
     func start<Value: Sendable>(_ number: UInt64, _ begin: (LinkEnd, @escaping (Value) -> Void) -> RequestToken) {
         starting = number
         let token = begin(self) { [self] value in
             if starting == number { starting = nil } else { tokens[number] = nil }
-            let timing = service.takeTiming()
+            let timing = replica.takeTiming()
             reply(.call { $0.complete(number, with: value, timing) })
         }
         if starting.take() != nil, token != .completed { tokens[number] = token }
     }
 
     func withdraw(_ number: UInt64) {
-        if let token = tokens.removeValue(forKey: number) { service.withdraw(token) }
+        if let token = tokens.removeValue(forKey: number) { replica.withdraw(token) }
         // The result may be on its way, and the proxy will drop it.
         backups.removeValue(forKey: number)?.done()
     }

@@ -35,7 +35,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         let (quota, inUse) = (link.storeLimit.quotaBytes, storeBytes.inUse)
         if quota == 0 || inUse + UInt64(max(0, bytes)) <= quota { return true }
         // The replica decides whether to raise the alarm.
-        send { _ = $0.service.onLoop.alarms.mayGrow(by: bytes, inUse: inUse) }
+        send { _ = $0.replica.alarms.mayGrow(by: bytes, inUse: inUse) }
         return false
     }
 
@@ -59,35 +59,29 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
             statistics = fetched
             completion()
         }
-        ask(store) { end, done in
-            let service = end.service
-            done(
-                ReplicaStatistics(
-                    counters: service.counters, store: service.storeStatistics, peers: service.peers,
-                    followers: service.followers, appendCounts: service.appendCounts, archiver: service.archiverStatus))
-        }
+        ask(store) { end, done in done(end.service.statistics) }
     }
 
     // MARK: Writes and reads
 
     @discardableResult
     package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
-        call(completion) { $0.service.propose(command, client: client, completion: $1) }
+        call(completion) { $0.replica.writes.propose(command, client: client, completion: $1) }
     }
 
     @discardableResult
     package func propose(
         _ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void
-    ) -> RequestToken { call(completion) { $0.service.propose(command, client: client, completion: $1) } }
+    ) -> RequestToken { call(completion) { $0.replica.writes.propose(command, client: client, completion: $1) } }
 
     @discardableResult
     package func read(
         _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
-    ) -> RequestToken { call(completion) { $0.service.read(operation, isSerializable: isSerializable, completion: $1) } }
+    ) -> RequestToken { call(completion) { $0.replica.reads.read(operation, isSerializable: isSerializable, completion: $1) } }
 
     @discardableResult
     package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
-        call(completion) { $0.service.waitForReadIndex(completion: $1) }
+        call(completion) { $0.replica.reads.waitForReadIndex(completion: $1) }
     }
 
     /// The v2 cache stays on the replica's loop, where events invalidate it, and `read` looks there.
@@ -103,8 +97,8 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
             completion(result)
         }
         return call(noteIndex) { end, done in
-            guard !quorum, encoder != nil, let cached = end.service.cached(path, recursive: recursive) else {
-                return end.service.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: done)
+            guard !quorum, encoder != nil, let cached = end.replica.reads.cached(path, recursive: recursive) else {
+                return end.replica.reads.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: done)
             }
             let outcome: ReadResult.Outcome =
                 switch cached {
@@ -112,7 +106,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
                 case .listing(let body): .encoded(body)
                 case .refused(let error): .refused(error)
                 }
-            done(ReadResult(outcome, index: end.service.replica.statistics.keysIndex))
+            done(ReadResult(outcome, index: end.replica.statistics.keysIndex))
             return .completed
         }
     }
@@ -120,8 +114,8 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
     package func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
         send { [readIndex] end in
             // Otherwise the event that would invalidate it may have passed.
-            guard end.service.replica.statistics.keysIndex == readIndex else { return }
-            end.service.cacheListing(body, path: path, recursive: recursive)
+            guard end.replica.statistics.keysIndex == readIndex else { return }
+            end.replica.reads.cacheListing(body, path: path, recursive: recursive)
         }
     }
 
@@ -165,57 +159,57 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
 
     // MARK: Leases, users and the cluster
 
-    package func listLeases(completion: @escaping ([Int64]) -> Void) { ask(completion) { $0.service.listLeases(completion: $1) } }
+    package func listLeases(completion: @escaping ([Int64]) -> Void) { ask(completion) { $1($0.replica.leases.ids) } }
 
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
-        ask(completion) { $0.service.keepAlive(lease: lease, completion: $1) }
+        ask(completion) { $0.replica.leases.keepAlive(lease: lease, completion: $1) }
     }
 
     package func timeToLive(
         lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) {
-        ask(completion) { $0.service.timeToLive(lease: lease, keys: keys, completion: $1) }
+        ask(completion) { $0.replica.leases.timeToLive(lease: lease, keys: keys, completion: $1) }
     }
 
     package func changeV2Auth(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void) {
-        ask(completion) { $0.service.changeV2Auth(command, client: client, completion: $1) }
+        ask(completion) { $0.replica.accounts.change(command, client: client, completion: $1) }
     }
 
     package func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
-        ask(completion) { $0.service.changeV3Auth(command, client: client, completion: $1) }
+        ask(completion) { $0.replica.accounts.change(command, client: client, completion: $1) }
     }
 
     /// The replica may have changed its users by the time the command arrives, so it gets the version that authorised it.
     package func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
         let version = view.authVersion
-        ask(completion) { $0.service.onLoop.memberChanges.change(change, authVersion: version, completion: $1) }
+        ask(completion) { $0.replica.memberChanges.change(change, authVersion: version, completion: $1) }
     }
 
     package func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
         let version = view.authVersion
-        ask(completion) { $0.service.onLoop.memberChanges.addLearner(peerURLs: peerURLs, authVersion: version, completion: $1) }
+        ask(completion) { $0.replica.memberChanges.addLearner(peerURLs: peerURLs, authVersion: version, completion: $1) }
     }
 
     package func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void) {
-        ask(completion) { $0.service.promote(member: member, completion: $1) }
+        ask(completion) { $0.replica.memberChanges.promote(member: member, completion: $1) }
     }
 
     package func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void) {
-        ask(completion) { $0.service.moveLeadership(to: member, completion: $1) }
+        ask(completion) { $0.replica.leadership.move(to: member, completion: $1) }
     }
 
     // MARK: Maintenance
 
     package func setAlarm(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
-        ask(completion) { $0.service.setAlarm(alarm, isRaised: isRaised, completion: $1) }
+        ask(completion) { $0.replica.alarms.set(alarm, isRaised: isRaised, completion: $1) }
     }
 
     package func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
-        ask(completion) { $0.service.reclaimSpace(awaitsCompaction: awaitsCompaction, completion: $1) }
+        ask(completion) { $0.replica.maintenance.reclaimSpace(awaitsCompaction: awaitsCompaction, completion: $1) }
     }
 
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
-        ask(completion) { $0.service.hash(revision: revision, completion: $1) }
+        ask(completion) { $0.replica.maintenance.hash(revision: revision, completion: $1) }
     }
 
     package func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {

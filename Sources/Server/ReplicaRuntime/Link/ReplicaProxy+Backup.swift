@@ -13,7 +13,7 @@ extension ReplicaProxy {
         let number = newNumber()
         let adopt = { [self] (result: Result<Backup, Unavailable>) in completion(result.map { copy(of: $0, number) }) }
         return call(number: number, adopt) { end, done in
-            end.service.backup { result in
+            end.replica.copies.backup { result in
                 if case .success(let copy) = result { end.backups[number] = copy }
                 done(result.map { Backup(source: $0.source, stateHash: $0.stateHash) })
             }

@@ -23,18 +23,19 @@ final class ReplicaView: Sendable {
     let storeBytes: (total: UInt64, inUse: UInt64)
 
     init(of service: ReplicaService, number: UInt64) {
+        let replica = service.replica
         self.number = number
         status = service.status
         clockOffset = status.now - WallClock.bootTime
-        revisions = service.revisions
-        authStore = service.authStore
-        authVersion = service.authVersion
+        revisions = replica.v3Watches.revisions
+        authStore = replica.accounts.store
+        authVersion = replica.accounts.version
         members = service.members
-        isLearner = service.isLearner
-        alarms = service.alarms
-        isQuarantined = service.isQuarantined
-        quarantinedMembers = service.quarantinedMembers
-        storeBytes = service.storeBytes
+        isLearner = replica.membership.isLearner
+        alarms = replica.alarms.active
+        isQuarantined = replica.quarantine.isActive
+        quarantinedMembers = replica.quarantine.members
+        storeBytes = service.queues.storeBytes
     }
 }
 

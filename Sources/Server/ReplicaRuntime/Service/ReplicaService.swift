@@ -5,7 +5,7 @@ import ReplicaCore
 import Storage
 import TLS
 
-/// Runs a `Replica` on an event loop with real threads, files and sockets, and presents it to the client APIs.
+/// Runs a `Replica` on an event loop with real threads, files and sockets. The client APIs reach it through a `link`.
 ///
 /// `@unchecked Sendable`: mutable state is accessed only on `loop`; threads reach it through `LoopMailbox`.
 package final class ReplicaService: @unchecked Sendable {
@@ -14,7 +14,7 @@ package final class ReplicaService: @unchecked Sendable {
     let files: DirectoryFiles
     let queues: WorkerQueues
     let network: PeerConnections
-    /// Nil without connection loops.
+    /// Nil until the first connection loop is linked.
     private var links: ReplicaLinks?
 
     private init(loop: any EventLoop, replica: Replica, files: DirectoryFiles, queues: WorkerQueues, network: PeerConnections) {
@@ -124,7 +124,19 @@ package final class ReplicaService: @unchecked Sendable {
     /// Makes the member check its state, because a copy of it has proved to be damaged. Called on the loop.
     package func suspect(because reason: String) { onLoop.quarantine.suspect(because: reason) }
 
-    package var archiverStatus: ArchiverStatus {
+    package var status: ReplicaStatus { onLoop.statistics.status }
+    package var isQuarantined: Bool { onLoop.quarantine.isActive }
+    package var members: [MemberRecord] { onLoop.membership.records }
+
+    var statistics: ReplicaStatistics {
+        var counters = replica.statistics.counters(pinnedWALBytes: queues.pinnedWALBytes)
+        counters.mvcc.compactedRows = queues.compactedRows
+        return ReplicaStatistics(
+            counters: counters, store: replica.statistics.store, peers: network.records, followers: network.followers,
+            appendCounts: network.appendCounts, archiver: archiverStatus)
+    }
+
+    private var archiverStatus: ArchiverStatus {
         var status = files.archiveWorker?.status ?? ArchiverStatus()
         status.backupTime = [status.backupTime, files.backupTime].compactMap { $0 }.max()
         return status

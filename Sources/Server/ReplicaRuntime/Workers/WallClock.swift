@@ -8,6 +8,7 @@ package enum WallClock {
     static var bootTime: Int64 { read(CLOCK_BOOTTIME) }
     /// Since 1970 UTC. It jumps when the date is set.
     package static var systemTime: Int64 { read(CLOCK_REALTIME) }
+    package static var threadCPUTime: Int64 { read(CLOCK_THREAD_CPUTIME_ID) }
 
     private static func read(_ clock: clockid_t) -> Int64 {
         var time = timespec()

@@ -187,7 +187,7 @@ enum OptionTable {
         Option("max-request-bytes", .unsigned(.uint), "1572864", in: .limits, "Maximum size of a v3 request, in bytes."),
         Option(
             "io-threads", .text, "auto", in: .limits,
-            "Number of threads for client connections, up to 64. With 0, the replica's thread serves them. auto is half of the usable cores, at most 8, and 0 on two cores."
+            "Number of threads for client connections, from 1 to 64. auto is half of the usable cores, at least 1 and at most 8."
         ),
         Option("max-connections", .unsigned(.uint), "16384", in: .limits, "Maximum number of concurrent client connections."),
         Option(

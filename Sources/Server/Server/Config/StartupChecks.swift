@@ -131,8 +131,8 @@ enum StartupChecks {
 
     private static func verifyLimits(_ settings: Settings) throws(StartupError) {
         let ioThreads = settings.text("io-threads")
-        guard ioThreads == "auto" || Int(ioThreads).map({ (0...64).contains($0) }) == true else {
-            throw .verification("--io-threads must be auto or between 0 and 64 (set to \(ioThreads))")
+        guard ioThreads == "auto" || Int(ioThreads).map({ (1...64).contains($0) }) == true else {
+            throw .verification("--io-threads must be auto or between 1 and 64 (set to \(ioThreads))")
         }
         let bounds: [(name: String, values: ClosedRange<UInt64>)] = [
             ("history-events", 1...100_000_000),

@@ -2,9 +2,8 @@
 struct UsableCores {
     let count: Int
 
-    /// Half of the cores, because the replica's loop, the apply thread, the reads and the disk need the others. On two cores the
-    /// handoff to another loop costs more than it gains.
-    var defaultIOThreads: Int { count <= 2 ? 0 : min(count / 2, 8) }
+    /// Half of the cores, because the replica's loop, the apply thread, the reads and the disk need the others.
+    var defaultIOThreads: Int { min(max(1, count / 2), 8) }
 
     /// - Parameter read: Returns a file's contents.
     init(read: (String) -> String?) {

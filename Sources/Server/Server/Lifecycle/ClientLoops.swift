@@ -3,11 +3,11 @@ import GRPCTransport
 import HTTPTransport
 import NIOCore
 import NIOPosix
+import Proxy
 import ReplicaRuntime
 import Storage
 
-/// The event loops that serve clients: the connection loops or, if there are none, the replica's loop. See
-/// docs/architecture/threads.md.
+/// The connection loops, which serve the clients. See docs/architecture/threads.md.
 struct ClientLoops: Sendable {
     /// One loop's own objects. Confined to that loop.
     final class Part {
@@ -17,7 +17,9 @@ struct ClientLoops: Sendable {
         var listeners: [Listener] = []
         /// Shares the client port with HTTP.
         var grpcServer: GRPCServer?
-        /// Nil until the replica exists, and on the replica's own loop.
+        /// Serves all requests if the process is a v2 proxy.
+        var forwarder: ProxyHandler?
+        /// Nil until the replica exists.
         fileprivate(set) var proxy: ReplicaProxy?
 
         fileprivate init(loop: any EventLoop, router: ClientRouter, budget: MemoryBudget) {
@@ -25,8 +27,7 @@ struct ClientLoops: Sendable {
         }
     }
 
-    /// Nil without connection loops.
-    let group: MultiThreadedEventLoopGroup?
+    let group: MultiThreadedEventLoopGroup
     let parts: [NIOLoopBound<Part>]
     /// The part of the one memory budget that the peer port uses.
     let replicaLoopBudget: NIOLoopBound<MemoryBudget>
@@ -40,19 +41,20 @@ struct ClientLoops: Sendable {
     ///
     /// - Parameter count: The number of connection loops.
     init(count: Int, replicaLoop: any EventLoop, api: ClientAPIConfiguration, limits: HTTPServerLimits) throws {
-        let (shared, pool) = (SharedClientState(loopCount: max(1, count)), count > 0 ? MemoryPool() : nil)
+        let (shared, pool) = (SharedClientState(loopCount: count), MemoryPool())
         let makeBudget = { @Sendable (loop: any EventLoop) in
             let budget = MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
-            if let pool { budget.join(pool) }
+            budget.join(pool)
             return budget
         }
         let budget = try replicaLoop.submit { NIOLoopBound(makeBudget(replicaLoop), eventLoop: replicaLoop) }.wait()
-        group = count > 0 ? MultiThreadedEventLoopGroup(numberOfThreads: count) : nil
-        parts = try (group.map { Array($0.makeIterator()) } ?? [replicaLoop]).enumerated().map { number, loop in
+        group = MultiThreadedEventLoopGroup(numberOfThreads: count, metricsDelegate: api.loopTurns)
+        parts = try group.makeIterator().enumerated().map { number, loop in
             try loop.submit {
-                if count > 0 { WorkerThread.nameCurrentThread("io-\(number)") }
+                WorkerThread.nameCurrentThread("io-\(number)")
+                api.loopTurns.measureCurrentLoop(as: "connection-\(number)")
                 let router = ClientRouter(configuration: api, loop: loop, shared: shared)
-                let part = Part(loop: loop, router: router, budget: count > 0 ? makeBudget(loop) : budget.value)
+                let part = Part(loop: loop, router: router, budget: makeBudget(loop))
                 return NIOLoopBound(part, eventLoop: loop)
             }.wait()
         }
@@ -61,13 +63,10 @@ struct ClientLoops: Sendable {
         isAttached = .makeBoxSendingValue(false, eventLoop: replicaLoop)
     }
 
-    /// Runs `body` on each loop; at once on the caller's own. The future completes on the replica's loop.
+    /// Runs `body` on each loop. The future completes on the replica's loop.
     @discardableResult
     func onEach(_ body: @escaping @Sendable (Part) -> Void) -> EventLoopFuture<Void> {
-        let runs = parts.map { part in
-            part.eventLoop.inEventLoop
-                ? part.eventLoop.makeSucceededFuture(body(part.value)) : part.eventLoop.submit { body(part.value) }
-        }
+        let runs = parts.map { part in part.eventLoop.submit { body(part.value) } }
         return EventLoopFuture.andAllComplete(runs, on: replicaLoop)
     }
 
@@ -76,7 +75,6 @@ struct ClientLoops: Sendable {
         if isAttached.value { return }
         isAttached.value = true
         service.observeClientMemory { [budget = replicaLoopBudget.value] in budget.isExhausted }
-        guard group != nil else { return parts[0].value.router.attach(service) }
         for part in parts {
             let link = try service.link(to: part.eventLoop)
             part.eventLoop.execute {
@@ -94,7 +92,7 @@ struct ClientLoops: Sendable {
         // The requests that have waited must see the members and users with which the replica has caught up.
         service.publishView()
         return onEach { [first = parts[0].eventLoop] part in
-            guard let proxy = part.proxy else { return part.router.startServing(service, compacts: true) }
+            guard let proxy = part.proxy else { preconditionFailure("a loop serves clients before it is linked") }
             proxy.withLatestView { part.router.startServing(proxy, compacts: part.loop === first) }
         }
     }
@@ -105,6 +103,7 @@ struct ClientLoops: Sendable {
         onEach { part in
             for listener in part.listeners { listener.drain() }
             part.grpcServer?.drain()
+            part.forwarder?.close()
         }
     }
 

@@ -58,15 +58,16 @@ extension ServerLifecycle {
         try file.prepare()
         let cluster = ProxiedCluster(peers, file: file, client: peerClient)
         let policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
+        // A process that may become a proxy has one connection loop.
+        let part = try self.loop.submit { handlers.value.clients.parts[0] }.wait()
+        let (loop, forwarding) = (part.eventLoop, proxy)
         let http = try HTTPClient(eventLoop: loop, tls: upstreamTLSPolicy())
-        let (loop, forwarding) = (loop, proxy)
         try loop.submit {
             let handler = ProxyHandler(
                 forwarding, policy: policy, http: http, log: Logger(label: "proxy/httpproxy"), loop: loop,
                 writeProcessMetrics: { ProcessMetricsWriter.write(into: &$0) }, fetch: { await cluster.clientURLs() })
-            self.proxy = handler
-            // A process that may become a proxy has no connection loops.
-            handlers.value.clients.parts[0].value.router.handOver(to: handler)
+            part.value.forwarder = handler
+            part.value.router.handOver(to: handler)
             handler.start()
         }.wait()
         let presentedTLS = certificates?.clients == nil ? configuration.peerTLS : configuration.clientTLS

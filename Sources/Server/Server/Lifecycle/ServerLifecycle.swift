@@ -10,7 +10,6 @@ import Manual
 import NIOCore
 import NIOPosix
 import PeerTransport
-import Proxy
 import Raft
 import Recovery
 import ReplicaCore
@@ -31,7 +30,8 @@ final class ServerLifecycle: @unchecked Sendable {
     var reloader = Reloader()
     private let embed = Logger(label: "embed")
     private var lifecycleLog: LifecycleLog { LifecycleLog(configuration) }
-    private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    private let loopTurns = LoopTurns()
+    private let group: MultiThreadedEventLoopGroup
     let loop: any EventLoop
     /// Nil until the ports are bound.
     private var clients: ClientLoops?
@@ -39,7 +39,6 @@ final class ServerLifecycle: @unchecked Sendable {
     private var peerListener: Listener?
     /// Accessed on the event loop.
     private var replica: ReplicaService?
-    var proxy: ProxyHandler?
     /// The maximum number of concurrent client connections.
     private(set) var maxClientConnections = 0
     private let directory: DataDirectory
@@ -55,7 +54,9 @@ final class ServerLifecycle: @unchecked Sendable {
     init(_ configuration: ServerConfiguration, arguments: [String], environment: [String: String]) {
         self.configuration = configuration
         self.environment = environment
+        group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: loopTurns)
         loop = group.next()
+        loop.execute { [loopTurns] in loopTurns.measureCurrentLoop(as: "replica") }
         directory = DataDirectory(path: configuration.dataDirectory)
         restart = HealingRestart(configuration, arguments: arguments, environment: environment)
         scrubber = Scrubber(directory, interval: configuration.scrubIntervalNanoseconds) {
@@ -147,7 +148,7 @@ final class ServerLifecycle: @unchecked Sendable {
     private var connectionLoopCount: Int {
         let mayFallBack =
             configuration.discovery.token != nil && configuration.discovery.fallsBackToProxy && !directory.isInitialised
-        if configuration.isProxy || mayFallBack { return 0 }
+        if configuration.isProxy || mayFallBack { return 1 }
         return configuration.limits.ioThreads ?? HostEnvironment.live.usableCores.defaultIOThreads
     }
 
@@ -155,7 +156,7 @@ final class ServerLifecycle: @unchecked Sendable {
         let (api, timeout, loopCount) = (api, configuration.requestTimeoutMilliseconds, connectionLoopCount)
         let clients = try ClientLoops(count: loopCount, replicaLoop: loop, api: api, limits: limits(maxConnections: 0))
         self.clients = clients
-        if loopCount > 0 { embed.info("serving client connections on \(loopCount) threads (--io-threads)") }
+        if loopCount > 1 { embed.info("serving client connections on \(loopCount) threads (--io-threads)") }
         let handlers = try loop.submit { [loop] in
             NIOLoopBound(
                 PortHandlers(clients: clients, peers: ReadyGate(loop: loop, timeoutMilliseconds: timeout)), eventLoop: loop)
@@ -241,12 +242,12 @@ final class ServerLifecycle: @unchecked Sendable {
         configure: @escaping @Sendable (Listener, ClientLoops.Part) -> Void = { _, _ in }
     ) throws {
         guard !urls.isEmpty else { return }
-        let group = clients.group.map { ListenerGroup(loops: $0) }
+        let group = ListenerGroup(loops: clients.group)
         let listeners = try clients.parts.map { bound in
             try bound.eventLoop.submit {
                 let part = bound.value
                 let listener = Listener(responder: responder(part.router), limits: limits, loop: part.loop, budget: part.budget)
-                if let group { listener.join(group) }
+                listener.join(group)
                 listener.logRejectedHandshakes(endpoint: "client")
                 configure(listener, part)
                 part.listeners.append(listener)
@@ -335,7 +336,7 @@ final class ServerLifecycle: @unchecked Sendable {
         // Serve peers from here on. Clients are served once the member is published.
         try loop.submit {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
-            let peers = PeerHandler(replica: service, configuration: self.api)
+            let peers = PeerHandler(configuration: self.api) { PeerPortInfo(service.status, members: service.members) }
             peers.snapshots = HealingSnapshotEndpoint(service)
             handlers.value.peers.open(importVote.map { ImportVoteHandler($0, next: peers) } ?? peers)
             try handlers.value.clients.attach(service)
@@ -439,6 +440,7 @@ final class ServerLifecycle: @unchecked Sendable {
                 }
             }
         }
+        api.loopTurns = loopTurns
         api.scrubber = scrubber
         api.hasDamagedFiles = { [path = DamageMarker(in: directory).keptPath] in FileOperations.exists(path) }
         api.setLogLevel = { LogThreshold.set(named: $0) }
@@ -471,7 +473,6 @@ final class ServerLifecycle: @unchecked Sendable {
         loop.execute {
             self.peerListener?.drain()
             self.clients?.drain()
-            self.proxy?.close()
             guard let replica = self.replica else {
                 self.directory.unlock(isClean: true)
                 return stopped.succeed()
