@@ -87,23 +87,24 @@ let targets: [Target] = [
     module(
         "Server/ReplicaRuntime",
         [
-            "Fairness", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History",
+            "Background", "Fairness", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History",
             logging,
             deque,
         ] + nio),
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
-    module("Net/TLS", ["GoCompat"] + nio + nioTLS + certificates + crypto),
-    module("Net/HTTPTransport", ["Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
+    module("Net/Background", ["Fairness"] + nio),
+    module("Net/TLS", ["Background", "GoCompat"] + nio + nioTLS + certificates + crypto),
+    module("Net/HTTPTransport", ["Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", ["Fairness", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module("Net/Discovery", ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec", protobuf]),
     module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
-    module("Net/PeerTransport", ["HTTPTransport", "TLS", "Raft", "Codec", logging, deque] + nio + nioTLS),
+    module("Net/PeerTransport", ["Background", "HTTPTransport", "TLS", "Raft", "Codec", logging, deque] + nio + nioTLS),
     module(
         "Server/ClientAPI",
         [
-            "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+            "Background", "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
             "Fairness", "History", "InspectProto", "Bcrypt", "Codec", protobuf, logging, jwt,
         ] + nio
             + [
@@ -114,7 +115,7 @@ let targets: [Target] = [
     module(
         "Server/Server",
         [
-            "GoCompat", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
+            "Background", "GoCompat", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
             "HTTPTransport",
             "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", logging,
         ]
@@ -166,7 +167,8 @@ let targets: [Target] = [
         "StorageTests", ["TestSupport", "History", "Recovery", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
     tests(
         "ReplicaRuntimeTests",
-        ["TestSupport", "ReplicaCore", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),
+        ["Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),
+    tests("BackgroundTests", ["Background", "Fairness", .product(name: "NIOEmbedded", package: "swift-nio")] + nio),
     tests("DiscoveryTests", ["Discovery", "HTTPTransport"] + nio),
     tests("ProxyTests", ["TestSupport", "Proxy", "HTTPTransport", logging] + nio),
     .target(
@@ -188,7 +190,7 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store",
+            "Background", "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store",
             "MVCC", "Auth", "History", "InspectProto", "Codec", "FuzzTargets",
             protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),

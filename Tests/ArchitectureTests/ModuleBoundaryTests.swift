@@ -14,7 +14,7 @@ private enum Boundaries {
 
     static let modules: [String: Set<String>] = pure.merging(
         [
-            "Fairness": [], "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [],
+            "Fairness": [], "Background": [], "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [],
             "SQLite": ["CSQLite", "CVFS"],
             "Storage": ["History", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "ReplicaRuntime": [
@@ -60,15 +60,18 @@ private enum Boundaries {
         "InspectProto",
     ]
 
+    /// Modules that may also import `Background`, and so start threads.
+    static let backgroundUsers: Set<String> = ["TLS", "HTTPTransport", "PeerTransport", "ReplicaRuntime", "ClientAPI", "Server"]
+
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
-        "GoCompat": system.union(["FoundationEssentials"]), "Bcrypt": ["Crypto"],
+        "GoCompat": system.union(["FoundationEssentials"]), "Bcrypt": ["Crypto"], "Background": network.union(system),
         "ReplicaCore": ["HeapModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
         "ReplicaRuntime": network.union(system).union(["Dispatch"]),
         "TLS": network.union(system).union([
-            "NIOSSL", "NIOTLS", "Dispatch", "X509", "SwiftASN1", "Crypto", "CryptoExtras", "FoundationEssentials",
+            "NIOSSL", "NIOTLS", "X509", "SwiftASN1", "Crypto", "CryptoExtras", "FoundationEssentials",
         ]),
         "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "Discovery": system.union(["FoundationEssentials", "SwiftProtobuf"]),
@@ -89,7 +92,7 @@ struct ModuleBoundaryTests {
     func moduleImportsOnlyWhatIsAllowed(module: String) throws {
         let own = try #require(Boundaries.modules[module], "the module \(module) is not in the table")
         let allowed = own.union(Boundaries.collections).union(Boundaries.outside[module] ?? [])
-            .union(["Fairness"])
+            .union(["Fairness"]).union(Boundaries.backgroundUsers.contains(module) ? ["Background"] : [])
             .union(Boundaries.goCompatUsers.contains(module) ? ["GoCompat"] : [])
         let files = SourceTree.files(ofModule: module)
         for file in files {

@@ -82,30 +82,15 @@ struct NotReadyTests {
         #expect(!listing.contains("lock"), "\(listing)")
     }
 
-    @Test("A request is rejected immediately when the queue is full")
-    func fullQueueRejectsImmediately() throws {
-        var configuration = ClientAPIConfiguration()
-        configuration.maxQueuedRequests = 8
-        let server = try APIServer(configuration, isReady: false)
-        let clients = try (0..<8).map { _ in
+    @Test func overAThousandRequestsWaitAndAreServed() throws {
+        let server = try server(milliseconds: 600_000)
+        let clients = try (0..<1100).map { _ in
             let client = try server.client()
             client.send("GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")
             return client
         }
-        #expect(try server.eventuallyAtListener { $0.requestsTotal == 8 })
-        #expect(try server.send("GET", "/v2/keys/a").contains("too many requests"))
+        #expect(try server.eventuallyAtListener { $0.requestsTotal == 1100 })
         try server.withRouter { router, replica in router.startServing(replica) }
-        for client in clients { #expect(try client.receiveResponse().status == 404) }
-    }
-
-    @Test("The queue also limits its total size in bytes")
-    func queueLimitsTotalBytes() throws {
-        let server = try server()
-        let form = "value=" + String(filledWith: "a", count: 9_000_000)
-        let first = try server.client()
-        first.send(APIServer.request("PUT", "/v2/keys/a", form: form))
-        #expect(try server.eventuallyAtListener { $0.requestsTotal == 1 })
-        #expect(try server.send("PUT", "/v2/keys/b", form: form).contains("too many requests"))
-        #expect(try server.send("GET", "/version").status == 200)
+        #expect(try clients.allSatisfy { try $0.receiveResponse().status == 404 })
     }
 }

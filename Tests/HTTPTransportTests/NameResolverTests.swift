@@ -53,13 +53,12 @@ struct NameResolverTests {
         #expect(server.queries.withLockedValue { $0 } == 2)
     }
 
-    @Test func lookupsBeyondTheLimitFailUntilOthersEnd() async throws {
+    @Test func lookupsBeyondTheLimitWaitUntilOthersEnd() async throws {
         let resolver = NameResolver(run: server.answer)
         let waiting = (0..<NameResolver.maxLookups).map { resolver.answer(.addresses(of: "dead\($0)"), on: loop) }
-        #expect(try await resolver.answer(.addresses(of: "live"), on: loop).get().isEmpty)
+        let late = resolver.answer(.addresses(of: "live"), on: loop)
         server.release()
-        for future in waiting { _ = try await future.get() }
-        #expect(try await resolver.answer(.addresses(of: "live"), on: loop).get() == ["192.0.2.1"])
+        for future in waiting + [late] { #expect(try await future.get() == ["192.0.2.1"]) }
     }
 
     @Test func certificateNeedsOnlyOneNameWithAnAnswer() async throws {

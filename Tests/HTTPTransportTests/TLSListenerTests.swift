@@ -134,18 +134,27 @@ struct TLSListenerTests {
         #expect(await failure(server, old) != nil)
     }
 
-    @Test("Above the handshake limit the oldest handshakes are closed before their timeout")
-    func oldestHandshakesAreEvictedAboveLimit() async throws {
+    @Test func handshakesAboveTheLimitWaitAndSucceed() async throws {
         var limits = HTTPServerLimits()
-        limits.handshakeTimeoutSeconds = 600
-        limits.maxHandshakes = 50
+        limits.maxHandshakes = 2
         let server = try TestServer(.encrypted(files.policy("server", trustsTestCA: false)), limits)
-        let silent = try (0..<200).map { _ in try server.client() }
-        // This connection is accepted after all the silent ones.
-        #expect(try await get(server, files.policy(nil)).status == 200)
-        let (unfinished, all) = try server.onLoop { listener, _ in (listener.handshakesInProgress, listener.connectionCount) }
-        #expect((40...50).contains(unfinished) && all <= 51, "\(unfinished) of \(all)")
-        withExtendedLifetime(silent) {}
+        let policy = try files.policy(nil)
+        try await withThrowingTaskGroup { group in
+            for _ in 0..<30 { group.addTask { try await get(server, policy).status } }
+            for try await status in group { #expect(status == 200) }
+        }
+    }
+
+    @Test func stalledHandshakeGivesWayToAWaitingOne() throws {
+        var limits = HTTPServerLimits()
+        (limits.maxHandshakes, limits.handshakeTimeoutSeconds) = (2, 1_000_000)
+        let server = try TestServer(.encrypted(files.policy("server", trustsTestCA: false)), limits)
+        let clients = try (0..<3).map { _ in try server.client() }
+        #expect(try server.eventually { listener, _ in listener.connectionCount == 3 })
+        // A whole record with only the first byte of a ClientHello.
+        for client in clients { client.send([22, 3, 1, 0, 1, 1]) }
+        #expect(try server.afterTimeout { listener, _ in listener.connectionCount == 1 })
+        withExtendedLifetime(clients) {}
     }
 
     @Test("Stalled handshakes time out and do not block other clients", arguments: ["", "\u{16}", "\u{16}\u{3}\u{1}"])

@@ -95,8 +95,8 @@ struct LongReadTests {
         shouldStop.change { $0 = true }
         try await writer.value
         let listed = responses.value.count { $0 == "listed 5002" }
-        #expect(listed > 0 && responses.value.contains("overloaded"))
-        #expect(responses.value.allSatisfy { ["listed 5002", "overloaded", "timedOut"].contains($0) }, "\(Set(responses.value))")
+        #expect(listed > 0)
+        #expect(responses.value.allSatisfy { ["listed 5002", "timedOut"].contains($0) }, "\(Set(responses.value))")
         #expect(responses.value.count == 199, "a withdrawn read does not complete")
         try await host.stop()
     }

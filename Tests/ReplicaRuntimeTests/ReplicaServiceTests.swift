@@ -179,8 +179,8 @@ struct ReplicaServiceTests {
         try await host.stop()
     }
 
-    @Test("Proposals above the limit are rejected immediately as overloaded, and later ones succeed")
-    func excessProposalsAreRejectedAsOverloaded() async throws {
+    @Test("Proposals above the limit wait and are applied")
+    func excessProposalsWaitAndAreApplied() async throws {
         let host = try await TestReplica(path) { $0.maxPendingProposals = 4 }
         let results = Shared<[String: Int]>([:])
         let done = host.loop.makePromise(of: Void.self)
@@ -202,10 +202,10 @@ struct ReplicaServiceTests {
             }
         }
         try await done.futureResult.get()
-        #expect(results.value == ["applied": 4, "overloaded": 46])
+        #expect(results.value == ["applied": 50])
         try await host.write(.set, "/again")
-        #expect(try await host.onLoop { host.service.counters.proposalsFailed } == 46)
-        #expect(try await host.everything().nodes.count == 5)
+        #expect(try await host.onLoop { host.service.counters.proposalsFailed } == 0)
+        #expect(try await host.everything().nodes.count == 51)
         try await host.stop()
     }
 

@@ -211,6 +211,8 @@ final class Shared<Value: Sendable>: Sendable {
 
 /// Encodes each node as a line with its depth, path and value.
 struct TestEncoding: ListingEncoding {
+    let client: [UInt8] = []
+
     func begin(_ directory: TreeNode?, at path: TreePath, into body: inout ByteBuffer) {
         body.writeString("\(path.text) \(directory?.created ?? 0)\n")
     }

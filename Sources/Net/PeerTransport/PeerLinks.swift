@@ -1,3 +1,4 @@
+import Background
 import Codec
 import HTTPTransport
 import NIOCore
@@ -38,8 +39,6 @@ package final class PeerLinks {
     private var second = 0
     private var snapshotNumber = 0
     private var isClosed = false
-    /// The threads for snapshot file I/O, started on first use.
-    private var fileIOPool: NIOThreadPool?
 
     package init(
         loop: any EventLoop, identity: PeerIdentity, transferDirectory: String?, limits: PeerLimits = PeerLimits(),
@@ -216,13 +215,7 @@ package final class PeerLinks {
     func offLoop<Value: Sendable>(
         _ work: @escaping @Sendable () throws -> Value, then body: @escaping (Result<Value, any Error>) -> Void
     ) {
-        let pool = fileIOPool ?? NIOThreadPool(numberOfThreads: 2)
-        if fileIOPool == nil {
-            pool.start()
-            fileIOPool = pool
-        }
-        let body = NIOLoopBound(body, eventLoop: loop)
-        pool.runIfActive(eventLoop: loop, work).whenComplete { body.value($0) }
+        BackgroundPool.member.run(on: loop, work, completion: body)
     }
 
     // MARK: Connection callbacks
@@ -318,6 +311,5 @@ package final class PeerLinks {
         for sender in senders.values { sender.cancel() }
         receiver?.abandonIfInterrupted("stopped")
         unflushed = []
-        fileIOPool?.shutdownGracefully { _ in }
     }
 }

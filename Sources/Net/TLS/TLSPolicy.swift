@@ -1,3 +1,4 @@
+import Background
 import NIOCore
 import NIOSSL
 import Synchronization
@@ -28,7 +29,8 @@ package final class TLSPolicy: Sendable {
     /// Locked during file I/O, so connections never take this lock. Nil if the policy has no files.
     private let files: Mutex<CertificateFiles?>
     private let state: Mutex<State>
-    private let verifications = VerificationQueue()
+    /// One for each policy, so that a flood of handshakes on the client port does not delay the peer port.
+    private let verifications = BackgroundPool(name: "tls-verify", maxThreads: 1)
 
     /// Loads and validates the files.
     ///

@@ -22,8 +22,6 @@ package struct ClientAPIConfiguration: Sendable {
     package var productVersion = "0.0.0"
     /// The time that a request may wait for the member to become ready; the same as the timeout of a write.
     package var requestTimeoutMilliseconds = 7000
-    /// The maximum number of requests that wait for the member to become ready.
-    package var maxQueuedRequests = 1024
     /// Sets the process's log level by its upper-case name. Returns false for an unknown name.
     package var setLogLevel: @Sendable (String) -> Bool = { _ in false }
     /// Returns the current metrics of the process's certificates.

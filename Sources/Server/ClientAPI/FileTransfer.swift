@@ -1,8 +1,8 @@
+import Background
 import Codec
 import Glibc
 import HTTPTransport
 import NIOCore
-import NIOPosix
 
 /// Streams a file or a backup as a response body. Each chunk is read on the thread pool after the previous one has been written
 /// to the socket.
@@ -50,15 +50,12 @@ final class FileTransfer {
             exchange.endStream()
             return finish()
         }
-        let transfer = NIOLoopBound(self, eventLoop: exchange.eventLoop)
         let (source, offset) = (source, sentBytes)
         let length = Int(min(UInt64(Self.chunkBytes), source.size - sentBytes))
-        NIOThreadPool.singleton.runIfActive(eventLoop: exchange.eventLoop) {
+        BackgroundPool.member.run(on: exchange.eventLoop) {
             ByteBuffer(bytes: try source.read(offset, length))
-        }.whenComplete { result in
-            // If the pool has shut down, treat it as a failed read.
-            let chunk = (try? result.get()) ?? ByteBuffer()
-            transfer.value.send(chunk)
+        } completion: { result in
+            self.send((try? result.get()) ?? ByteBuffer())
         }
     }
 

@@ -1,3 +1,4 @@
+import Background
 import NIOCore
 import ReplicaCore
 import Synchronization
@@ -6,17 +7,27 @@ import Synchronization
 /// docs/architecture/threads.md lists what each loop has for itself.
 package final class SharedClientState: Sendable {
     let grantedClaims = GrantedClaims()
-    /// The number of loops that serve clients. Each gets this fraction of the queues for passwords and tokens.
+    /// The number of loops that serve clients.
     let loopCount: Int
-    let passwords = PasswordQueue()
+    /// Password hashing never uses more than one core.
+    let passwords = FairSemaphore(limit: 1)
+    let tokens: FairSemaphore
+    /// Queries of the history and of `du`.
+    let queries = FairSemaphore(limit: 2, reserve: 2)
+    let hashes = FairSemaphore(limit: 4, reserve: 4)
     let traffic = TrafficMonitor()
-    let jsonCalls = CallSlots()
+    /// etcd's gateway sends all JSON calls over one gRPC connection, so `--max-concurrent-streams` covers them together.
+    let jsonCalls: FairSemaphore?
     let slowRequestLines = Mutex(LogLineBudget())
     /// The highest `etcd_mvcc_range_total` so far. It is a difference of counters of several loops, and must not fall.
     let reportedRanges = Atomic<UInt64>(0)
     private let handlers = Mutex<[NIOLoopBound<PrometheusHandler>]>([])
 
-    package init(loopCount: Int = 1) { self.loopCount = loopCount }
+    package init(loopCount: Int = 1, maxJSONCalls: Int? = nil) {
+        self.loopCount = loopCount
+        tokens = FairSemaphore(limit: 2 * loopCount)
+        jsonCalls = maxJSONCalls.map { FairSemaphore(limit: $0) }
+    }
 
     /// Called on the handler's loop.
     func add(_ handler: PrometheusHandler, of loop: any EventLoop) {

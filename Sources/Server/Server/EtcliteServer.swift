@@ -1,3 +1,4 @@
+import Background
 import Codec
 import Glibc
 import Logging
@@ -21,6 +22,7 @@ package enum EtcliteServer {
             // Block the signals before any thread exists, so that all threads inherit the mask and only the main thread receives
             // them.
             Signals.blockForMainThread()
+            BackgroundPool.startSpareThread()
             HealingRestart.restoreProcessName(environment)
             Allocator.returnLargeBlocks()
             let logError = ProcessLog.open(configuration)

@@ -1,4 +1,6 @@
+import Background
 import NIOCore
+import NIOEmbedded
 import NIOPosix
 import Testing
 
@@ -22,10 +24,10 @@ struct JWTWorkerTests {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let promise = loop.makePromise(of: [Outcome].self)
         loop.execute {
-            let worker = JWTWorker(provider, loop: loop)
+            let worker = JWTWorker(provider, loop: loop, permits: FairSemaphore(limit: 1))
             var outcomes: [Outcome] = []
             for (position, request) in requests.enumerated() {
-                worker.verify(request.token, from: Array(request.address.utf8)) { verdict in
+                worker.verify(request.token, for: V3Caller(address: Array(request.address.utf8))) { verdict in
                     let isCached = worker.knownVerdict(on: request.token) != nil
                     outcomes.append(Outcome(position: position, verdict: verdict, isCached: isCached))
                     if outcomes.count == requests.count { promise.succeed(outcomes) }
@@ -35,32 +37,39 @@ struct JWTWorkerTests {
         return try await promise.futureResult.get()
     }
 
-    @Test("Calls with one token take one place in the queue and complete in order")
+    @Test("Calls with one token share one check and complete in order")
     func callsWithOneTokenCompleteInOrder() async throws {
-        let count = JWTWorker.maxJobsPerAddress * 2
+        let count = 1000
         let outcomes = try await verify(Array(repeating: (Self.token(1), "a:1"), count: count))
         let claims = JWTProvider.Claims(username: "u", revision: 1, exp: 4_102_444_800)
         #expect(outcomes == (0..<count).map { Outcome(position: $0, verdict: .signed(claims), isCached: true) })
     }
 
-    @Test("An address that has used its share of the queue is refused, and another address is not")
-    func addressIsRefusedBeyondItsShare() async throws {
-        let limit = JWTWorker.maxJobsPerAddress
-        let flood = (0...limit).map { (token: Array("a.b.\($0)".utf8), address: "a:\($0)") }
+    @Test func floodOfOneAddressIsServedAndDoesNotDelayAnother() async throws {
+        let flood = (0..<2100).map { (token: Array("a.b.\($0)".utf8), address: "a:\($0)") }
         let outcomes = try await verify(flood + [(token: Self.token(1), address: "b:1")])
-        #expect(outcomes.filter { $0.verdict == nil }.map(\.position) == [limit])
-        #expect(outcomes.filter(\.isCached).map(\.position) == [limit + 1])
+        #expect(outcomes.count { $0.verdict == .invalid } == flood.count)
+        #expect(outcomes.firstIndex(where: \.isCached) == 2)
     }
 
-    @Test("A cancelled call is not resumed")
-    func cancelledCallIsNotResumed() {
-        let caller = V3Caller(address: [])
-        var values: [Int] = []
-        let first = caller.unlessCancelled { (value: Int) in values.append(value) }
-        let second = caller.unlessCancelled { (value: Int) in values.append(value) }
-        first(1)
-        caller.cancel()
-        second(2)
-        #expect(values == [1])
+    @Test func cancelledCallIsNotResumedAndLeavesItsCheckToTheNext() {
+        let (loop, semaphore) = (EmbeddedEventLoop(), FairSemaphore(limit: 1))
+        let checks = SharedChecks<String, Bool>(semaphore, loop: loop)
+        var running: FairSemaphore.Permit? = semaphore.acquire(from: [], on: loop) { _ in }
+        let callers = (0..<3).map { _ in V3Caller(address: []) }
+        var steps: [String] = []
+        for (number, caller) in callers.enumerated() {
+            checks.add("token", of: caller) { permit in
+                running = permit
+                steps.append("check \(number)")
+            } completion: { _ in
+                steps.append("done \(number)")
+            }
+        }
+        callers[0].cancel()
+        _ = running.take()
+        loop.run()
+        checks.complete("token", true)
+        #expect(steps == ["check 1", "done 1", "done 2"] && !semaphore.hasWaiters)
     }
 }

@@ -38,11 +38,4 @@ struct HashTests {
         try answer(fails ? .unavailable(.stopped) : .done(.range(RangeResult()), revision: 9))
         #expect(host.heldRevisions.isEmpty && results.value == [fails ? "stopped" : "done"])
     }
-
-    @Test func scansBeyondLimitAreRejectedUntilOneEnds() throws {
-        for _ in 0..<17 { hash() }
-        try answer(.done(.range(RangeResult()), revision: 1))
-        hash()
-        #expect(results.value == ["overloaded", "done"] && host.heldRevisions.count == 16)
-    }
 }

@@ -1,3 +1,4 @@
+import Background
 import Auth
 import Glibc
 import NIOPosix

@@ -7,6 +7,9 @@ import V2Store
 package protocol ListingEncoding<Body>: Sendable {
     associatedtype Body
 
+    /// The address of the client that gets the listing. Clients take turns at large ones.
+    var client: [UInt8] { get }
+
     /// - Parameter directory: nil for the root.
     mutating func begin(_ directory: TreeNode?, at path: TreePath, into body: inout Body)
     mutating func add(_ line: ListedNode, into body: inout Body)

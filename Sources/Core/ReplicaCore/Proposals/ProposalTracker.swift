@@ -55,9 +55,9 @@ struct ProposalTracker {
     private var lastRequest: UInt64
     private let maxBytes: Int
 
-    private static let maxAdminRequests = 64
+    private static let reservedAdminRequests = 64
     /// The memory that a proposal uses in addition to its value and path.
-    private static let overhead = 256
+    static let overhead = 256
     private static let maxBatchCount = 512
 
     /// - Parameters:
@@ -81,7 +81,8 @@ struct ProposalTracker {
     /// - Parameter size: The payload size of the command in bytes.
     func hasCapacity(for size: Int) -> Bool { !waitList.isFull && (bytes == 0 || bytes + size + Self.overhead <= maxBytes) }
 
-    var hasAdminCapacity: Bool { adminCount < Self.maxAdminRequests }
+    /// Each login with a simple token is such a request. Some are admitted even when writes take all the capacity.
+    var hasAdminCapacity: Bool { adminCount < Self.reservedAdminRequests || hasCapacity(for: 0) }
 
     /// - Parameters:
     ///   - start: The current time in monotonic nanoseconds.
@@ -208,12 +209,16 @@ struct ProposalTracker {
     mutating func takeTimedOut(at now: Int64) -> [Pending] { releaseCapacity(waitList.removeExpired(at: now)) }
 
     static func failure(of pending: Pending, _ reason: Unavailable) -> DeferredCallback {
-        switch pending.completion {
-        case .v2(let completion): .proposal(Reply(completion, .unavailable(reason), pending.timing))
+        failure(of: pending.completion, reason, pending.timing)
+    }
+
+    static func failure(of completion: Completion, _ reason: Unavailable, _ timing: RequestTiming) -> DeferredCallback {
+        switch completion {
+        case .v2(let completion): .proposal(Reply(completion, .unavailable(reason), timing))
         // A v3 client takes a disk-full error to mean that the write will never be applied, but this one still may be.
         case .v3(let completion):
-            .v3Write(Reply(completion, .unavailable(reason == .diskFull ? .timedOut : reason), pending.timing))
-        case .admin(let completion): .admin(Reply(completion, .unavailable(reason), pending.timing))
+            .v3Write(Reply(completion, .unavailable(reason == .diskFull ? .timedOut : reason), timing))
+        case .admin(let completion): .admin(Reply(completion, .unavailable(reason), timing))
         }
     }
 

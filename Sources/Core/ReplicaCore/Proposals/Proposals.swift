@@ -3,9 +3,23 @@ import Raft
 
 /// The proposals of this member from admission to completion, with the timers of group commit.
 package final class Proposals: ReplicaComponent {
+    /// A write that waits until earlier ones have completed.
+    private struct QueuedWrite {
+        let payload: EntryPayload
+        let addsData: Bool
+        /// Monotonic nanoseconds.
+        let start: Int64
+        let completion: ProposalTracker.Completion
+
+        var bytes: Int { payload.size + ProposalTracker.overhead }
+    }
+
     let context: ReplicaContext
     private let pipeline: CommitPipeline
     private var tracker: ProposalTracker
+    /// In the order of arrival, not by caller: the deletion that undoes a cancelled Lock call must not overtake, or be overtaken.
+    private var queued = WaitList<QueuedWrite>(maxPending: .max)
+    private var queuedBytes = 0
     /// Ends the delay of a batch, at `timerDue` in monotonic nanoseconds.
     private var timer: (any Cancellable)?
     private var timerDue: Int64?
@@ -26,12 +40,43 @@ package final class Proposals: ReplicaComponent {
 
     // MARK: Admission
 
-    /// Whether a write can be admitted. Withdrawn and timed-out proposals count too, until the log thread has written them.
+    /// Whether a write can be proposed or queued. The queue has a limit because some calls do not withdraw their write when they
+    /// are cancelled, and the clients' memory budget then no longer counts it.
     ///
     /// - Parameter addsData: Only such writes are rejected behind a long flush. Clients release a lock only once.
-    func hasCapacity(for size: Int, addsData: Bool) -> Bool {
-        tracker.hasCapacity(for: size) && pipeline.bytesUnwritten <= context.configuration.maxPendingProposalBytes
-            && !(addsData && stateQueue.rejectsWrites)
+    func acceptsWrite(addsData: Bool) -> Bool {
+        queuedBytes < 2 * context.configuration.maxPendingProposalBytes && !(addsData && stateQueue.rejectsWrites)
+    }
+
+    /// Withdrawn and timed-out proposals count too, until the log thread has written them.
+    private func hasCapacity(for payload: EntryPayload) -> Bool {
+        tracker.hasCapacity(for: payload.size) && pipeline.bytesUnwritten <= context.configuration.maxPendingProposalBytes
+    }
+
+    /// Proposes an accepted write, now or when there is capacity.
+    func submit(_ payload: EntryPayload, addsData: Bool, _ completion: ProposalTracker.Completion) {
+        if queued.count == 0, hasCapacity(for: payload) { return propose(payload, completion) }
+        let write = QueuedWrite(payload: payload, addsData: addsData, start: timers.monotonic, completion: completion)
+        queued.add(payload.request, deadline: write.start + context.requestTimeout, write)
+        queuedBytes += write.bytes
+    }
+
+    private func proposeQueued() {
+        while let write = queued.oldest(), hasCapacity(for: write.payload) {
+            _ = queued.remove(write.payload.request)
+            if write.addsData, stateQueue.rejectsWrites {
+                failDequeued(write, .overloaded)
+            } else {
+                queuedBytes -= write.bytes
+                propose(write.payload, write.completion)
+            }
+        }
+    }
+
+    private func failDequeued(_ write: QueuedWrite, _ reason: Unavailable) {
+        queuedBytes -= write.bytes
+        metrics.counters.proposalsFailed += 1
+        work.add(ProposalTracker.failure(of: write.completion, reason, RequestTiming(submitted: write.start, proposed: nil)))
     }
 
     /// The reason to reject a change of the membership, of users or of roles, if any.
@@ -61,8 +106,11 @@ package final class Proposals: ReplicaComponent {
         }
     }
 
-    /// Proposes a delayed batch if it has become due.
-    func proposeIfDelayed() { if tracker.isDelaying { proposeOrDelay() } }
+    /// Proposes queued writes for which there is capacity, and a delayed batch if it has become due.
+    func proposeIfDelayed() {
+        proposeQueued()
+        if tracker.isDelaying { proposeOrDelay() }
+    }
 
     private func proposeOrDelay() {
         let (now, isSingleVoter) = (timers.monotonic, raft.isSingleVoter)
@@ -119,12 +167,15 @@ package final class Proposals: ReplicaComponent {
 
     /// Withdraws a proposal whose client has disconnected. Starts an update if it needs one.
     func withdraw(_ request: UInt64) {
+        if let write = queued.remove(request) { queuedBytes -= write.bytes }
         let withdrawn = tracker.withdraw(request)
         if withdrawn != .notPending { metrics.counters.proposalsFailed += 1 }
         if withdrawn == .proposed { work.perform { raft.step(.abandoned([request])) } }
     }
 
     func failTimedOut(at now: Int64) {
+        for write in queued.removeExpired(at: now) { failDequeued(write, .timedOut) }
+        defer { proposeQueued() }
         let late = tracker.takeTimedOut(at: now)
         guard !late.isEmpty else { return }
         let connections = network.connections
@@ -139,6 +190,7 @@ package final class Proposals: ReplicaComponent {
     /// Fails all pending proposals, and returns their request IDs. They may still be applied.
     @discardableResult
     func failAll(_ reason: Unavailable) -> [UInt64] {
+        for write in queued.removeAll() { failDequeued(write, reason) }
         let all = tracker.takeAll()
         for pending in all { work.add(ProposalTracker.failure(of: pending, reason)) }
         return all.map(\.request)

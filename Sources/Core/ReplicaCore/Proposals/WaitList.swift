@@ -33,6 +33,12 @@ struct WaitList<Waiter> {
     /// Returns nil if the request has already completed.
     mutating func remove(_ request: UInt64) -> Waiter? { waiters.removeValue(forKey: request) }
 
+    /// The waiter that arrived first.
+    mutating func oldest() -> Waiter? {
+        while let first = deadlines.first, waiters[first.request] == nil { deadlines.removeFirst() }
+        return deadlines.first.flatMap { waiters[$0.request] }
+    }
+
     /// Removes and returns the waiters whose deadline has passed.
     mutating func removeExpired(at now: Int64) -> [Waiter] {
         var expired: [Waiter] = []

@@ -22,7 +22,7 @@ package final class Writes: ReplicaComponent {
     package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
         let size = command.value.count + command.path.bytes.count
         if let reason = disk.writeRejection(isServedByOthers: isServedByOthers)
-            ?? (proposals.hasCapacity(for: size, addsData: command.addsData) ? nil : .overloaded)
+            ?? (proposals.acceptsWrite(addsData: command.addsData) ? nil : .overloaded)
         {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
@@ -35,7 +35,8 @@ package final class Writes: ReplicaComponent {
         let request = proposals.newRequest()
         var command = command
         command.ttlClockOffset = clock.ttlClockOffset
-        proposals.propose(CommandCodec.encode(command, time: clock.now, client: client, request: request), .v2(completion))
+        let payload = CommandCodec.encode(command, time: clock.now, client: client, request: request)
+        proposals.submit(payload, addsData: command.addsData, .v2(completion))
         return .proposal(request)
     }
 
@@ -45,13 +46,13 @@ package final class Writes: ReplicaComponent {
         let request = proposals.newRequest()
         let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
         if let reason = (isStalledFollower ? .servedByOthers : disk.writeRejection())
-            ?? (proposals.hasCapacity(for: payload.size, addsData: command.addsData) ? nil : .overloaded)
+            ?? (proposals.acceptsWrite(addsData: command.addsData) ? nil : .overloaded)
         {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed
         }
-        proposals.propose(payload, .v3(completion))
+        proposals.submit(payload, addsData: command.addsData, .v3(completion))
         return .proposal(request)
     }
 

@@ -6,7 +6,6 @@ package final class StoreMaintenance: ReplicaComponent {
     let context: ReplicaContext
     private let reads: Reads
     private let v3Watches: V3Watches
-    private var runningHashes = 0
 
     init(_ context: ReplicaContext, _ reads: Reads, _ v3Watches: V3Watches) {
         self.context = context
@@ -25,14 +24,11 @@ package final class StoreMaintenance: ReplicaComponent {
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         let now = v3Watches.revisions
         let targetRevision = revision == 0 ? now.current : revision
-        guard runningHashes < Self.maxRunningHashes else { return completion(.unavailable(.overloaded)) }
         // The first chunk is refused if the revision is compacted by then. Any later compaction finds this hold.
         let held = max(targetRevision, now.compacted)
-        runningHashes += 1
         stateQueue.holdRevision(held)
         let sum = KeyValueHash(revision: targetRevision)
         hash(sum, from: [0], MVCCHash(hash: 0, compacted: now.compacted, revision: targetRevision)) { [self] result in
-            runningHashes -= 1
             stateQueue.releaseRevision(held)
             // The apply thread was ahead of this loop, and had already compacted what was the latest revision here.
             if revision == 0, case .refused(.compacted, _) = result, v3Watches.revisions.current > targetRevision {
@@ -71,8 +67,6 @@ package final class StoreMaintenance: ReplicaComponent {
         }
     }
 
-    /// A scan outlives a client that gives up, and each further one slows the others.
-    private static let maxRunningHashes = 16
     private static let hashChunkKeys: Int64 = 512
     private static let hashChunkBytes = 1 << 20
 }

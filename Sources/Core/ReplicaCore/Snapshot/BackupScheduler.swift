@@ -1,3 +1,4 @@
+import Fairness
 import Raft
 
 /// Schedules copies of the state database: snapshots for members and backups for clients.
@@ -46,13 +47,12 @@ struct BackupScheduler {
 
     private var phase = Phase.idle
     private var members: [MemberID] = []
-    private var backups: [Backup] = []
+    private var backups = FairQueue<UInt64, Backup>()
+    private var tickets: [UInt64: FairQueue<UInt64, Backup>.Ticket] = [:]
     /// A backup is being sent to its client.
     private var isSending = false
     private var lastBackup: UInt64 = 0
     private var jobCount = 0
-
-    static let maxQueuedBackups = 4
 
     // MARK: Requests
 
@@ -64,17 +64,16 @@ struct BackupScheduler {
 
     var isMemberWaiting: Bool { !members.isEmpty }
 
-    /// Returns the number of the backup, or nil if the queue is full.
-    mutating func requestBackup(_ completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> UInt64? {
-        guard backups.count < Self.maxQueuedBackups else { return nil }
+    /// Returns the number of the backup.
+    mutating func requestBackup(_ completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> UInt64 {
         lastBackup += 1
-        backups.append(Backup(number: lastBackup, completion: completion))
+        tickets[lastBackup] = backups.append(Backup(number: lastBackup, completion: completion), from: lastBackup)
         return lastBackup
     }
 
     /// Withdraws a backup whose client has disconnected, and cancels its copy if that is in progress.
     mutating func withdraw(_ number: UInt64) {
-        backups.removeAll { $0.number == number }
+        if let ticket = tickets.removeValue(forKey: number) { backups.remove(ticket) }
         switch phase {
         case .flushing(let job, let backup) where backup.number == number: job.cancellation.cancel()
         case .copying(let job, let backup?) where backup.number == number: job.cancellation.cancel()
@@ -99,8 +98,8 @@ struct BackupScheduler {
             phase = .copying(job, nil)
             return .copy(job)
         }
-        guard !isSending, !backups.isEmpty else { return .idle }
-        let backup = backups.removeFirst()
+        guard !isSending, let backup = backups.popFirst() else { return .idle }
+        tickets[backup.number] = nil
         phase = .flushing(newJob(.backup(number: backup.number)), backup)
         return .flush
     }
@@ -141,8 +140,8 @@ struct BackupScheduler {
 
     /// Fails all queued backups and cancels the one in progress.
     mutating func failBackups(_ reason: Unavailable) -> [DeferredCallback] {
-        var failed = backups
-        backups = []
+        var failed = backups.removeAll()
+        tickets = [:]
         switch phase {
         case .flushing(let job, let backup) where !job.cancellation.isCancelled:
             failed.insert(backup, at: 0)

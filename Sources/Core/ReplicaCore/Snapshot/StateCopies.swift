@@ -24,10 +24,7 @@ package final class StateCopies: ReplicaComponent {
             completion(.failure(Self.suspectFailure))
             return .completed
         }
-        guard let number = scheduler.requestBackup(completion) else {
-            completion(.failure(.overloaded))
-            return .completed
-        }
+        let number = scheduler.requestBackup(completion)
         work.perform { startNext() }
         return .backup(number)
     }

@@ -1,6 +1,6 @@
+import Background
 import NIOConcurrencyHelpers
 import NIOCore
-import NIOPosix
 import Synchronization
 
 #if canImport(Glibc)
@@ -12,15 +12,11 @@ import Synchronization
 /// Sends one chunk each to many sockets. Most of the cost of a watch event is the kernel's work per packet, so for a large
 /// fan-out a second thread shares the writes. The event loop does its part and then blocks until that thread has finished.
 /// Measured: one event reaches 5,000 streams in 53 ms instead of 76 (docs/benchmarks.md).
-///
-/// `@unchecked Sendable`: the only mutable state, `pool`, is created and used only on the event loop.
-final class FanOutSender: @unchecked Sendable {
+enum FanOutSender {
     struct SocketWrite: Sendable {
         var descriptor: CInt
         var bytes: ByteBuffer
     }
-
-    private var pool: NIOThreadPool?
 
     /// The fan-out from which waking a second thread pays off.
     private static let minWritesForHelperThread = 256
@@ -28,32 +24,20 @@ final class FanOutSender: @unchecked Sendable {
     private static let batchSize = 16
 
     /// Returns the bytes that each socket accepted, without blocking on any. An error counts as zero; the channel will report it.
-    func send(_ writes: [SocketWrite]) -> [Int] {
+    static func send(_ writes: [SocketWrite]) -> [Int] {
         guard writes.count >= Self.minWritesForHelperThread else { return writes.map(Self.send) }
         let work = Work(writes)
         let isDone = ConditionLock(value: false)
-        helperPool.submit { _ in
+        let withdraw = BackgroundPool.requests.submit {
             work.run()
             isDone.lock()
             isDone.unlock(withValue: true)
         }
         work.run()
+        if withdraw() { return work.sent }
         isDone.lock(whenValue: true)
         isDone.unlock()
         return work.sent
-    }
-
-    func stop() {
-        pool?.shutdownGracefully { _ in }
-        pool = nil
-    }
-
-    private var helperPool: NIOThreadPool {
-        if let pool { return pool }
-        let newPool = NIOThreadPool(numberOfThreads: 1)
-        newPool.start()
-        pool = newPool
-        return newPool
     }
 
     static func send(_ write: SocketWrite) -> Int {

@@ -101,6 +101,9 @@ package struct HTTPExchange {
         if isOpen, connection.isInputClosed { connection.notifyInputClosed() }
     }
 
+    /// See `onInputClosed`.
+    package var isInputClosed: Bool { connection.isInputClosed }
+
     /// Responder state that persists across the requests of this connection and is released with it.
     package var responderState: AnyObject? {
         get { connection.responderState }

@@ -11,9 +11,9 @@ package struct HTTPServerLimits: Sendable {
     package var largerBodies: (prefix: [UInt8], maxBytes: Int)?
     /// Sets `SO_REUSEPORT`, so that several processes can listen on one port.
     package var reusesPort = false
-    /// Limit on TLS handshakes in progress. Above it the oldest is closed.
+    /// Limit on TLS handshakes in progress, of which one host gets half. Further ones wait.
     package var maxHandshakes = 1024
-    /// Time from accepting a connection to the end of its TLS handshake.
+    /// Time from accepting a connection to the end of its TLS handshake, without the time in which the client waits.
     package var handshakeTimeoutSeconds = 10
     /// Time from the first byte of a request, or the start of the connection, to the end of the head.
     package var headTimeoutSeconds = 30

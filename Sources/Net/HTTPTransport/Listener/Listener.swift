@@ -1,3 +1,4 @@
+import Background
 import GoCompat
 import NIOCore
 import NIOPosix
@@ -62,10 +63,13 @@ package final class Listener {
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
     private var handshakes = TLSHandshakeTracker<TLSNegotiator>()
+    private(set) lazy var handshakePermits = {
+        let half = max(1, limits.maxHandshakes / (group?.loopCount ?? 1) / 2)
+        return FairSemaphore(limit: half, reserve: half)
+    }()
     let scheduler: FairScheduler
     private var channels: [any Channel] = []
     private var timer: RepeatedTask?
-    private let sender = FanOutSender()
     /// Streams with a pending chunk, which is sent at the end of the event-loop tick.
     private var pendingSenders: [HTTPConnection] = []
     private var lastLimitReportSecond: Int?
@@ -132,11 +136,6 @@ package final class Listener {
     }
 
     private func startTLSNegotiation(_ channel: any Channel, with negotiator: TLSNegotiator) throws {
-        if let oldest = handshakes.evictionCandidate(limit: max(1, limits.maxHandshakes / (group?.loopCount ?? 1))) {
-            // Remove before closing, as in `evictForNewConnection`.
-            remove(oldest)
-            oldest.close()
-        }
         handshakes.inProgress.add(negotiator)
         do {
             try channel.pipeline.syncOperations.addHandler(negotiator)
@@ -239,7 +238,7 @@ package final class Listener {
             senders.append(connection)
             chunks.append(chunk)
         }
-        for (index, sent) in sender.send(chunks).enumerated() { senders[index].handleDirectSend(chunks[index], sent: sent) }
+        for (index, sent) in FanOutSender.send(chunks).enumerated() { senders[index].handleDirectSend(chunks[index], sent: sent) }
     }
 
     /// Stops accepting, closes idle connections now and busy ones after their response.
@@ -261,7 +260,6 @@ package final class Listener {
         drain()
         timer?.cancel()
         timer = nil
-        sender.stop()
         for connection in connections.all + streams.all { connection.close() }
         for connection in sniffedConnections.all { connection.close() }
     }

@@ -13,7 +13,7 @@ extension NameResolver {
         guard let bytes = IPAddress.bytes(address) else { return loop.makeSucceededFuture(mismatch) }
         // Only the first result of a promise counts.
         let admission = loop.makePromise(of: TLSPolicy.Admission.self)
-        let reverse = answer(.names(of: address), on: loop).map { hosts in
+        let reverse = answer(.names(of: address), for: address, on: loop).map { hosts in
             for name in info.dnsNames.map({ NameLookup.normalized($0) }) {
                 // As in etcd, a wildcard stands for any number of labels here.
                 let isMatch = hosts.contains { name.hasPrefix("*.") ? $0.hasSuffix(name.dropFirst()) : $0 == name }
@@ -21,7 +21,7 @@ extension NameResolver {
             }
         }
         let forward = info.dnsNames.filter { !$0.hasPrefix("*.") }.prefix(Self.maxCertificateNames).map { name in
-            answer(.addresses(of: name), on: loop).map { addresses in
+            answer(.addresses(of: name), for: address, on: loop).map { addresses in
                 if addresses.contains(where: { IPAddress.bytes($0) == bytes }) { admission.succeed(.admitted(info)) }
             }
         }

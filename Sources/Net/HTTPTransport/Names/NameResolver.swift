@@ -1,4 +1,4 @@
-import Glibc
+import Background
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -12,7 +12,7 @@ package final class NameResolver: Sendable {
     /// Has its own limit, because the other side of a connection chooses these names.
     static let certificates = NameResolver()
 
-    /// Each lookup takes a thread and a socket.
+    /// Each lookup takes a thread and a socket. Further ones wait.
     static let maxLookups = 64
     private static let maxWaiters = 16_384
     /// A slow answer may come after the caller's timeout each time, so it is kept for the next attempt.
@@ -24,21 +24,20 @@ package final class NameResolver: Sendable {
     }
 
     private let state = Mutex(State())
+    private let pool = BackgroundPool(name: "lookup", maxThreads: NameResolver.maxLookups)
     private let run: @Sendable (NameLookup) -> [String]
 
     init(run: @escaping @Sendable (NameLookup) -> [String] = { $0.run() }) { self.run = run }
 
-    /// - Returns: A future that never fails. The answer is empty if the lookup fails, or if too many are in progress.
-    func answer(_ lookup: NameLookup, on loop: any EventLoop) -> EventLoopFuture<[String]> {
+    /// - Returns: A future that never fails. The answer is empty if the lookup fails.
+    func answer(_ lookup: NameLookup, for host: String = "", on loop: any EventLoop) -> EventLoopFuture<[String]> {
         let (promise, start) = (loop.makePromise(of: [String].self), NIODeadline.now())
         let immediate = state.withLock { state -> [String]? in
             if let kept = state.slowAnswers[lookup], kept.expiry > start { return kept.answer }
             if let count = state.waiters[lookup]?.count {
                 guard count < Self.maxWaiters else { return [] }
             } else {
-                guard state.waiters.count < Self.maxLookups, startThread({ self.complete(lookup, since: start) }) else {
-                    return []
-                }
+                pool.submit(from: Array("\(host):".utf8)) { self.complete(lookup, since: start) }
             }
             state.waiters[lookup, default: []].append(promise)
             return nil
@@ -48,7 +47,8 @@ package final class NameResolver: Sendable {
     }
 
     private func complete(_ lookup: NameLookup, since start: NIODeadline) {
-        let answer = run(lookup)
+        // Its callers have given up on a lookup that waited this long. Skipping it bounds the queue.
+        let answer = NIODeadline.now() - start < Self.retention ? run(lookup) : []
         let now = NIODeadline.now()
         let waiters = state.withLock { state in
             state.slowAnswers = state.slowAnswers.filter { $0.value.expiry > now }
@@ -82,27 +82,4 @@ package struct HostAddresses: Resolver, Sendable {
             }
         }
     }
-}
-
-private final class ThreadBody {
-    let run: @Sendable () -> Void
-
-    init(_ run: @escaping @Sendable () -> Void) { self.run = run }
-}
-
-/// Starts a detached thread. Returns false if the system has none to spare.
-private func startThread(_ run: @escaping @Sendable () -> Void) -> Bool {
-    let body = Unmanaged.passRetained(ThreadBody(run))
-    var (thread, attributes) = (pthread_t(), pthread_attr_t())
-    pthread_attr_init(&attributes)
-    defer { pthread_attr_destroy(&attributes) }
-    pthread_attr_setstacksize(&attributes, 1 << 20)
-    let result = pthread_create(
-        &thread, &attributes,
-        { context in
-            if let context { Unmanaged<ThreadBody>.fromOpaque(context).takeRetainedValue().run() }
-            return nil
-        }, body.toOpaque())
-    if result == 0 { pthread_detach(thread) } else { body.release() }
-    return result == 0
 }

@@ -6,9 +6,6 @@ struct TLSHandshakeTracker<Connection: ConnectionListElement> {
     private var suppressedCount = 0
     private var lastReportSecond = -1
 
-    /// The connection to close when the limit is reached, so that stalled handshakes cannot lock out working clients.
-    func evictionCandidate(limit maxCount: Int) -> Connection? { inProgress.count >= maxCount ? inProgress.nextToExpire : nil }
-
     /// Counts a rejection. At most one per second is reported, so that repeated attempts cannot flood the log.
     ///
     /// - Returns: Nil if this rejection is suppressed, otherwise the number suppressed since the last report.

@@ -1,3 +1,4 @@
+import Background
 import NIOCore
 import NIOSSL
 import NIOTLS
@@ -6,8 +7,8 @@ import TLS
 /// Runs the TLS handshake of a new connection, applies the admission rules and hands the connection to its application protocol.
 /// It is the only place that decides whether a connection uses TLS. Confined to the listener's event loop.
 ///
-/// No TLS state is allocated before the first byte arrives. A connection that does not start with a handshake is closed, or
-/// served in plaintext if the port allows both schemes.
+/// No TLS state is allocated before the first record has arrived and it is this client's turn. A connection that does not start
+/// with a handshake is closed, or served in plaintext if the port allows both schemes.
 final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, ConnectionListElement {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -24,16 +25,22 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     let listener: Listener
     var position = 0
     var sequenceNumber: UInt64 = 0
-    let deadline: Int
+    private(set) var deadline: Int
     private let policy: TLSPolicy
     private let allowsPlaintext: Bool
     private var phase = Phase.waiting
     private var input = ByteBuffer()
+    private var permit: FairSemaphore.Permit?
+    /// The time for which the handshake has held its permit and waited for the client.
+    private var stalledSeconds = 0
     private var isReadDeferred = false
     private var context: ChannelHandlerContext?
 
     /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with it.
     private static let handshakeByte: UInt8 = 22
+    private static let (recordHeaderBytes, maxRecordBytes) = (5, 16 << 10)
+    /// Applies only while other handshakes wait.
+    private static let maxStalledSeconds = 4
 
     init(listener: Listener, policy: TLSPolicy, allowsPlaintext: Bool) {
         self.listener = listener
@@ -46,7 +53,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
 
     func handlerRemoved(context: ChannelHandlerContext) {
         listener.remove(self)
-        self.context = nil
+        (self.context, permit) = (nil, nil)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -66,12 +73,24 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     }
 
     private func handleFirstBytes(_ context: ChannelHandlerContext, with bytes: ByteBuffer) {
-        guard let first = bytes.readableBytesView.first else { return }
-        guard first == Self.handshakeByte else {
-            guard allowsPlaintext else { return close() }
-            input = bytes
-            return handOver(from: context, tlsSession: nil)
+        input.writeImmutableBuffer(bytes)
+        guard let first = input.readableBytesView.first else { return }
+        guard first == Self.handshakeByte else { return allowsPlaintext ? handOver(from: context, tlsSession: nil) : close() }
+        guard let length = input.getInteger(at: 3, as: UInt16.self).map({ Int($0) }),
+            length > Self.maxRecordBytes || input.readableBytes >= Self.recordHeaderBytes + length
+        else { return }
+        if permit == nil {
+            permit = listener.handshakePermits.acquire(from: ClientAddress.text(context.remoteAddress), on: listener.loop) { _ in
+                if context.channel.isActive { self.startHandshake(context) }
+            }
         }
+        if permit?.isGranted == true { return startHandshake(context) }
+        // A client sends only its hello before the server responds.
+        if input.readableBytes > Self.maxRecordBytes { close() }
+    }
+
+    private func startHandshake(_ context: ChannelHandlerContext) {
+        let bytes = exchange(&input, with: ByteBuffer())
         do {
             let offersHTTP2 = listener.secondaryProtocol?.isHTTP2 ?? false
             let pipeline = context.pipeline.syncOperations
@@ -179,5 +198,11 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     }
 
     /// Called once a second.
-    func checkDeadline() { if listener.second > deadline { close() } }
+    func checkDeadline() {
+        if let permit, let context {
+            let isWaitingForServer = !permit.isGranted || context.pipeline.syncOperations.isVerifyingCertificates
+            if isWaitingForServer { deadline += 1 } else { stalledSeconds += 1 }
+        }
+        if listener.second > deadline || stalledSeconds > Self.maxStalledSeconds && listener.handshakePermits.hasWaiters { close() }
+    }
 }

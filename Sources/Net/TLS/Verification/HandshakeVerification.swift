@@ -1,3 +1,4 @@
+import Background
 import NIOCore
 import NIOSSL
 import NIOTLS
@@ -13,19 +14,24 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
 
     private let verifier: ChainVerifier
     private let purpose: ChainVerifier.Purpose
-    private let queue: VerificationQueue
+    private let pool: BackgroundPool
     /// Returns the reason if the name of a trusted certificate is not allowed.
     private let nameRejection: (NIOSSLCertificate) -> String?
     private var context: ChannelHandlerContext?
-    private var isVerifying = false
+    fileprivate var isVerifying = false
+    private var cancelVerification: (() -> Void)?
     private var isReadDeferred = false
     private var rejection: (any Error)?
 
+    /// Limits the size of a chain times the number that wait, because BoringSSL's form of a certificate can be many times as large
+    /// as its encoding. A listener has too few handshakes in progress for a chain of 8 KiB to reach it.
+    private static let maxWaitingBytes = 8 << 20
+
     init(
-        _ verifier: ChainVerifier, for purpose: ChainVerifier.Purpose, on queue: VerificationQueue,
+        _ verifier: ChainVerifier, for purpose: ChainVerifier.Purpose, on pool: BackgroundPool,
         nameRejection: @escaping (NIOSSLCertificate) -> String?
     ) {
-        (self.verifier, self.purpose, self.queue, self.nameRejection) = (verifier, purpose, queue, nameRejection)
+        (self.verifier, self.purpose, self.pool, self.nameRejection) = (verifier, purpose, pool, nameRejection)
     }
 
     /// NIOSSL's verification callback.
@@ -46,20 +52,21 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
             loop.assumeIsolated().execute { inputCloseDelay.finish() }
         }
         let bytes = presented.reduce(0) { $0 + ((try? $1.toDERBytes().count) ?? 0) }
-        queue.submit(from: context.remoteAddress?.ipAddress ?? "", bytes: bytes) { [verifier, purpose] in
-            do {
-                verified.succeed(try verifier.verify(presented, for: purpose))
-            } catch {
-                verified.fail(error)
-            }
-        } reject: {
-            verified.fail(TLSError("tls: too many certificates are waiting to be verified"))
+        guard bytes * pool.waitingCount <= Self.maxWaitingBytes else {
+            return verified.fail(TLSError("tls: too many certificates are waiting to be verified"))
         }
+        let withdraw = pool.submit(from: Array("\(context.remoteAddress?.ipAddress ?? ""):".utf8)) { [verifier, purpose] in
+            verified.completeWith(Result { try verifier.verify(presented, for: purpose) })
+        }
+        cancelVerification = { if withdraw() { verified.fail(ChannelError.ioOnClosedChannel) } }
     }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
 
-    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+    func handlerRemoved(context: ChannelHandlerContext) {
+        self.context = nil
+        if let cancel = cancelVerification.take() { cancel() }
+    }
 
     /// While the handshake is suspended, NIOSSL would buffer all input without a limit.
     func read(context: ChannelHandlerContext) {
@@ -74,6 +81,11 @@ final class HandshakeVerification: ChannelDuplexHandler, RemovableChannelHandler
         guard case .handshakeCompleted = event as? TLSUserEvent, self.context != nil else { return }
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
     }
+}
+
+extension ChannelPipeline.SynchronousOperations {
+    /// Whether the handshake is suspended until this side has verified the other's certificates.
+    package var isVerifyingCertificates: Bool { (try? handler(type: HandshakeVerification.self))?.isVerifying ?? false }
 }
 
 /// Keeps the end of the input from the TLS handler while the handshake is suspended, because NIOSSL would fail the handshake.

@@ -60,9 +60,7 @@ final class AccessGate {
         }
         if replica.isV3AuthEnabled, authorizer.needsVerification(caller) {
             // Start again afterwards: the users and roles may have changed.
-            return authorizer.verifyToken(of: caller) { [self] error in
-                if error == nil { check(caller, rule, then: then) } else { then(.unavailable(.overloaded)) }
-            }
+            return authorizer.verifyToken(of: caller) { self.check(caller, rule, then: then) }
         }
         do throws(V3Error) {
             if replica.isV3AuthEnabled { try authorizer.identify(caller) }
@@ -78,9 +76,7 @@ final class AccessGate {
     ) {
         func verify(in cache: CredentialCache?, next: @escaping (_ isRight: Bool) -> Void) {
             guard let cache else { return next(false) }
-            cache.check(credentials.password, of: credentials.user, from: caller.address) { verdict in
-                if verdict == .busy { then(.unavailable(.overloaded)) } else { next(verdict == .valid) }
-            }
+            cache.check(credentials.password, of: credentials.user, for: caller) { next($0 == .valid) }
         }
         let verifyV3 = { [self] in
             verify(in: replica.isV3AuthEnabled ? authorizer.passwords : nil) { [self] isValid in

@@ -10,8 +10,6 @@ final class Authenticator {
         case user(AuthName)
         /// An unknown user, a wrong password, or a scheme other than Basic.
         case rejected
-        /// Too many password checks are queued.
-        case busy
     }
 
     /// A connection's last `Authorization` value and its verdict, valid until users or roles change. Most clients repeat the same
@@ -47,29 +45,21 @@ final class Authenticator {
         return cached.verdict
     }
 
-    /// Calls `then` once, before returning if the verdict is already known.
-    func authenticate(_ request: HTTPRequest, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void) {
+    /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
+    func authenticate(_ request: HTTPRequest, of caller: V3Caller, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void) {
         guard let field = request.bytes(of: .authorization), !field.isEmpty else {
             return completion(verdictFromCertificate(request))
         }
         if let verdict = cachedVerdict(request, on: exchange) { return completion(verdict) }
         let finish = { [replica] (verdict: Verdict) in
-            switch verdict {
-            case .user, .rejected:
-                if field.count <= Authenticator.maxCachedFieldBytes {
-                    exchange.responderState = CachedVerdict(field, replica.authVersion, verdict)
-                }
-            case .guest, .busy: break
+            if field.count <= Authenticator.maxCachedFieldBytes {
+                exchange.responderState = CachedVerdict(field, replica.authVersion, verdict)
             }
             completion(verdict)
         }
         guard let credentials = BasicCredentials(field) else { return finish(.rejected) }
-        passwords.check(credentials.password, of: credentials.user, from: request.remoteAddress) { verdict in
-            switch verdict {
-            case .valid: finish(.user(credentials.user))
-            case .invalid: finish(.rejected)
-            case .busy: finish(.busy)
-            }
+        passwords.check(credentials.password, of: credentials.user, for: caller) { verdict in
+            finish(verdict == .valid ? .user(credentials.user) : .rejected)
         }
     }
 
@@ -79,10 +69,5 @@ final class Authenticator {
         // For v2 keys only, a proxy's certificate counts for its clients, as in etcd.
         let name = request.connectionCommonName
         return !name.isEmpty && replica.authStore.user(name) != nil ? .user(name) : .guest
-    }
-
-    /// Hashes a password for storage. Calls `then` with nil if the hasher's queue is full.
-    func hash(_ password: [UInt8], from address: [UInt8], then: @escaping ([UInt8]?) -> Void) {
-        passwords.hash(password, from: address, then: then)
     }
 }

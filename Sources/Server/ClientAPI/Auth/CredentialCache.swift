@@ -1,6 +1,5 @@
 import Auth
 import Crypto
-import Synchronization
 
 /// Verifies passwords and caches the results.
 ///
@@ -11,8 +10,6 @@ final class CredentialCache {
         case valid
         /// A wrong password or an unknown user.
         case invalid
-        /// Too many password checks are queued.
-        case busy
     }
 
     /// The result of a check and the hash that it was made against. The result is stale once the user's hash differs.
@@ -28,69 +25,37 @@ final class CredentialCache {
     /// A per-process HMAC key, so that the cache keys are useless outside this process.
     private let secret = SymmetricKey(size: .bits256)
     private var results: [Data32: CachedResult] = [:]
-    private var waiting: [Data32: [(Verdict) -> Void]] = [:]
+    private let waiting: SharedChecks<Data32, Verdict>
     /// Checked for unknown users, so that they take as long as a wrong password.
     private let dummyHash: AuthName
-    private var waitingBytes = 0
 
     private static let maxResults = 4096
-    private static let maxWaitingBytes = 32 << 20
-    private static let checkOverheadBytes = 1024
 
     /// - Parameter hashOfUser: Returns a user's current password hash, or nil if there is none.
     init(_ hasher: PasswordHasher, hashOfUser: @escaping (AuthName) -> AuthName?) {
         self.hasher = hasher
         self.hashOfUser = hashOfUser
+        waiting = SharedChecks(hasher.shared.passwords, loop: hasher.loop)
         dummyHash = hasher.format.dummy
     }
 
-    /// Calls `then` once, before returning if the verdict is already known.
-    func check(_ password: [UInt8], of user: AuthName, from address: [UInt8], then: @escaping (Verdict) -> Void) {
+    /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
+    func check(_ password: [UInt8], of user: AuthName, for caller: V3Caller, then: @escaping (Verdict) -> Void) {
         // The length prefix distinguishes user `a` with password `bc` from user `ab` with password `c`.
         let cacheKey = Data32(HMAC<SHA256>.authenticationCode(for: Array("\(user.count):".utf8) + user + password, using: secret))
         if let verdict = cachedVerdict(cacheKey, of: user) { return then(verdict) }
-        // Queued checks retain their names and passwords even after their clients disconnect. Long ones may use only half the
-        // budget.
-        let bytes = user.count + password.count + Self.checkOverheadBytes
-        let maxBytes = Self.maxWaitingBytes / hasher.shared.loopCount / (bytes > 2 * Self.checkOverheadBytes ? 2 : 1)
-        guard waitingBytes + bytes <= maxBytes else { return then(.busy) }
-        waitingBytes += bytes
-        let finish = { [weak self] (verdict: Verdict) in
-            self?.waitingBytes -= bytes
-            then(verdict)
+        waiting.add(cacheKey, of: caller) { [self] permit in
+            let storedHash = hashOfUser(user)
+            let hash = storedHash ?? dummyHash
+            hasher.check(with: permit) { [format = hasher.format] in
+                // A password that happens to match the dummy hash is a failure too, and must be throttled like one.
+                format.matches(password, hash) && storedHash != nil
+            } then: { isValid in
+                self.storeResult(cacheKey, of: user, CachedResult(hash: hash, isValid: isValid))
+            }
+        } completion: {
+            then($0)
         }
-        if waiting[cacheKey] != nil {
-            waiting[cacheKey]?.append(finish)
-            return
-        }
-        let storedHash = hashOfUser(user)
-        let hash = storedHash ?? dummyHash
-        waiting[cacheKey] = [finish]
-        let isQueued = hasher.submit(from: address) { [format = hasher.format] in
-            // A password that happens to match the dummy hash is a failure too, and must be throttled like one.
-            format.matches(password, hash) && storedHash != nil
-        } done: { [weak self] isValid in
-            self?.storeResult(cacheKey, of: user, CachedResult(hash: hash, isValid: isValid))
-        }
-        if !isQueued {
-            waiting[cacheKey] = nil
-            finish(.busy)
-        }
-    }
-
-    /// Hashes a password for storage. Calls `then` with nil if the hasher's queue is full.
-    func hash(_ password: [UInt8], from address: [UInt8], then: @escaping ([UInt8]?) -> Void) {
-        let box = HashBox()
-        let format = hasher.format
-        let isQueued = hasher.submit(from: address) {
-            // Fails only when out of memory; the client is then asked to retry.
-            let hash = format.make(password)
-            box.hash.withLock { $0 = hash }
-            return true
-        } done: { _ in
-            then(box.hash.withLock { $0 })
-        }
-        if !isQueued { then(nil) }
     }
 
     private func cachedVerdict(_ cacheKey: Data32, of user: AuthName) -> Verdict? {
@@ -108,8 +73,7 @@ final class CredentialCache {
         if results.count >= CredentialCache.maxResults { results = [:] }
         results[cacheKey] = result
         // The password may have changed during the check.
-        let verdict = cachedVerdict(cacheKey, of: user) ?? .invalid
-        for then in waiting.removeValue(forKey: cacheKey) ?? [] { then(verdict) }
+        waiting.complete(cacheKey, cachedVerdict(cacheKey, of: user) ?? .invalid)
     }
 }
 
@@ -129,9 +93,4 @@ private struct Data32: Hashable {
     static func == (left: Data32, right: Data32) -> Bool { left.words == right.words }
 
     func hash(into hasher: inout Hasher) { hasher.combine(words.0) }
-}
-
-/// Passes a hash from the hasher thread to the event loop.
-private final class HashBox: Sendable {
-    let hash = Mutex<[UInt8]?>(nil)
 }

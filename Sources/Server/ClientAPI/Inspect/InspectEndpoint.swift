@@ -1,3 +1,4 @@
+import Background
 import Auth
 import HTTPTransport
 import History
@@ -24,7 +25,7 @@ final class InspectEndpoint {
     func respond(to request: HTTPRequest, _ query: Inspect.Query, in space: KeySpace, on exchange: HTTPExchange) {
         if case .tooLarge = request.bodyState { return Self.reject(exchange, Inspect.Failure(.invalid, "the body is too large")) }
         let caller = JSONGateway.caller(request)
-        exchange.onClose { caller.cancel() }
+        caller.follow(exchange)
         // A client that has disconnected looks like one that has only half-closed.
         exchange.onInputClosed { exchange.abort() }
         let isSerializable = request.target.hasSuffix(Inspect.serializableQuery)
@@ -33,7 +34,7 @@ final class InspectEndpoint {
                 let work = InspectQuery(
                     query: query, space: space, body: request.body, isSerializable: isSerializable, user: user,
                     access: replica.authStore, origin: origin(for: user, in: space))
-                run(work, caller, on: exchange)
+                caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.run(work, caller, $0, on: exchange) }
             }
         }
         if isSerializable { return start() }
@@ -60,7 +61,7 @@ final class InspectEndpoint {
                 }
             }
         }
-        context.gate.authenticator.authenticate(request, on: exchange) { [context] verdict in
+        context.gate.authenticator.authenticate(request, of: caller, on: exchange) { [context] verdict in
             let access = context.replica.authStore
             guard context.authorizer.policy.allows(.keys(.v2), in: access) else { return Self.reject(exchange, .denied) }
             // The v2 API accepts a proxy's certificate for its clients, but that grants them only the current keys.
@@ -69,12 +70,11 @@ final class InspectEndpoint {
             case .user(let name): body(name)
             case .guest where access.role(BuiltIn.guest)?.permissions.read?.isEmpty == false: body(nil)
             case .guest, .rejected: Self.reject(exchange, .denied)
-            case .busy: Self.reject(exchange, .overloaded)
             }
         }
     }
 
-    private func run(_ query: InspectQuery, _ caller: V3Caller, on exchange: HTTPExchange) {
+    private func run(_ query: InspectQuery, _ caller: V3Caller, _ permit: FairSemaphore.Permit, on exchange: HTTPExchange) {
         guard exchange.isOpen else { return }
         guard let backend = replica as? any InspectionBackend else { return HTTPResponses.notFound(exchange) }
         // A box, because the handler must be released on the event loop and the thread may hold the last reference.
@@ -90,6 +90,7 @@ final class InspectEndpoint {
             Self.reject(exchange, .init(.unavailable, "the query took too long; ask for fewer keys or a shorter time"))
         }
         let respond = { [self] (result: Result<ByteBuffer, Inspect.Failure>) in
+            defer { extendLifetime(permit) }
             timer.cancel()
             caller.clearCancelHandlers()
             guard replica.authStore == query.access, !replica.isQuarantined else {

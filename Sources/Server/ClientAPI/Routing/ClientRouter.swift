@@ -42,8 +42,7 @@ package final class ClientRouter: HTTPResponder {
         readiness = ReadinessHandler(health: health)
         metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration, shared: shared)
         debug = DebugEndpoint(configuration: configuration)
-        startupQueue = StartupQueue(
-            loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds, maxCount: configuration.maxQueuedRequests)
+        startupQueue = StartupQueue(loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds)
         metrics.readiness = readiness
         metrics.grpc = grpc
         shared.add(metrics, of: loop)
@@ -169,7 +168,6 @@ package final class ClientRouter: HTTPResponder {
     private static func reject(_ rejection: StartupQueue.Rejection, _ route: Route, on exchange: HTTPExchange) {
         let reason: Unavailable =
             switch rejection {
-            case .queueFull: .overloaded
             case .timedOut: .timedOut
             case .inputClosed: .noLeader
             }

@@ -45,7 +45,7 @@ final class ReplicaEndpoints {
     func admit(_ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (V3Caller) -> Void) {
         let credentials = request.bytes(of: .authorization) ?? []
         let caller = V3Caller(address: request.remoteAddress, commonName: request.commonName, token: credentials)
-        exchange.onClose { caller.cancel() }
+        caller.follow(exchange)
         gate.admit(caller, rule) { [keys] rejection in
             guard exchange.isOpen else { return }
             switch rejection {

@@ -2,11 +2,11 @@ import HTTPTransport
 import NIOCore
 
 /// Queues requests that arrive before the member is ready. A request is dropped when its timeout, counted from arrival, expires
-/// or when its client disconnects, so that it cannot take effect after the client has given up. Confined to the event loop.
+/// or when its client disconnects, so that it cannot take effect after the client has given up. The limit on connections and
+/// the memory budget bound the queue, as they do for requests in service. Confined to the event loop.
 package final class StartupQueue {
     /// The reason that a queued request is rejected.
     package enum Rejection {
-        case queueFull
         case timedOut
         /// The client has half-closed the connection and may still read the response.
         case inputClosed
@@ -22,20 +22,14 @@ package final class StartupQueue {
     private let loop: any EventLoop
     private let timeout: TimeAmount
     private var entries: [UInt64: Entry] = [:]
-    private var queuedBytes = 0
     private var lastID: UInt64 = 0
 
-    private let maxCount: Int
-    private static let maxBytes = 16 << 20
-
-    package init(loop: any EventLoop, timeoutMilliseconds: Int, maxCount: Int = 1024) {
+    package init(loop: any EventLoop, timeoutMilliseconds: Int) {
         self.loop = loop
-        self.maxCount = maxCount
         timeout = .milliseconds(Int64(timeoutMilliseconds))
     }
 
     package func enqueue(_ request: HTTPRequest, on exchange: HTTPExchange, reject: @escaping (Rejection) -> Void) {
-        guard entries.count < maxCount, queuedBytes + request.byteCount <= Self.maxBytes else { return reject(.queueFull) }
         lastID += 1
         let id = lastID
         let queue = NIOLoopBound(self, eventLoop: loop)
@@ -43,7 +37,6 @@ package final class StartupQueue {
             if let entry = queue.value.removeEntry(id) { entry.reject(.timedOut) }
         }
         entries[id] = Entry(request: request, exchange: exchange, timer: timer, reject: reject)
-        queuedBytes += request.byteCount
         exchange.onClose { [weak self] in _ = self?.removeEntry(id) }
         exchange.onInputClosed { [weak self] in self?.removeEntry(id)?.reject(.inputClosed) }
     }
@@ -57,7 +50,6 @@ package final class StartupQueue {
 
     private func removeEntry(_ id: UInt64) -> Entry? {
         guard let entry = entries.removeValue(forKey: id) else { return nil }
-        queuedBytes -= entry.request.byteCount
         entry.timer.cancel()
         return entry
     }

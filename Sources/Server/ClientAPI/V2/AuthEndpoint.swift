@@ -91,7 +91,9 @@ final class AuthEndpoint {
         }
         guard !parsed.password.isEmpty else { return propose(nil) }
         if let reason = PasswordHash.rejection(of: parsed.password) { return reject(.badRequest, reason, on: exchange) }
-        authenticator.hash(parsed.password, from: request.remoteAddress) { [self] hash in
+        let caller = V3Caller(address: request.remoteAddress)
+        caller.follow(exchange)
+        authenticator.passwords.hasher.hash(parsed.password, for: caller) { [self] hash in
             guard exchange.isOpen else { return }
             guard let hash else { return rejectAsUnavailable(.overloaded, on: exchange) }
             propose(hash)

@@ -62,7 +62,9 @@ final class KeysEndpoint {
         if let verdict = authenticator.cachedVerdict(request, on: exchange) {
             return authorize(verdict, operation, request, path, key, recursive: recursive, on: exchange)
         }
-        authenticator.authenticate(request, on: exchange) { [self] verdict in
+        let caller = V3Caller(address: request.remoteAddress)
+        caller.follow(exchange)
+        authenticator.authenticate(request, of: caller, on: exchange) { [self] verdict in
             // The client may have disconnected during the password check.
             guard exchange.isOpen else { return }
             authorize(verdict, operation, request, path, key, recursive: recursive, on: exchange)
@@ -79,7 +81,6 @@ final class KeysEndpoint {
         case .guest: user = nil
         case .user(let name): user = name
         case .rejected: return reject(.unauthorized, on: exchange)
-        case .busy: return reject(V2Error(.overloaded), on: exchange)
         }
         guard policy.allows(.keys(.v2), in: replica.authStore) else { return reject(.unauthorized, on: exchange) }
         guard replica.authStore.allows(user, operation.permission, key, recursive: recursive) else {
@@ -105,7 +106,7 @@ final class KeysEndpoint {
                 respondWithOutcome(machines.read(path), at: path, index: status.keysIndex, status, timing, on: exchange)
             } else {
                 read(
-                    path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, as: permission, timing,
+                    path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, from: request.remoteAddress, as: permission, timing,
                     on: exchange)
             }
         case .watch(let recursive, let isStream, let since):
@@ -179,7 +180,7 @@ final class KeysEndpoint {
 
 extension KeysEndpoint {
     private func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, as permission: WatchPermission?,
+        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, from address: [UInt8], as permission: WatchPermission?,
         _ timing: RequestMetrics.Timing,
         on exchange: HTTPExchange
     ) {
@@ -196,7 +197,7 @@ extension KeysEndpoint {
                 return succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)
             }
         }
-        let encoder = ListingWriter(now: replica.status.v2Time)
+        let encoder = ListingWriter(now: replica.status.v2Time, client: address)
         let accessVersion = replica.authVersion
         let token = replica.read(path, recursive: recursive, quorum: quorum, encoder: encoder) { [self] result in
             // A lagging member may have applied a permission change, and later writes, while the read waited.

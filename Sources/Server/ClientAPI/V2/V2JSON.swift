@@ -118,13 +118,14 @@ extension Event.Action {
 struct ListingWriter: ListingEncoding {
     /// The time that the remaining `ttl` is computed from.
     let now: V2Time
+    let client: [UInt8]
     /// The indexes of the requested directory; nil for the root.
     private var directory: (created: UInt64, modified: UInt64)?
     /// Invariant: `open[d]` is the node at depth d + 1 whose closing brace has not been written yet.
     private var open: [(created: UInt64, modified: UInt64)] = []
     private var isEmpty = true
 
-    init(now: V2Time) { self.now = now }
+    init(now: V2Time, client: [UInt8] = []) { (self.now, self.client) = (now, client) }
 
     mutating func begin(_ directory: TreeNode?, at path: TreePath, into body: inout ByteBuffer) {
         self.directory = directory.map { ($0.created, $0.modified) }

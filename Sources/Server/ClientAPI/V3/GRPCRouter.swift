@@ -1,3 +1,4 @@
+import Fairness
 import GRPCTransport
 import HTTPTransport
 import NIOCore
@@ -9,13 +10,11 @@ package final class GRPCRouter: GRPCResponder {
     package weak var server: GRPCServer?
     /// Nil until the member is ready.
     private var services: V3Services?
-    /// Calls that arrived before the member was ready, in arrival order. A call is removed when its client cancels it.
-    private var queued: [GRPCCall] = []
+    /// Calls that arrived before the member was ready. The memory budget counts them. A call is removed when its client cancels it.
+    private var queued = FairQueue<SocketAddress?, GRPCCall>()
     private var isRejecting = false
     /// The last method looked up, since consecutive calls usually use the same one.
     private var latest: (path: String, method: V3Method?)?
-
-    private static let maxQueued = 1024
 
     /// Per-connection cache of the client's address as a string.
     private final class Client {
@@ -27,17 +26,14 @@ package final class GRPCRouter: GRPCResponder {
     func startServing(_ services: V3Services) {
         self.services = services
         server?.serve()
-        let waiting = queued
-        queued = []
-        for call in waiting where !call.isClosed { begin(call) }
+        while let call = queued.popFirst() { if !call.isClosed { begin(call) } }
     }
 
     /// Rejects all queued and future calls, because this process will not become a member.
     func rejectAll() {
         isRejecting = true
         server?.serve()
-        for call in queued { call.reject(.stopped) }
-        queued = []
+        for call in queued.removeAll() { call.reject(.stopped) }
     }
 
     package func begin(_ call: GRPCCall) {
@@ -107,9 +103,8 @@ package final class GRPCRouter: GRPCResponder {
 
     private func enqueue(_ call: GRPCCall) {
         guard !isRejecting else { return call.reject(.stopped) }
-        guard queued.count < Self.maxQueued else { return call.reject(.tooManyRequests) }
-        queued.append(call)
-        call.onEnd = { [weak self] in self?.queued.removeAll { $0 === call } }
+        let ticket = queued.append(call, from: call.remoteAddress)
+        call.onEnd = { [weak self] in self?.queued.remove(ticket) }
     }
 }
 

@@ -43,7 +43,7 @@ final class ServiceContext {
         kv = backend
         cluster = backend
         (shared, traffic) = (hasher.shared, hasher.shared.traffic)
-        let jwt = limits.jwtProvider.map { JWTWorker($0, loop: loop, loopCount: hasher.shared.loopCount) }
+        let jwt = limits.jwtProvider.map { JWTWorker($0, loop: loop, permits: hasher.shared.tokens) }
         authorizer = V3Authorizer(backend, backend, hasher: hasher, jwt: jwt, policy: policy)
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
         leaseAuthorizer = LeaseAuthorizer(backend)

@@ -1,4 +1,6 @@
+import Background
 import Auth
+import HTTPTransport
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
@@ -35,6 +37,8 @@ final class V3Caller {
     /// Withdraws each wait that is in progress, by its number.
     private var waits: [Int: () -> Void] = [:]
     private var lastWait = 0
+    /// Nil for gRPC.
+    private var exchange: HTTPExchange?
     /// Undoes the call's effects if it is cancelled. Runs after the `onCancel` handler.
     var undoOnCancel: (() -> Void)?
 
@@ -56,7 +60,7 @@ final class V3Caller {
     }
 
     /// Held by a JSON call until it ends, if their number is limited.
-    var slot: CallLimiter.Slot?
+    var slot: FairSemaphore.Permit?
 
     var trace = RequestTrace()
     /// The metrics that the call is counted in, until it ends.
@@ -140,20 +144,39 @@ final class V3Caller {
         if !isFinished { waits[number] = { replica.withdraw(token) } }
     }
 
-    /// Wraps the completion of a wait that cannot be withdrawn. Cancellation releases `body`, and the request that it retains.
-    func unlessCancelled<Value>(_ body: @escaping (Value) -> Void) -> (Value) -> Void {
-        if isCancelled { return { _ in } }
-        lastWait += 1
-        let number = lastWait
-        var pending: ((Value) -> Void)? = body
-        waits[number] = { pending = nil }
-        return { [weak self] value in
-            guard let body = pending else { return }
-            pending = nil
-            self?.waits[number] = nil
-            body(value)
-        }
+    /// Cancels the call when the client of `exchange` disconnects.
+    func follow(_ exchange: HTTPExchange) {
+        self.exchange = exchange
+        exchange.onClose { self.cancel() }
     }
+
+    /// An HTTP client that has disconnected looks like one that has only half-closed. After this time in a queue it counts as gone.
+    private static let maxHalfClosedWait = TimeAmount.seconds(2)
+
+    /// Calls `body` now or when it is this caller's turn; never if it cancels first. The turn lasts until the permit is released.
+    ///
+    /// - Returns: The wait, if there is one. Ending it gives up the place in the queue.
+    @discardableResult
+    func waitForTurn(at semaphore: FairSemaphore, on loop: any EventLoop, _ body: @escaping (FairSemaphore.Permit) -> Void) -> Int? {
+        if isCancelled { return nil }
+        var wait: Int?
+        let permit = semaphore.acquire(from: address, on: loop) { [self, start = loop.now] permit in
+            endWait(wait)
+            if let exchange, exchange.isInputClosed, loop.now - start > Self.maxHalfClosedWait { return exchange.abort() }
+            body(permit)
+        }
+        if permit.isGranted { body(permit) } else { wait = beginWait { extendLifetime(permit) } }
+        return wait
+    }
+
+    /// Calls `withdraw` if the caller cancels before `endWait`.
+    func beginWait(_ withdraw: @escaping () -> Void) -> Int {
+        lastWait += 1
+        waits[lastWait] = withdraw
+        return lastWait
+    }
+
+    func endWait(_ number: Int?) { if let number { _ = waits.removeValue(forKey: number) } }
 
     /// Drops the cancellation handlers once the call has its response.
     func clearCancelHandlers() { (cancelHandler, undoOnCancel) = (nil, nil) }

@@ -66,9 +66,7 @@ final class V3Services {
             authorizer.catchUp(for: caller) { if !caller.isCancelled { buffered.begin() } }
         }
         if needsVerification {
-            authorizer.verifyToken(of: caller) { error in
-                if let error { responseStream.finish(error) } else { catchUpAndBegin() }
-            }
+            authorizer.verifyToken(of: caller, catchUpAndBegin)
         } else {
             catchUpAndBegin()
         }
@@ -235,9 +233,8 @@ final class V3Services {
                 guard authorizer.needsVerification(caller) else {
                     return Self.serveWhenCurrent(message, caller, context, serve, counted)
                 }
-                authorizer.verifyToken(of: caller) { error in
-                    if let error { return counted(.failure(error)) }
-                    Self.serveWhenCurrent(message, caller, context, serve, counted)
+                authorizer.verifyToken(of: caller) {
+Self.serveWhenCurrent(message, caller, context, serve, counted)
                 }
             }
         case .stream(let open):

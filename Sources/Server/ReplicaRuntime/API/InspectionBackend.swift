@@ -6,7 +6,7 @@ import Storage
 package protocol InspectionBackend: AnyObject {
     /// Runs `work` on another thread, once everything that is applied now has been flushed or the flush has stalled.
     ///
-    /// - Returns: A function that makes the work end early; nil if too many queries are in progress.
+    /// - Returns: A function that makes the work end early; nil if the replica has not started.
     func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)?
 
     var archiverStatus: ArchiverStatus { get }
@@ -15,7 +15,7 @@ package protocol InspectionBackend: AnyObject {
 extension ReplicaThreads {
     func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
         let job = InspectionWorker.Job(cancellation: CancellationToken(), run: work)
-        guard inspector.submit(job, through: applyWorker) else { return nil }
+        inspector.submit(job, through: applyWorker)
         return { [cancellation = job.cancellation] in cancellation.cancel() }
     }
 }

@@ -1,10 +1,11 @@
+import Background
 import Codec
 import NIOCore
 import Raft
 import ReplicaCore
 import Storage
 
-/// Prepares the backups and snapshots of a data directory, and verifies received snapshots, each on its own thread. A copy is
+/// Prepares the backups and snapshots of a data directory, and verifies received snapshots, in the background. A copy is
 /// streamed from the frozen state database, and is made on disk only if that cannot be frozen. Confined to the event loop.
 final class DirectoryFiles: ReplicaFiles {
     let directory: DataDirectory
@@ -64,12 +65,11 @@ final class DirectoryFiles: ReplicaFiles {
         if isThrottled, let applyWorker = threads?.applyWorker {
             cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } }
         }
-        run(on: "backup") { [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: BackupManifest) in
+        BackgroundPool.copies.run(on: loop) { [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: BackupManifest) in
             if let frozen = freezer.freeze(cancellation) {
                 return try BackupFile.stream(frozen, identity: identity, cancellation: cancellation)
             }
             archiveWorker?.makeRoomForCopy()
-            WorkerThread.lowerPriority()
             let manifest = try BackupFile.make(
                 stateDatabase: statePath, identity: identity, to: path, lock: fileLock, isDurable: false,
                 cancellation: cancellation)
@@ -89,7 +89,7 @@ final class DirectoryFiles: ReplicaFiles {
         let path = "\(directory.transfer)/outgoing-\(number)"
         let (statePath, log, cluster, fileLock) = (directory.stateDatabase, directory.log, identity.cluster, fileLock)
         let cancellation = CancellationToken()
-        run(on: "snapshot") {
+        BackgroundPool.member.run(on: loop) {
             [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: SnapshotManifest) in
             if let frozen = freezer.freeze(cancellation) {
                 return try SnapshotFile.stream(frozen, log: log, cluster: cluster, cancellation: cancellation)
@@ -146,7 +146,7 @@ final class DirectoryFiles: ReplicaFiles {
 
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
         let (cluster, configuration) = (identity.cluster, configuration)
-        run(on: "verify") { () throws(StorageError) -> SnapshotManifest in
+        BackgroundPool.member.run(on: loop) { () throws(StorageError) -> SnapshotManifest in
             try SnapshotFile.verify(path, cluster: cluster) { configuration.rejectionReason(ofClusterVersion: $0) }
         } completion: { [self] result in
             if case .success(let manifest) = result { verified[path] = manifest }
@@ -182,19 +182,7 @@ final class DirectoryFiles: ReplicaFiles {
     func ensureBallastFile() {
         guard !BallastFile.exists(in: directory) else { return }
         let path = directory.path
-        WorkerThread(name: "reserve") { BallastFile.create(in: DataDirectory(path: path)) }.detach()
-    }
-
-    /// Runs `body` on a new thread, and `completion` on the loop.
-    private func run<Value: Sendable>(
-        on thread: String, _ body: @escaping @Sendable () throws(StorageError) -> Value,
-        completion: @escaping (Result<Value, StorageError>) -> Void
-    ) {
-        let (bound, loop) = (NIOLoopBound(completion, eventLoop: loop), loop)
-        WorkerThread(name: thread) {
-            let result = Result<Value, StorageError>(catching: body)
-            loop.execute { bound.value(result) }
-        }.detach()
+        BackgroundPool.member.submit { BallastFile.create(in: DataDirectory(path: path)) }
     }
 }
 

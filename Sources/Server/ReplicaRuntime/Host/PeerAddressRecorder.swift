@@ -1,3 +1,4 @@
+import Background
 import Storage
 import Synchronization
 
@@ -15,9 +16,9 @@ final class PeerAddressRecorder: Sendable {
             return latest != urls
         }
         guard hasChanged else { return }
-        WorkerThread(name: "peers") { [self] in
+        BackgroundPool.member.submit { [self] in
             // After a failure, healing has the older addresses and those of the flags.
             writing.withLock { _ in try? file.write(latest.withLock { $0 } ?? []) }
-        }.detach()
+        }
     }
 }

@@ -1,3 +1,4 @@
+import Background
 import Auth
 import Codec
 import MVCC
@@ -39,13 +40,13 @@ final class WorkerQueues: LogQueue, StateQueue {
         files.isStopping = true
         guard let threads else { return done() }
         let (loop, directory) = (loop, NIOLoopBound(files.directory, eventLoop: loop))
-        WorkerThread(name: "stop") {
+        BackgroundPool.member.submit {
             threads.stop()
             loop.execute {
                 directory.value.unlock(isClean: true)
                 done()
             }
-        }.detach()
+        }
     }
 
     // MARK: The log

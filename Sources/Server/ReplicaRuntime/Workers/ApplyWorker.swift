@@ -244,7 +244,7 @@ final class ApplyWorker: @unchecked Sendable {
         guard !listing.isWithoutFile, !flushWorker.isDiskFull else { return try read(listing, within: .unlimited, &messages) }
         let key = ListingKey(path: listing.path, isRecursive: listing.isRecursive)
         if let until = tooLarge[key] {
-            if WallClock.monotonic < until { return delegateListing(listing, &messages) }
+            if WallClock.monotonic < until { return flushWaiters.append((stateMachine.applied.index, .listing(listing))) }
             tooLarge[key] = nil
         }
         try read(listing, within: ApplyWorker.listingBudget, &messages)
@@ -266,7 +266,7 @@ final class ApplyWorker: @unchecked Sendable {
             if tooLarge.count >= ApplyWorker.maxTooLargeEntries { tooLarge = [:] }
             tooLarge[ListingKey(path: listing.path, isRecursive: listing.isRecursive)] =
                 WallClock.monotonic + ApplyWorker.tooLargeNanoseconds
-            delegateListing(listing, &messages)
+            flushWaiters.append((stateMachine.applied.index, .listing(listing)))
         }
     }
 
@@ -284,11 +284,6 @@ final class ApplyWorker: @unchecked Sendable {
         if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
     }
 
-    private func delegateListing(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) {
-        guard flushWaiters.count < ScanPool.maxQueued else { return reject(listing, .overloaded, &messages) }
-        flushWaiters.append((stateMachine.applied.index, .listing(listing)))
-    }
-
     private func lookUpHistory(_ scan: V2ScanWorker.WatchScan, _ messages: inout [LoopMessage]) throws(StorageError) {
         try reader.beginRead()
         let found =
@@ -298,8 +293,8 @@ final class ApplyWorker: @unchecked Sendable {
                 of: scan.path, recursive: scan.isRecursive, since: scan.since, maxEvents: ApplyWorker.maxLookupEvents)
         if let found {
             messages.append(.watch(scan.token, scan.path, found, index: stateMachine.tree.index))
-        } else if !v2ScanWorker.submit(scan) {
-            messages.append(.watchRefused(scan.token, scan.path))
+        } else {
+            v2ScanWorker.submit(scan)
         }
     }
 
@@ -320,8 +315,8 @@ final class ApplyWorker: @unchecked Sendable {
             case .vacuum(_, let done) where flushWorker.isDiskFull: done()
             case .vacuum(let compacted, let done) where index <= stateMachine.flushed.index:
                 flushWorker.vacuum(after: compacted, done: done)
-            case .listing(let listing) where index <= stateMachine.flushed.index:
-                if !v2ScanWorker.submit(listing) { reject(listing, .overloaded, &messages) }
+            case .listing(let listing) where index <= stateMachine.flushed.index || listing.cancellation.isCancelled:
+                v2ScanWorker.submit(listing)
             case .listing(let listing) where flushWorker.isDiskFull:
                 try read(listing, within: .unlimited, &messages)
                 try reader.endRead()
@@ -334,10 +329,6 @@ final class ApplyWorker: @unchecked Sendable {
             }
         }
         flushWaiters = rest
-    }
-
-    private func reject(_ listing: V2ScanWorker.Listing, _ reason: Unavailable, _ messages: inout [LoopMessage]) {
-        messages.append(.read(number: listing.number, ReadResult(.unavailable(reason), index: 0)))
     }
 
     /// Reopens the state from the snapshot. Buffered changes are discarded with the old state, because the snapshot includes

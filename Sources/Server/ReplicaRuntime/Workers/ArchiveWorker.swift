@@ -1,3 +1,4 @@
+import Background
 import Glibc
 import History
 import Raft
@@ -81,13 +82,13 @@ final class ArchiveWorker: @unchecked Sendable {
     /// Removes the history of an earlier configuration in the background.
     static func removeHistory(at path: String, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void) {
         guard FileOperations.isDirectory(path) else { return }
-        WorkerThread(name: "history") {
+        BackgroundPool.member.submit {
             do throws(StorageError) {
                 for name in try FileOperations.list(path) { try FileOperations.remove(path + "/" + name) }
                 rmdir(path)
                 logEvent(.history("the history is turned off; removed \(path)", isWarning: false))
             } catch { logEvent(.history("the history is turned off, but \(error); remove \(path) by hand", isWarning: true)) }
-        }.detach()
+        }
     }
 
     private static func start(_ work: ArchiverWork, _ shared: Shared) {
@@ -97,12 +98,12 @@ final class ArchiveWorker: @unchecked Sendable {
             shared.base.withLock { if $0.isForbidden { work.cancellation.cancel() } else { $0.cancellation = work.cancellation } }
         }
         shared.running.add(1, ordering: .relaxed)
-        WorkerThread(name: work.kind.rawValue) {
-            if work.kind == .base { WorkerThread.lowerPriority() }
+        let pool: BackgroundPool = work.kind == .base ? .copies : .member
+        pool.submit {
             work.run()
             shared.workEnded.notifyAll { shared.running.subtract(1, ordering: .relaxed) }
             shared.inbox.wake()
-        }.detach()
+        }
     }
 
     /// Starts the thread. Base snapshots are throttled like backups while `isUnderLoad` returns true.

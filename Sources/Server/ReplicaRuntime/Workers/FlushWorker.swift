@@ -1,3 +1,4 @@
+import Background
 import DequeModule
 import Raft
 import ReplicaCore

@@ -1,8 +1,9 @@
+import Background
 import History
 import Storage
 import Synchronization
 
-/// Runs the queries of `etclitectl history`, `diff` and `du` on a `ScanPool`. They read only files, so the apply thread passes
+/// Runs the queries of `etclitectl history`, `diff` and `du` in the background. They read only files, so the apply thread passes
 /// each one on when the changes before it are flushed.
 final class InspectionWorker: Sendable {
     struct Job: Sendable {
@@ -11,13 +12,9 @@ final class InspectionWorker: Sendable {
         let run: @Sendable (Inspection) -> Void
     }
 
-    /// The limit for jobs that wait for a flush, wait for a thread or run. It is well below `ScanPool.maxQueued`, so that they
-    /// leave room for large listings among the apply thread's flush waiters.
-    static let maxJobs = 16
-
     let isRecording: Bool
-    private let pool = ScanPool(threadName: "inspect", maxThreads: 2)
-    private let jobs = Atomic(0)
+    /// The client API limits the queries in progress.
+    private let pool = BackgroundPool(name: "scan", maxThreads: .max, isLowPriority: true)
     private let catalog: Mutex<SegmentCatalog>
     private let statePath: String
     private let fileLock: StateFileLock
@@ -31,20 +28,13 @@ final class InspectionWorker: Sendable {
         (self.isRecording, statePath, self.fileLock, self.fail) = (isRecording, directory.stateDatabase, fileLock, fail)
     }
 
-    /// Returns false if there are too many jobs.
-    func submit(_ job: Job, through applyWorker: ApplyWorker) -> Bool {
-        guard jobs.add(1, ordering: .relaxed).newValue <= Self.maxJobs else {
-            jobs.subtract(1, ordering: .relaxed)
-            return false
-        }
+    func submit(_ job: Job, through applyWorker: ApplyWorker) {
         applyWorker.submit(
             .awaitFlush(job.cancellation) { [self] flushed in
-                _ = pool.submit(cancellation: job.cancellation) { [self] in
-                    job.run(Inspection(self, flushed: flushed, cancellation: job.cancellation))
-                    jobs.subtract(1, ordering: .relaxed)
-                }
+                pool.submit(
+                    run: { job.run(Inspection(self, flushed: flushed, cancellation: job.cancellation)) },
+                    interrupt: { job.cancellation.cancel() })
             })
-        return true
     }
 
     func stop() { pool.stop() }

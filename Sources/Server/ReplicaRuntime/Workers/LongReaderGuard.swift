@@ -1,3 +1,4 @@
+import Background
 import ReplicaCore
 import Storage
 import Synchronization
@@ -28,15 +29,15 @@ final class LongReaderGuard: Sendable {
         guard bytes >= max(min(Self.warningBytes, 8 * budget.walBytes), 2 * warnedAt.load(ordering: .relaxed)) else { return }
         warnedAt.store(bytes, ordering: .relaxed)
         // The system's list of locks may be long, so another thread reads it.
-        WorkerThread(name: "readers") { [self] in
+        BackgroundPool.member.submit { [self] in
             logEvent(.checkpointBlocked(file: file, bytes: bytes, holders: WALReaders.find(of: file).map(\.description)))
-        }.detach()
+        }
     }
 
     /// Reports the process that holds the write lock.
     func reportLockHolder() {
-        WorkerThread(name: "readers") { [self] in
+        BackgroundPool.member.submit { [self] in
             logEvent(.fileLocked(file: file, holders: WALReaders.find(of: file, writing: true).map(\.description)))
-        }.detach()
+        }
     }
 }

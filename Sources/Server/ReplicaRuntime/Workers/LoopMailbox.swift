@@ -1,3 +1,4 @@
+import Background
 import Codec
 import NIOConcurrencyHelpers
 import NIOCore

@@ -1,3 +1,4 @@
+import Background
 import Raft
 import ReplicaCore
 import Storage

@@ -1,8 +1,8 @@
+import Background
 import Discovery
 import GoCompat
 import HTTPTransport
 import Logging
-import NIOPosix
 
 /// The initial members, built from DNS SRV records.
 struct SRVCluster {
@@ -72,7 +72,7 @@ extension ServerConfiguration {
         let (name, own) = (name, isMember ? initialAdvertisePeerURLs : [])
         // The lookup blocks, so it runs on the thread pool.
         let cluster = try client.wait { () async throws -> SRVCluster in
-            try await NIOThreadPool.singleton.runIfActive {
+            try await Task(executorPreference: BackgroundPool.member) {
                 do {
                     let targets = try ServiceDiscovery.targets("etcd-server", suffix: suffix, domain: domain)
                     return try SRVCluster(targets, name: name, own: own) { Set(NameLookup.addresses(of: $0).run()) }
@@ -80,7 +80,7 @@ extension ServerConfiguration {
                     let reasons = error.reasons.map { "error querying DNS SRV records for _\($0.service) \($0.reason)" }
                     throw SRVCluster.failure(reasons.joined(separator: "; "))
                 }
-            }
+            }.value
         }
         for notice in cluster.notices { Logger(label: notice.label).log(level: notice.level, "\(notice.text)") }
         let found = try cluster.parse()

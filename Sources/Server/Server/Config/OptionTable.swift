@@ -208,7 +208,7 @@ enum OptionTable {
             "Time after which an idle HTTP connection is closed, in milliseconds."),
         Option(
             "max-pending-proposals", .unsigned(.uint), "16384", in: .limits,
-            "Maximum number of writes that may be pending at once."),
+            "Maximum number of writes that are replicated at once; further ones wait."),
     ]
 
     private static let security: [Option] = [

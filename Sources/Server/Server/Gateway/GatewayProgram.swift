@@ -1,3 +1,4 @@
+import Background
 import Discovery
 import Glibc
 import GoCompat
@@ -19,6 +20,7 @@ enum GatewayProgram {
             exit(code)
         case .run(let options):
             Signals.blockForMainThread()
+            BackgroundPool.startSpareThread()
             // Logs to standard error, which cannot fail to open.
             _ = ProcessLog.open(ServerConfiguration())
             let next = NextStep("For the flags and their meaning", run: "etclite gateway start --help")

@@ -1,3 +1,4 @@
+import Background
 import Discovery
 import Glibc
 import HTTPTransport

@@ -1,3 +1,4 @@
+import Background
 import ClientAPI
 import GRPCTransport
 import HTTPTransport
@@ -41,7 +42,7 @@ struct ClientLoops: Sendable {
     ///
     /// - Parameter count: The number of connection loops.
     init(count: Int, replicaLoop: any EventLoop, api: ClientAPIConfiguration, limits: HTTPServerLimits) throws {
-        let (shared, pool) = (SharedClientState(loopCount: count), MemoryPool())
+        let (shared, pool) = (SharedClientState(loopCount: count, maxJSONCalls: api.v3.maxJSONCalls), MemoryPool())
         let makeBudget = { @Sendable (loop: any EventLoop) in
             let budget = MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
             budget.join(pool)

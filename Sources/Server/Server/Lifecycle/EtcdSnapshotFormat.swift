@@ -13,7 +13,6 @@ struct EtcdSnapshotFormat: SnapshotFormat {
     private let logger = Logger(label: "etcdserver")
 
     func convert(_ backup: CopySource, isCancelled: @Sendable () -> Bool) -> Result<CopySource, SnapshotConversionError> {
-        WorkerThread.lowerPriority()
         do throws(StorageError) {
             return .success(try write(backup, isCancelled: isCancelled))
         } catch {

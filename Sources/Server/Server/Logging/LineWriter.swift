@@ -1,3 +1,4 @@
+import Background
 import Dispatch
 import Glibc
 import ReplicaRuntime

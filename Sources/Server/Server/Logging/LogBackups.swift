@@ -1,3 +1,4 @@
+import Background
 import CZlib
 import FoundationEssentials
 import Glibc
@@ -35,11 +36,11 @@ final class LogBackups: Sendable {
     /// Runs `cleanUp` on another thread, because lines would be dropped while the writer thread compresses a file.
     func startCleanUp() {
         guard requests.add(1, ordering: .sequentiallyConsistent).oldValue == 0 else { return }
-        WorkerThread(name: "log-backups") { [self] in
+        BackgroundPool.member.submit { [self] in
             repeat {
                 cleanUp(at: WallClock.systemTime)
             } while requests.subtract(1, ordering: .sequentiallyConsistent).newValue > 0
-        }.detach()
+        }
     }
 
     /// Removes the files that are too many or too old, and compresses the others.

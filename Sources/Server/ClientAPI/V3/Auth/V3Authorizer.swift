@@ -109,14 +109,12 @@ final class V3Authorizer {
     /// The verdict says nothing about the expiry, the password or the auth revision. `identify` checks those each time, so a change
     /// during the wait is seen.
     ///
-    /// - Parameter completion: Called in a later tick, unless the caller cancels first; with an error if too many tokens wait.
-    func verifyToken(of caller: V3Caller, _ completion: @escaping (V3Error?) -> Void) {
-        let resume = caller.unlessCancelled { (verdict: JWTWorker.Verdict?) in
-            guard let verdict else { return completion(.tooManyRequests) }
+    /// - Parameter completion: Called in a later tick, unless the caller cancels first.
+    func verifyToken(of caller: V3Caller, _ completion: @escaping () -> Void) {
+        jwt?.verify(Self.withoutBearerPrefix(caller.token), for: caller) { verdict in
             caller.tokenVerdict = verdict
-            completion(nil)
+            completion()
         }
-        jwt?.verify(Self.withoutBearerPrefix(caller.token), from: caller.address, resume)
     }
 
     /// Sets the caller's identity, or nil if it has no credentials. A JWT that has not been verified is invalid.
@@ -193,7 +191,7 @@ final class V3Authorizer {
             let claims = jwt.provider.makeClaims(
                 String(decoding: user, as: UTF8.self), revision: revision,
                 credential: identity(of: user).password.map(Self.passwordDigest), at: Self.unixSeconds)
-            return jwt.sign(claims, from: caller.address, caller.unlessCancelled(completion))
+            return jwt.sign(claims, for: caller, completion)
         }
         let secret = SimpleToken.random()
         backend.changeV3Auth(

@@ -8,7 +8,6 @@ import NIOCore
 /// newline-delimited. Over a WebSocket, the client can send further requests on an open stream.
 final class JSONGateway {
     private let services: V3Services
-    private let limiter: CallLimiter?
     /// Whether errors have their fields in the order of etcd 3.4.
     private let hasCodeLast: Bool
 
@@ -16,9 +15,6 @@ final class JSONGateway {
 
     init(_ services: V3Services) {
         self.services = services
-        limiter = services.context.limits.maxJSONCalls.map {
-            CallLimiter(limit: $0, slots: services.context.shared.jsonCalls, loop: services.context.loop)
-        }
         hasCodeLast = !services.context.version.isAtLeast(.etcd35)
     }
 
@@ -35,7 +31,7 @@ final class JSONGateway {
             return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
         }
         let caller = Self.caller(request)
-        exchange.onClose { caller.cancel() }
+        caller.follow(exchange)
         if case .tooLarge = request.bodyState {
             let limits = services.context.limits
             let leastBytes = max(HTTPServerLimits().maxBodyBytes, limits.maxJSONBytes)
@@ -50,11 +46,14 @@ final class JSONGateway {
     }
 
     private func admit(_ caller: V3Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {
-        guard let limiter else { return start() }
-        exchange.onClose { caller.cancel() }
-        let isStarted = limiter.admit(caller, start)
+        guard let calls = services.context.shared.jsonCalls else { return start() }
+        caller.follow(exchange)
+        let wait = caller.waitForTurn(at: calls, on: exchange.eventLoop) { permit in
+            caller.slot = permit
+            start()
+        }
         // The wait has no time limit, so a client that has half-closed counts as gone.
-        if !isStarted { exchange.onInputClosed { exchange.abort() } }
+        if wait != nil { exchange.onInputClosed { exchange.abort() } }
     }
 
     private func reject(_ exchange: HTTPExchange, _ error: V3Error) {
@@ -182,10 +181,9 @@ final class JSONGateway {
     ) {
         let context = services.context
         if context.authorizer.needsVerification(caller) {
-            exchange.onClose { caller.cancel() }
-            return context.authorizer.verifyToken(of: caller) { [self] error in
+            caller.follow(exchange)
+            return context.authorizer.verifyToken(of: caller) { [self] in
                 guard exchange.isOpen else { return }
-                if let error { return reject(exchange, error) }
                 upgradeToWebSocket(method, open, socket, caller, on: exchange)
             }
         }

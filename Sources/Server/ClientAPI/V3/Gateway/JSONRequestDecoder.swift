@@ -1,6 +1,6 @@
+import Background
 import HTTPTransport
 import NIOCore
-import NIOPosix
 
 /// Turns the JSON of a request body or a WebSocket message into protobuf messages without stalling the event loop.
 ///
@@ -28,10 +28,7 @@ struct JSONRequestDecoder {
             return then(Self.parse(text, json, isStream: isStream, context.limits))
         }
         if context.authorizer.needsVerification(caller) {
-            return context.authorizer.verifyToken(of: caller) { error in
-                guard exchange.isOpen else { return }
-                if let error { then(.failure(error)) } else { decode(text, then: then) }
-            }
+            return context.authorizer.verifyToken(of: caller) { if exchange.isOpen { decode(text, then: then) } }
         }
         // Asked first, because the replica's loop may add the token at any moment.
         let needsCatchUp = context.authorizer.needsCatchUp(for: caller)
@@ -95,13 +92,10 @@ extension HTTPExchange {
     ) {
         let run = { (reservation: MemoryReservation?) in
             guard let reservation else { return then(nil) }
-            // A box, because the reservation must be released on the event loop and the thread may hold the last reference.
-            let parts: (MemoryReservation, HTTPExchange, (Value?) -> Void)? = (reservation, self, then)
-            let held = NIOLoopBoundBox(parts, eventLoop: eventLoop)
-            NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop, work).whenComplete { result in
-                guard let exchange = held.value?.1, let finish = held.value?.2 else { return }
-                held.value = nil
-                if exchange.isOpen { finish(try? result.get()) }
+            var held: MemoryReservation? = reservation
+            BackgroundPool.requests.run(on: eventLoop, work) { result in
+                _ = held.take()
+                if isOpen { then(result.get()) }
             }
         }
         if let reservation = account.budget.reserve(bytes, for: purpose, isWanted: { isOpen }, resume: run) { run(reservation) }

@@ -55,10 +55,9 @@ final class AuthService {
         guard !caller.isCancelled else { return }
         guard authorizer.backend.isV3AuthEnabled else { return logInAsV2Root(user, password, caller, completion) }
         let revision = authorizer.backend.v3AuthStore.revision
-        authorizer.passwords.check(password, of: user, from: caller.address) { [self] verdict in
+        authorizer.passwords.check(password, of: user, for: caller) { [self] verdict in
             switch verdict {
             case .invalid: completion(.failure(.authenticationFailed))
-            case .busy: completion(.failure(.tooManyRequests))
             case .valid:
                 authorizer.makeToken(for: user, revision: revision, caller) { [self] result in
                     switch result {
@@ -81,8 +80,7 @@ final class AuthService {
     private func logInAsV2Root(_ user: AuthName, _ password: [UInt8], _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
     {
         guard context.replica.isV2AuthEnabled else { return completion(.failure(.authenticationOff)) }
-        context.gate.authenticator.passwords.check(password, of: user, from: caller.address) { [context] verdict in
-            if verdict == .busy { return completion(.failure(.tooManyRequests)) }
+        context.gate.authenticator.passwords.check(password, of: user, for: caller) { [context] verdict in
             guard verdict == .valid, context.replica.authStore.isRoot(user) else {
                 return completion(.failure(.authenticationOff))
             }
@@ -137,7 +135,7 @@ final class AuthService {
         if let reason = PasswordHash.rejection(of: Array(password.utf8)) {
             return completion(.failure(V3Error(.unknown, reason)))
         }
-        authorizer.passwords.hash(Array(password.utf8), from: caller.address) { [self] hash in
+        authorizer.passwords.hasher.hash(Array(password.utf8), for: caller) { [self] hash in
             guard let hash else { return completion(.failure(.tooManyRequests)) }
             guard context.gate.stillAllows(caller, Self.accessRule) else { return completion(.failure(.permissionDenied)) }
             change(command(hash), caller, completion)

@@ -101,13 +101,17 @@ final class MaintenanceService {
         revision: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion,
         _ write: @escaping (MVCCHash, inout ByteBuffer) -> Void
     ) {
-        context.cluster.hash(revision: revision) { [context] result in
-            completion(
-                context.makeResponse(result) { found, header in
-                    var buffer = ByteBuffer(header: header)
-                    write(found, &buffer)
-                    return buffer
-                })
+        caller.waitForTurn(at: context.shared.hashes, on: context.loop) { [context] permit in
+            context.cluster.hash(revision: revision) { result in
+                // The scan outlives a client that gives up.
+                defer { extendLifetime(permit) }
+                completion(
+                    context.makeResponse(result) { found, header in
+                        var buffer = ByteBuffer(header: header)
+                        write(found, &buffer)
+                        return buffer
+                    })
+            }
         }
     }
 

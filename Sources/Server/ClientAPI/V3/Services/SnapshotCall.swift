@@ -1,7 +1,7 @@
+import Background
 import Codec
 import Crypto
 import NIOCore
-import NIOPosix
 import ReplicaCore
 import ReplicaRuntime
 import Synchronization
@@ -72,14 +72,14 @@ final class SnapshotCall: RequestStream {
         startSending()
     }
 
-    /// No other backup starts until this one is done, so there is at most one such thread.
+    /// No other backup starts until this one is done, so there is at most one conversion.
     private func convert(_ backup: CopySource, to format: any SnapshotFormat) {
         isReading = true
         let (call, loop, cancellation) = (NIOLoopBound(self, eventLoop: context.loop), context.loop, cancellation)
-        WorkerThread(name: "convert") {
+        BackgroundPool.copies.submit {
             let result = format.convert(backup) { cancellation.isCancelled.load(ordering: .relaxed) }
             loop.execute { call.value.handleConversion(result) }
-        }.detach()
+        }
     }
 
     private func handleConversion(_ result: Result<CopySource, SnapshotConversionError>) {
@@ -102,16 +102,15 @@ final class SnapshotCall: RequestStream {
         guard let source, !isReading, responseStream.isWritable else { return }
         guard sentBytes < source.size else { return sendDigest() }
         isReading = true
-        let call = NIOLoopBound(self, eventLoop: context.loop)
         let (offset, digest) = (sentBytes, digest)
         let length = Int(min(UInt64(Self.chunkBytes), source.size - sentBytes))
-        NIOThreadPool.singleton.runIfActive(eventLoop: context.loop) { () throws -> (chunk: ByteBuffer, digest: SHA256) in
+        BackgroundPool.member.run(on: context.loop) { () throws -> (chunk: ByteBuffer, digest: SHA256) in
             let chunk = ByteBuffer(bytes: try source.read(offset, length))
             var digest = digest
             chunk.withUnsafeReadableBytes { digest.update(bufferPointer: $0) }
             return (chunk, digest)
-        }.whenComplete { result in
-            call.value.handleChunk(result, of: source.size)
+        } completion: { result in
+            self.handleChunk(result, of: source.size)
         }
     }
 

@@ -1,3 +1,4 @@
+import Background
 import MVCC
 import ReplicaCore
 import Storage
@@ -6,7 +7,7 @@ import Synchronization
 /// Runs MVCC reads that exceed `ReadLimits`, such as a transaction with many ranges or a range sorted by
 /// value.
 ///
-/// Each read runs on a thread of a `ScanPool` and requests chunks of one revision, which the read pool serves between other reads.
+/// Each read runs on a thread of a `BackgroundPool` and requests chunks of one revision, which the read pool serves between other reads.
 final class V3ScanWorker: Sendable {
     struct Read: Sendable {
         let number: UInt64
@@ -32,7 +33,7 @@ final class V3ScanWorker: Sendable {
         case tooLarge
     }
 
-    private let pool = ScanPool(threadName: "long read", maxThreads: 4)
+    private let pool = BackgroundPool(name: "scan", maxThreads: 4, isLowPriority: true)
     private let mailbox: LoopMailbox
     private let request: @Sendable (V3Reads.Request) -> Void
     /// Held by the one thread that builds a response above `maxOrdinaryBytes`.
@@ -48,7 +49,8 @@ final class V3ScanWorker: Sendable {
 
     /// Returns false if the queue is full.
     func submit(_ read: Read) -> Bool {
-        pool.submit(cancellation: read.cancellation) { [self] in serve(read, read.cancellation) }
+        pool.submit(run: { self.serve(read, read.cancellation) }, interrupt: { read.cancellation.cancel() })
+        return true
     }
 
     /// Must be called before the apply thread stops serving chunks.

@@ -7,11 +7,11 @@ import Glibc
 /// the mutex from its check until it sleeps, and `notifyAll` takes the mutex.
 ///
 /// `@unchecked Sendable`: the pointers never change, and pthread synchronizes what they point to.
-final class Condition: @unchecked Sendable {
+package final class Condition: @unchecked Sendable {
     private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
     private let condition = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
 
-    init() {
+    package init() {
         pthread_mutex_init(mutex, nil)
         var attributes = pthread_condattr_t()
         pthread_condattr_init(&attributes)
@@ -28,7 +28,14 @@ final class Condition: @unchecked Sendable {
         mutex.deallocate()
     }
 
-    func withLock<Value>(_ body: () -> Value) -> Value {
+    /// The time on the clock of deadlines.
+    static var now: Int64 {
+        var time = timespec()
+        clock_gettime(CLOCK_MONOTONIC, &time)
+        return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
+    }
+
+    package func withLock<Value>(_ body: () -> Value) -> Value {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
         return body()
@@ -36,7 +43,7 @@ final class Condition: @unchecked Sendable {
 
     /// Runs `change` with the mutex held, then makes all waiters check again. The caller must not hold a lock that a waiter's
     /// check takes.
-    func notifyAll(after change: () -> Void = {}) {
+    package func notifyAll(after change: () -> Void = {}) {
         withLock(change)
         pthread_cond_broadcast(condition)
     }
@@ -44,7 +51,7 @@ final class Condition: @unchecked Sendable {
     /// Blocks until `isMet`, which runs with the mutex held, returns true, or until the deadline.
     ///
     /// - Parameter deadline: Monotonic nanoseconds; nil for none.
-    func wait(deadline: Int64? = nil, until isMet: () -> Bool) {
+    package func wait(deadline: Int64? = nil, until isMet: () -> Bool) {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
         if let deadline {
