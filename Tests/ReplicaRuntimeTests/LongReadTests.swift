@@ -64,8 +64,8 @@ struct LongReadTests {
         try await host.stop()
     }
 
-    @Test("Concurrent listings under writes are complete or rejected, and a withdrawn one does not complete")
-    func concurrentListingsAreCompleteOrRejected() async throws {
+    @Test("Concurrent listings under writes are complete or time out, and a withdrawn one does not complete")
+    func concurrentListingsAreCompleteOrTimeOut() async throws {
         let host = try await TestReplica(path)
         try await fill(host, 5000)
         let shouldStop = Shared(false)

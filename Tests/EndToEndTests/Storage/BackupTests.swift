@@ -216,7 +216,7 @@ struct BackupTests {
             .text == "alice\nroot\n")
     }
 
-    @Test("Each concurrent backup request gets a complete backup or a 503, and none is copied to disk")
+    @Test("Each concurrent backup request gets a complete backup, and none is copied to disk")
     func concurrentBackupsAreCompleteOrRejected() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -234,7 +234,7 @@ struct BackupTests {
         }
         let responses = try requests.awaitResponses(within: 60).map(\.1)
         let complete = responses.filter { $0.status == 200 }
-        #expect(complete.count >= 5 && complete.count + responses.count { $0.status == 503 } == 12, "\(responses.map(\.status))")
+        #expect(complete.count == 12, "\(responses.map(\.status))")
         for response in complete {
             #expect(response.headers["content-length"] == "\(response.body.count)" && response.body.count > 6_000_000)
         }

@@ -54,7 +54,7 @@ struct BackupSchedulerTests {
         #expect(!nextIsFlush() && nextCopy() == nil)
     }
 
-    @Test("The queue is bounded; a withdrawn backup frees its slot and cancels its copy")
+    @Test("A withdrawn backup leaves the queue and cancels its copy")
     mutating func withdrawnBackupFreesQueueSlotAndCancelsCopy() throws {
         let first = try unwrap(requestBackup("first"))
         #expect(nextIsFlush())
