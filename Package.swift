@@ -87,7 +87,8 @@ let targets: [Target] = [
     module(
         "Server/ReplicaRuntime",
         [
-            "Background", "Fairness", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History",
+            "Background", "Fairness", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth",
+            "Codec", "History",
             logging,
             deque,
         ] + nio),
@@ -104,7 +105,8 @@ let targets: [Target] = [
     module(
         "Server/ClientAPI",
         [
-            "Background", "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC", "Auth",
+            "Background", "GoCompat", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store",
+            "MVCC", "Auth",
             "Fairness", "History", "InspectProto", "Bcrypt", "Codec", protobuf, logging, jwt,
         ] + nio
             + [
@@ -115,7 +117,8 @@ let targets: [Target] = [
     module(
         "Server/Server",
         [
-            "Background", "GoCompat", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
+            "Background", "GoCompat", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime",
+            "PeerTransport",
             "HTTPTransport",
             "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", logging,
         ]
@@ -167,7 +170,10 @@ let targets: [Target] = [
         "StorageTests", ["TestSupport", "History", "Recovery", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"]),
     tests(
         "ReplicaRuntimeTests",
-        ["Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"] + nio),
+        [
+            "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
+            "Codec",
+        ] + nio),
     tests("BackgroundTests", ["Background", "Fairness", .product(name: "NIOEmbedded", package: "swift-nio")] + nio),
     tests("DiscoveryTests", ["Discovery", "HTTPTransport"] + nio),
     tests("ProxyTests", ["TestSupport", "Proxy", "HTTPTransport", logging] + nio),
@@ -190,7 +196,8 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "Background", "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store",
+            "Background", "GoCompat", "TestSupport", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "EtcdProto",
+            "V2Store",
             "MVCC", "Auth", "History", "InspectProto", "Codec", "FuzzTargets",
             protobuf,
             .product(name: "NIOEmbedded", package: "swift-nio"),

@@ -51,7 +51,9 @@ struct FairnessTests {
         let (names, output) = AsyncStream.makeStream(of: String.self)
         // Submitted from the only thread, so that none starts early.
         pool.submit {
-            let withdrawals = ["a:1", "a:2", "a:3", "b:1"].map { name in pool.submit(from: Array(name.utf8)) { output.yield(name) } }
+            let withdrawals = ["a:1", "a:2", "a:3", "b:1"].map { name in
+                pool.submit(from: Array(name.utf8)) { output.yield(name) }
+            }
             output.yield("\(withdrawals[1]())")
         }
         #expect(await names.prefix(4).reduce(into: []) { $0.append($1) } == ["true", "a:1", "b:1", "a:3"])

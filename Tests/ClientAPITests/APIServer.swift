@@ -27,7 +27,8 @@ final class APIServer: Sendable {
             let replica = FakeReplica()
             var configuration = configuration
             if hasCheapHashes { configuration.bcryptCost = 4 }
-            let router = ClientRouter(configuration: configuration, loop: loop, shared: SharedClientState(maxJSONCalls: configuration.v3.maxJSONCalls))
+            let router = ClientRouter(
+                configuration: configuration, loop: loop, shared: SharedClientState(maxJSONCalls: configuration.v3.maxJSONCalls))
             if isReady { router.startServing(replica) }
             let responders: [any HTTPResponder] = [
                 router,

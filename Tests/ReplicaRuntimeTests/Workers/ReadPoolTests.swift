@@ -1,5 +1,5 @@
-import Background
 import Auth
+import Background
 import Glibc
 import NIOPosix
 import ReplicaCore

@@ -41,8 +41,9 @@ package struct ReplicaConfiguration: Sendable {
     package var historyEvents = 1000
     /// The limit for pending proposals. Further ones are rejected.
     package var maxPendingProposals = 16384
-    /// The limit for the payloads of pending proposals. A single proposal may be larger.
-    package var maxPendingProposalBytes = 128 << 20
+    /// The limit for the payloads of pending proposals. A single proposal may be larger. Not above
+    /// `ReplicaSettings.maxForwardBytes`, at which a follower would reject what could have waited.
+    package var maxPendingProposalBytes = 64 << 20
     /// Limit on the data that a write returns. It cannot wait for memory, because a committed write is applied in one piece.
     package var maxResponseBytes = 256 << 20
     /// The limit for each of: requests that wait for ReadIndex, and the v2 reads, v3 reads and v2 watches queued for the apply

@@ -45,7 +45,7 @@ package final class Proposals: ReplicaComponent {
     ///
     /// - Parameter addsData: Only such writes are rejected behind a long flush. Clients release a lock only once.
     func acceptsWrite(addsData: Bool) -> Bool {
-        queuedBytes < 2 * context.configuration.maxPendingProposalBytes && !(addsData && stateQueue.rejectsWrites)
+        queuedBytes < 4 * context.configuration.maxPendingProposalBytes && !(addsData && stateQueue.rejectsWrites)
     }
 
     /// Withdrawn and timed-out proposals count too, until the log thread has written them.

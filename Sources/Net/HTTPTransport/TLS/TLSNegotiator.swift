@@ -203,6 +203,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
             let isWaitingForServer = !permit.isGranted || context.pipeline.syncOperations.isVerifyingCertificates
             if isWaitingForServer { deadline += 1 } else { stalledSeconds += 1 }
         }
-        if listener.second > deadline || stalledSeconds > Self.maxStalledSeconds && listener.handshakePermits.hasWaiters { close() }
+        if listener.second > deadline || stalledSeconds > Self.maxStalledSeconds && listener.handshakePermits.hasWaiters {
+            close()
+        }
     }
 }

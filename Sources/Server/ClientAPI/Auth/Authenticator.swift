@@ -46,7 +46,9 @@ final class Authenticator {
     }
 
     /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
-    func authenticate(_ request: HTTPRequest, of caller: V3Caller, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void) {
+    func authenticate(
+        _ request: HTTPRequest, of caller: V3Caller, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void
+    ) {
         guard let field = request.bytes(of: .authorization), !field.isEmpty else {
             return completion(verdictFromCertificate(request))
         }

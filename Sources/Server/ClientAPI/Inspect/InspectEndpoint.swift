@@ -1,5 +1,5 @@
-import Background
 import Auth
+import Background
 import HTTPTransport
 import History
 import InspectProto

@@ -106,7 +106,8 @@ final class KeysEndpoint {
                 respondWithOutcome(machines.read(path), at: path, index: status.keysIndex, status, timing, on: exchange)
             } else {
                 read(
-                    path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, from: request.remoteAddress, as: permission, timing,
+                    path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, from: request.remoteAddress,
+                    as: permission, timing,
                     on: exchange)
             }
         case .watch(let recursive, let isStream, let since):

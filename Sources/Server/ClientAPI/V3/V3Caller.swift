@@ -1,5 +1,5 @@
-import Background
 import Auth
+import Background
 import HTTPTransport
 import NIOCore
 import ReplicaCore
@@ -157,7 +157,9 @@ final class V3Caller {
     ///
     /// - Returns: The wait, if there is one. Ending it gives up the place in the queue.
     @discardableResult
-    func waitForTurn(at semaphore: FairSemaphore, on loop: any EventLoop, _ body: @escaping (FairSemaphore.Permit) -> Void) -> Int? {
+    func waitForTurn(at semaphore: FairSemaphore, on loop: any EventLoop, _ body: @escaping (FairSemaphore.Permit) -> Void)
+        -> Int?
+    {
         if isCancelled { return nil }
         var wait: Int?
         let permit = semaphore.acquire(from: address, on: loop) { [self, start = loop.now] permit in

@@ -234,7 +234,7 @@ final class V3Services {
                     return Self.serveWhenCurrent(message, caller, context, serve, counted)
                 }
                 authorizer.verifyToken(of: caller) {
-Self.serveWhenCurrent(message, caller, context, serve, counted)
+                    Self.serveWhenCurrent(message, caller, context, serve, counted)
                 }
             }
         case .stream(let open):

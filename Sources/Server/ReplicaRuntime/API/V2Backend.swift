@@ -95,7 +95,7 @@ package protocol V2Backend: AnyObject {
 
     /// Makes a hot backup: a complete, verified copy in a separate file for the caller to stream.
     ///
-    /// The caller must always call the copy's `done` when it no longer needs the file; the next backup starts only then. 
+    /// The caller must always call the copy's `done` when it no longer needs the file; the next backup starts only then.
     /// `withdraw` cancels a backup in progress.
     @discardableResult
     func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken

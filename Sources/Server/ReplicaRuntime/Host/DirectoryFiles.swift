@@ -65,7 +65,8 @@ final class DirectoryFiles: ReplicaFiles {
         if isThrottled, let applyWorker = threads?.applyWorker {
             cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } }
         }
-        BackgroundPool.copies.run(on: loop) { [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: BackupManifest) in
+        BackgroundPool.copies.run(on: loop) {
+            [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: BackupManifest) in
             if let frozen = freezer.freeze(cancellation) {
                 return try BackupFile.stream(frozen, identity: identity, cancellation: cancellation)
             }

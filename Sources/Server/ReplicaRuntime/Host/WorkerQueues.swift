@@ -1,5 +1,5 @@
-import Background
 import Auth
+import Background
 import Codec
 import MVCC
 import NIOCore
