@@ -9,15 +9,6 @@ import Testing
 struct MemoryBudgetTests {
     private static let zeroWindow: [UInt8] = [0, 4, 0, 0, 0, 0]
 
-    private func account(_ budget: MemoryBudget, evicted: @escaping () -> Void = {}) -> MemoryAccount {
-        let account = MemoryAccount(budget: budget)
-        budget.register(account) {
-            evicted()
-            account.close()
-        }
-        return account
-    }
-
     /// Closes the accounts and lets the budget's timers expire.
     private func finish(_ loop: EmbeddedEventLoop, _ accounts: MemoryAccount...) {
         for account in accounts { account.close() }
@@ -62,7 +53,7 @@ struct MemoryBudgetTests {
     @Test func smallCallIsServedWhileBudgetIsExhausted() throws {
         let loop = EmbeddedEventLoop()
         let budget = MemoryBudget(maxBytes: 1 << 20, loop: loop)
-        let other = account(budget)
+        let other = MemoryAccount(budget: budget)
         other.addBuffered(2 << 20)
         let client = try TestClient(budget: budget)
         let message = TestClient.message(Array("split".utf8))
@@ -76,7 +67,7 @@ struct MemoryBudgetTests {
     @Test func pausedStreamResumesWhenMemoryIsFree() throws {
         let loop = EmbeddedEventLoop()
         let budget = MemoryBudget(maxBytes: 1 << 20, loop: loop)
-        let other = account(budget)
+        let other = MemoryAccount(budget: budget)
         let client = try TestClient(budget: budget)
         try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         let call = try #require(client.responder.held.first)
@@ -90,30 +81,24 @@ struct MemoryBudgetTests {
         #expect(resumed == 1 && call.isWritable)
     }
 
-    @Test func stalledConnectionIsEvictedAndReadingOneIsNot() {
+    @Test func largeMessageGetsNoWindowUntilItsTurn() throws {
         let loop = EmbeddedEventLoop()
-        let budget = MemoryBudget(maxBytes: 1000, loop: loop)
-        var evicted: [String] = []
-        let stalled = account(budget) { evicted.append("stalled") }
-        let reading = account(budget) { evicted.append("reading") }
-        stalled.addBuffered(400)
-        reading.addBuffered(700)
-        for _ in 0..<5 {
-            reading.recordTransfer(100)
-            loop.advanceTime(by: .seconds(1))
+        let budget = MemoryBudget(maxBytes: 4 << 20, loop: loop)
+        let other = MemoryAccount(budget: budget)
+        other.addBuffered(3 << 20)
+        let client = try TestClient(budget: budget)
+        for stream: UInt32 in [1, 3] {
+            try client.send(1, 4, stream, TestClient.headerBlock("/t/Hold"))
+            try client.send(0, 0, stream, [0, 0, 0x10, 0, 0])
+            for _ in 0..<9 { try client.send(0, 0, stream, [UInt8](repeating: 0, count: 16_000)) }
         }
-        #expect(evicted == ["stalled"] && budget.usedBytes == 700)
-        finish(loop, reading)
-    }
-
-    @Test func connectionWithMostStateIsEvictedAtOnce() {
-        let loop = EmbeddedEventLoop()
-        let budget = MemoryBudget(maxBytes: 1000, loop: loop)
-        let (modest, greedy) = (account(budget), account(budget))
-        modest.addState(100)
-        greedy.addState(1000)
+        func updatedStreams() throws -> [UInt32] { try client.frames().filter { $0.type == 8 && $0.stream > 0 }.map(\.stream) }
+        #expect(try updatedStreams() == [1])
+        // The first call stalls and loses its reservation.
+        client.channel.embeddedEventLoop.advanceTime(by: .seconds(15))
         loop.run()
-        #expect(budget.usedBytes == 100 && budget.evictedTotal == 1)
-        finish(loop, modest)
+        client.channel.embeddedEventLoop.run()
+        #expect(try updatedStreams() == [3] && client.responder.endedCount == 1)
+        finish(loop, other)
     }
 }

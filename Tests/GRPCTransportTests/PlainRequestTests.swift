@@ -123,8 +123,8 @@ struct PlainRequestTests {
         for stream in stride(from: UInt32(1), to: 400, by: 2) { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
         for exchange in http.held { exchange.respond(.ok, .text, body: ByteBuffer(repeating: 0x61, count: responseBytes)) }
         let heads = try client.frames().filter { $0.type == 1 }
-        #expect(heads.count == 200 && heads.first?.fields.hasPrefix(":status: 200") == true)
-        #expect(heads.last?.fields.hasPrefix(":status: 503") == true && budget.usedBytes < 2 << 20)
+        #expect((1..<200).contains(heads.count) && heads.allSatisfy { $0.fields.hasPrefix(":status: 200") })
+        #expect(budget.usedBytes < 2 << 20)
         client.server.close()
         client.channel.embeddedEventLoop.run()
         #expect(budget.usedBytes == 0)

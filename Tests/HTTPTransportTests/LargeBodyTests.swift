@@ -15,7 +15,7 @@ struct LargeBodyTests {
     /// Limits that admit one large body at a time.
     private static var limits: HTTPServerLimits {
         var limits = HTTPServerLimits()
-        limits.maxTotalLargeBodyBytes = 200_000
+        limits.maxBufferedBytes = 16 * 200_000
         return limits
     }
 
@@ -128,20 +128,6 @@ struct LargeBodyTests {
         #expect(try next.receiveResponse().hasSuffix("put /b complete 150000"))
         #expect(try slow.receiveAll().isEmpty)
         sender.join()
-    }
-
-    @Test("Waiting for a reservation times out with 503")
-    func waitForReservationTimesOutWith503() throws {
-        var limits = Self.limits
-        limits.largeBodyWaitTimeoutSeconds = 1
-        let server = try TestServer(limits)
-        let (first, second) = (try server.client(), try server.client())
-        first.send(Self.put("/hold") + Self.body)
-        #expect(try server.eventually { _, responder in responder.held.count == 1 })
-        let sender = BackgroundSender(second, Self.put("/b") + Self.body)
-        #expect(try second.receiveAll().hasPrefix("HTTP/1.1 503 "))
-        sender.join()
-        withExtendedLifetime(first) {}
     }
 
     @Test("A long-running request does not keep its reservation", arguments: ["GET /hold", "POST /watch", "POST /hold"])

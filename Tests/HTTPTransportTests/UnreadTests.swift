@@ -133,25 +133,24 @@ struct UnreadTests {
         withExtendedLifetime(stuck) {}
     }
 
-    @Test("An exhausted budget rejects large responses, serves small ones and evicts stalled clients", arguments: [false, true])
-    func exhaustedBudgetRejectsLargeResponsesAndEvictsStalledClients(isEncrypted: Bool) throws {
+    @Test("An exhausted budget delays large responses, serves small ones and evicts stalled clients", arguments: [false, true])
+    func exhaustedBudgetDelaysLargeResponsesAndEvictsStalledClients(isEncrypted: Bool) throws {
         var limits = HTTPServerLimits()
-        limits.maxBufferedBytes = 60_000_000
+        limits.maxBufferedBytes = 20_000_000
         let server = try TestServer(limits, isEncrypted: isEncrypted)
-        let clients = try (0..<3).map { _ in try server.client() }
+        let clients = try (0..<2).map { _ in try server.client() }
         for client in clients { client.send(Self.get("/huge")) }
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 60_000_000 })
+        #expect(try server.eventually { listener, _ in listener.bufferedBytes >= 20_000_000 })
         let client = try server.client()
         client.send(Self.get("/small"))
         #expect(try client.receiveResponse().hasPrefix("HTTP/1.1 200"))
-        client.send(Self.get("/large"))
-        #expect(try client.receiveAll().hasPrefix("HTTP/1.1 503"))
-        #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 130_000_000)
-        #expect(try server.afterTimeout { listener, _ in listener.bufferedBytes < 60_000_000 })
+        // At most one of them finds the share for large responses free.
+        let late = try (0..<2).map { _ in try RawClient(port: server.port, seconds: 60) }
+        for client in late {
+            client.send(Self.get("/huge"))
+            #expect(try client.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 200"))
+        }
         #expect(try server.onLoop { listener, _ in listener.evictedConnectionsTotal } > 0)
-        let late = try server.client()
-        late.send(Self.get("/large"))
-        #expect(try late.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 200"))
         withExtendedLifetime(clients) {}
     }
 
@@ -179,16 +178,12 @@ struct UnreadTests {
         withExtendedLifetime(clients) {}
     }
 
-    @Test(
-        "An exhausted budget rejects large heads and bodies that are still arriving", arguments: ["body", "head"], [false, true])
-    func exhaustedBudgetRejectsPartialHeadsAndBodies(kind: String, isEncrypted: Bool) throws {
+    @Test("An exhausted budget rejects large heads that are still arriving", arguments: [false, true])
+    func exhaustedBudgetRejectsPartialHeads(isEncrypted: Bool) throws {
         var limits = HTTPServerLimits()
         limits.maxBufferedBytes = 2_000_000
         let server = try TestServer(limits, isEncrypted: isEncrypted)
-        let prefix =
-            kind == "body"
-            ? "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n" : "GET /a HTTP/1.1\r\nHost: x\r\nX-Field: "
-        let text = prefix + String(repeating: "b", count: 700_000)
+        let text = "GET /a HTTP/1.1\r\nHost: x\r\nX-Field: " + String(repeating: "b", count: 700_000)
         var clients: [RawClient] = []
         for _ in 0..<10 {
             let client = try server.client()

@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 
 /// Classes of calls whose responses may be large. On a connection, a call waits only for calls of its own class.
@@ -35,7 +36,9 @@ struct CallLimiter {
 
     init(_ callClass: CallClass) { minExpectedBytes = callClass == .largeResponse ? Self.maxExpectedBytes : 32 << 10 }
 
-    var hasCapacity: Bool { inFlight < Self.minCalls || inFlight * expectedBytes < Self.maxBytes }
+    func hasCapacity(in budget: MemoryBudget) -> Bool {
+        inFlight < Self.minCalls || inFlight * expectedBytes < Self.maxBytes && !budget.isExhausted
+    }
 
     mutating func begin() { inFlight += 1 }
 

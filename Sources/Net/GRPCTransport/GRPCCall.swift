@@ -81,6 +81,12 @@ package final class GRPCCall {
     var requestBytes = 0
     /// The part of the connection's account that this call is charged with.
     var charged = (buffered: 0, state: 0)
+    /// The reservation for a large request or response. The end of the call releases it.
+    package var reservation: MemoryReservation? {
+        didSet { if reservation != nil { (connection.hasReservations, pace) = (true, ClientPace()) } }
+    }
+    var pace = ClientPace()
+    var isAwaitingRestOfMessage: Bool { partial.readableBytes > 0 && !hasUndelivered && reservation?.isWaiting != true }
     /// The memory budget has paused the call, and the connection will try again.
     var isThrottled = false
 
@@ -111,7 +117,7 @@ package final class GRPCCall {
 
     func end() {
         hasEnded = true
-        plainRequest = nil
+        (plainRequest, reservation) = (nil, nil)
         // The closures may retain the call.
         (messageHandler, inputEndHandler, endHandler, writableHandler) = (nil, nil, nil, nil)
         onSent.take()?()
@@ -176,8 +182,7 @@ package final class GRPCCall {
     package var authorization: String? { headers.authorization }
     package var clientAPIVersion: String? { headers.clientAPIVersion }
 
-    /// False for a large response while the memory budget is exhausted.
-    package func hasCapacity(for bytes: Int) -> Bool { connection.account.maySend(bytes) }
+    package var account: MemoryAccount { connection.account }
 
     package func send(_ message: ByteBuffer) { connection.send(message, isFramed: false, for: self) }
 

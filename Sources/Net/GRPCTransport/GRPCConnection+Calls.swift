@@ -36,7 +36,7 @@ extension GRPCConnection {
         let call = GRPCCall(id: stream, headers: requestHeaders, sendWindow: initialStreamWindow, connection: self)
         calls[stream] = call
         latestCall = call
-        call.chargeState(GRPCLimits.callOverheadBytes + requestHeaders.bytes)
+        call.chargeState(GRPCLimits.callOverheadBytes + requestHeaders.keptBytes)
         if let timeout = requestHeaders.timeout {
             let deadline = NIODeadline.now() + .nanoseconds(min(timeout, 1 << 60))
             call.deadline = deadline
@@ -70,7 +70,7 @@ extension GRPCConnection {
     func admit(_ call: GRPCCall, _ message: ByteBuffer, _ callClass: CallClass, _ serve: @escaping (ByteBuffer) -> Void) {
         guard !call.isClosed else { return }
         let index = callClass.rawValue
-        if limiters[index].hasCapacity, limiters[index].waiting.isEmpty {
+        if limiters[index].hasCapacity(in: server.budget), limiters[index].waiting.isEmpty {
             limiters[index].begin()
             call.limiterIndex = index
             return serve(message)
@@ -84,7 +84,7 @@ extension GRPCConnection {
     /// Serves queued calls while their limiter has capacity. Must not be called from within the responder.
     func admitQueuedCalls() {
         for index in limiters.indices {
-            while !isClosing, limiters[index].hasCapacity, let next = limiters[index].waiting.popFirst() {
+            while !isClosing, limiters[index].hasCapacity(in: server.budget), let next = limiters[index].waiting.popFirst() {
                 if next.call.isClosed { continue }
                 let message = next.call.queuedMessage
                 next.call.queuedMessage = ByteBuffer()
@@ -100,7 +100,9 @@ extension GRPCConnection {
     func handleCallData(_ content: ByteBuffer, of header: FrameHeader, for call: GRPCCall) {
         guard call.input == .open else { return reset(call, .streamClosed) }
         call.receivedBytes += header.length
-        account.recordTransfer(header.length)
+        // Sending does not make up for not reading.
+        if sendableCalls.isEmpty { account.recordTransfer(content.readableBytes) }
+        if call.unsentBytes == 0 { call.pace.transferredBytes += content.readableBytes }
         if call.receivedBytes > GRPCLimits.streamWindow { return reset(call, .flowControl) }
         let isEndOfStream = header.has(FrameFlag.endStream)
         // Set before the responder receives the last message, because it may finish the call at once.
@@ -115,7 +117,7 @@ extension GRPCConnection {
         guard call.receivedBytes >= GRPCLimits.streamWindow / 2, call.input == .open, !call.isFull, !call.hasUndelivered else {
             return
         }
-        if call.plainRequest?.wantsInput == false { return }
+        if call.plainRequest?.wantsInput == false || call.reservation?.isWaiting == true { return }
         writeWindowUpdate(call.id, call.receivedBytes)
         call.receivedBytes = 0
     }
@@ -136,7 +138,10 @@ extension GRPCConnection {
             guard length <= maxBytes else {
                 return abort(call, 8, "grpc: received message larger than max (\(length) vs. \(maxBytes))")
             }
-            guard let wire = data.getSlice(at: data.readerIndex + 5, length: Int(length)) else { break }
+            guard let wire = data.getSlice(at: data.readerIndex + 5, length: Int(length)) else {
+                reserveMessageMemory(bytes: Int(length), for: call)
+                break
+            }
             guard let onMessage = call.onMessage, call.inputPauses == 0, call.unsentBytes == 0 || call.isWritable,
                 let message = flag == 0 ? wire : decompress(wire, for: call)
             else {
@@ -146,6 +151,8 @@ extension GRPCConnection {
             }
             data.moveReaderIndex(forwardBy: 5 + Int(length))
             server.receivedBytes &+= UInt64(message.readableBytes)
+            // A stream may never end, so only a unary call keeps the reservation of its request.
+            if call.input == .open, call.unsentBytes == 0 { call.reservation = nil }
             onMessage(message)
             if call.isClosed { return }
         }
@@ -157,6 +164,17 @@ extension GRPCConnection {
         }
         updateCharge(of: call)
         if data.readableBytes > 0, !account.mayBuffer(0) { abort(call, 8, Self.exhaustedMessage) }
+    }
+
+    /// While memory is short, flow control holds back the rest of a large message until its turn.
+    private func reserveMessageMemory(bytes: Int, for call: GRPCCall) {
+        guard bytes > GRPCLimits.streamWindow, call.reservation == nil, server.budget.isHalfUsed else { return }
+        let address = ClientAddress.text(remoteAddress)
+        call.reservation = MemoryReservation(in: server.budget, for: .forRequestBody(bytes: bytes), address: address)
+        _ = call.reservation?.grow(to: bytes) { [self] in
+            replenishWindow(call)
+            flushSoon()
+        }
     }
 
     /// Delivers the messages that had to wait.

@@ -127,6 +127,7 @@ extension GRPCConnection {
         sendWindow -= count
         call.sendWindow -= count
         call.unsentBytes -= count
+        call.pace.transferredBytes += count
         account.recordTransfer(count)
         write { call.queue.move(count, to: &$0) }
         updateCharge(of: call)

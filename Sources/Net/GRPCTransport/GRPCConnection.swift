@@ -6,7 +6,7 @@ import NIOCore
 /// A call has no channel, task or timer of its own: a unary call costs one header decode, one object and its share of a write.
 /// `+Frames` parses input, `+Calls` manages calls and `+Sending` writes output. The responder is called only while the
 /// connection's state is consistent. Confined to the event loop.
-final class GRPCConnection: ChannelDuplexHandler {
+final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -46,6 +46,8 @@ final class GRPCConnection: ChannelDuplexHandler {
     var limiters = CallClass.allCases.map(CallLimiter.init)
     var callsWithDeadline = 0
     var hasPlainRequest = false
+    /// False only if no call has a reservation.
+    var hasReservations = false
     /// Plain HTTP requests since the last flush.
     var burstRequests = 0
 
@@ -100,7 +102,9 @@ final class GRPCConnection: ChannelDuplexHandler {
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         remoteAddress = context.remoteAddress
-        server.budget.register(account, evict: socket.close)
+        account.register(self)
+        socket.streamAccounts.carrier = account
+        if !socket.commonName.isEmpty { account.markAuthenticated() }
         // Fails for a Unix domain socket.
         try? context.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: HTTPServerLimits.maxKernelUnsentBytes)
         isSocketWritable = isServing
@@ -178,6 +182,30 @@ final class GRPCConnection: ChannelDuplexHandler {
     }
 
     // MARK: Memory
+
+    var isWaitingForClient: Bool {
+        isServing
+            && (!isSocketWritable || input.readableBytes > 0 || partialHeaderBlock != nil
+                || calls.values.contains { $0.unsentBytes > 0 || $0.isAwaitingRestOfMessage })
+    }
+
+    var delaysOthers: Bool { calls.values.contains { $0.reservation?.delaysOthers == true } }
+
+    func closeImmediately() { socket.close() }
+
+    /// A client could otherwise keep a reservation on one stream for ever, while it makes progress on another.
+    private func revokeStalledReservations() {
+        guard hasReservations else { return }
+        let holders = calls.values.filter { $0.reservation != nil }
+        hasReservations = !holders.isEmpty
+        for call in holders {
+            // A call that waits for its turn on the socket is not to blame.
+            let isBlocking = !call.isQueuedForSending && call.reservation?.delaysOthers == true
+            guard call.pace.isStalled(isWaitingForClient: isBlocking) else { continue }
+            call.reservation = nil
+            if call.unsentBytes > 0 || call.isAwaitingRestOfMessage { abort(call, 8, Self.exhaustedMessage) }
+        }
+    }
 
     /// Brings the account up to date with the buffers of a call.
     func updateCharge(of call: GRPCCall) {
@@ -352,6 +380,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         } else {
             stalledSince = server.second
         }
+        revokeStalledReservations()
         releaseCancelledCalls()
         keepAlive()
     }

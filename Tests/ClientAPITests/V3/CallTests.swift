@@ -361,23 +361,20 @@ struct CallTests {
                 }
             }
         }
-        let unread = MemoryAccount(budget: services.context.budget)
         try sendRange("first", "k")
-        unread.addBuffered(services.context.budget.maxBytes)
+        var unread = (0..<64).map { _ in MemoryReservation(in: services.context.budget, for: .response, address: []) }
+        for reservation in unread { _ = reservation.grow(to: services.context.budget.maxBytes / 64) {} }
         let cancelled = V3Caller(address: [])
         try sendRange("leaving", "k", cancelled)
         try sendRange("second", "k")
         try sendRange("short", "s")
         #expect(results == ["first: 5 of 5 false", "short: 1 of 1 false"])
         cancelled.cancel()
-        loop.advanceTime(by: .seconds(5))
+        loop.advanceTime(by: .minutes(5))
         #expect(results.count == 2)
-        unread.addBuffered(-unread.bufferedBytes)
-        loop.advanceTime(by: .seconds(1))
-        unread.addBuffered(services.context.budget.maxBytes)
-        try sendRange("third", "k")
-        loop.advanceTime(by: .seconds(11))
-        #expect(results.dropFirst(2) == ["second: 5 of 5 false", "third: etcdserver: too many requests"])
+        unread = []
+        loop.advanceTime(by: .seconds(2))
+        #expect(results.dropFirst(2) == ["second: 5 of 5 false"])
     }
 
     @Test("Without a leader, calls that require one are rejected")

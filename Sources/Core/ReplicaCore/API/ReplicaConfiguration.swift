@@ -45,7 +45,8 @@ package struct ReplicaConfiguration: Sendable {
     /// `ReplicaSettings.maxForwardBytes`, at which a follower would reject what could have waited.
     package var maxPendingProposalBytes = 64 << 20
     /// Limit on the data that a write returns. It cannot wait for memory, because a committed write is applied in one piece.
-    package var maxResponseBytes = 256 << 20
+    package var maxResponseBytes = 128 << 20
+    package var v2CacheBytes = 8 << 20
     /// The limit for each of: requests that wait for ReadIndex, and the v2 reads, v3 reads and v2 watches queued for the apply
     /// thread. Further ones are rejected.
     package var maxPendingReads = 65_536
@@ -53,7 +54,6 @@ package struct ReplicaConfiguration: Sendable {
     package var electionMilliseconds: UInt64 = 1000
     /// Replaces the Raft settings that follow from the two values above. Only the simulator sets it.
     package var coreSettings: CoreSettings?
-    /// Only the simulator changes these.
     package var machineSettings = ReplicaSettings()
     /// The interval of progress notifications for idle watches that ask for them.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000

@@ -50,13 +50,14 @@ package final class Reads: ReplicaComponent {
     private var waiters: WaitList<Waiter>
     private var runningV2: [UInt64: RunningV2Read] = [:]
     private var runningV3: [UInt64: RunningV3Read] = [:]
-    private var v2Cache = ReadCache(maxBytes: 8 << 20)
+    private var v2Cache: ReadCache
     private var lastNumber: UInt64 = 0
 
     init(_ context: ReplicaContext, _ state: AppliedState, _ pipeline: CommitPipeline) {
         self.context = context
         self.pipeline = pipeline
         keysIndex = state.keysIndex
+        v2Cache = ReadCache(maxBytes: context.configuration.v2CacheBytes)
         maxPending = context.configuration.maxPendingReads
         waiters = WaitList(maxPending: maxPending)
     }

@@ -19,10 +19,14 @@ struct RequestHeaders {
     private var pseudoFields: UInt8 = 0
     private var hasRegularFields = false
 
+    /// The size of the fields that a call keeps.
+    private(set) var keptBytes = 0
+
     var isMalformed: Bool { hasInvalidField || pseudoFields & 0b1011 != 0b1011 || path.isEmpty }
 
     mutating func add(_ field: HeaderField) {
         bytes += field.size
+        if field.name != .other { keptBytes += field.size }
         switch (field.name, field.value) {
         case (.other, _): break
         case (.method, .isExpected(let isExpected)): isPost = isExpected

@@ -1,10 +1,36 @@
-/// One connection's part of the `MemoryBudget`, and whether its client is making progress.
+/// A connection that has a `MemoryAccount`.
+package protocol MemoryOwner: AnyObject {
+    /// Whether the client has to read a response or to send the rest of a request. False while it waits for the server.
+    var isWaitingForClient: Bool { get }
+    /// Whether it holds a reservation while others wait for one.
+    var delaysOthers: Bool { get }
+    func closeImmediately()
+}
+
+/// Tells a stalled client from a slow one.
+package struct ClientPace {
+    /// The bytes that the client has sent or read since it last counted as making progress.
+    package var transferredBytes = 0
+    private var seconds = 0
+
+    package init() {}
+
+    /// Called once a second. The kernel reports a slow reader's progress in large steps, so the limit cannot be much shorter.
+    package mutating func isStalled(isWaitingForClient: Bool) -> Bool {
+        if isWaitingForClient, transferredBytes < 32 << 10 { seconds += 1 } else { self = ClientPace() }
+        return seconds >= 10
+    }
+}
+
+/// One connection's part of the `MemoryBudget`.
 ///
 /// Closing the account releases everything and ignores later changes, so no charge outlives its connection.
 /// Confined to the event loop.
 package final class MemoryAccount {
     /// The accounts of the streams of one HTTP/2 connection. They share one allowance for overdrawing the budget.
-    final class Group {
+    package final class Group {
+        /// The account of the connection itself.
+        package weak var carrier: MemoryAccount?
         fileprivate var backlogBytes = 0
     }
 
@@ -13,91 +39,72 @@ package final class MemoryAccount {
     package private(set) var bufferedBytes = 0
     /// See `MemoryBudget.stateBytes`.
     package private(set) var stateBytes = 0
+    /// Whether the client has presented valid credentials on this connection.
+    package private(set) var isAuthenticated = false
 
     /// Unsent buffers that the budget counts once for all connections.
-    var sharedBytes = 0 {
-        didSet { group?.backlogBytes += sharedBytes - oldValue }
-    }
+    private(set) var sharedBytes = 0
+    private(set) weak var owner: (any MemoryOwner)?
+    var pace = ClientPace()
     private let group: Group?
-    var evict: (() -> Void)?
     private var isClosed = false
-    private var transferredBytes = 0
-    private var slowSeconds = 0
 
     /// A connection with no larger backlog is not the cause of an exhausted budget.
     private static let smallBacklogBytes = 256 << 10
-    private static let smallResponseBytes = 64 << 10
     /// The acknowledgement of a write fits into this size and is never rejected.
-    private static let tinyResponseBytes = 4 << 10
-    /// One value of etcd's default maximum size.
-    private static let ordinaryResponseBytes = 2 << 20
-    /// A connection is stalled after `stalledAfterSeconds` at a pace that would not drain its backlog in `maxDrainSeconds`.
-    private static let maxDrainSeconds = 30
-    private static let stalledAfterSeconds = 3
+    static let tinyResponseBytes = 4 << 10
 
-    package convenience init(budget: MemoryBudget) { self.init(budget: budget, group: nil) }
+    package init(budget: MemoryBudget, group: Group? = nil) { (self.budget, self.group) = (budget, group) }
 
-    init(budget: MemoryBudget, group: Group?) {
-        self.budget = budget
-        self.group = group
+    /// Lets the budget close the connection.
+    package func register(_ owner: any MemoryOwner) {
+        self.owner = owner
+        budget.accounts[ObjectIdentifier(self)] = self
     }
 
     /// - Parameter bytes: negative to release.
-    package func addBuffered(_ bytes: Int) {
-        if bytes == 0 || isClosed { return }
-        bufferedBytes += bytes
-        group?.backlogBytes += bytes
-        budget.addBuffered(bytes)
-    }
+    package func addBuffered(_ bytes: Int) { add(buffered: bytes) }
 
     /// - Parameter bytes: negative to release.
-    package func addState(_ bytes: Int) {
-        if bytes == 0 || isClosed { return }
-        stateBytes += bytes
-        budget.addState(bytes)
+    package func addState(_ bytes: Int) { add(state: bytes) }
+
+    func add(buffered: Int = 0, state: Int = 0, shared: Int = 0) {
+        if buffered | state | shared == 0 || isClosed { return }
+        (bufferedBytes, stateBytes, sharedBytes) = (bufferedBytes + buffered, stateBytes + state, sharedBytes + shared)
+        group?.backlogBytes += buffered + shared
+        budget.charge(buffered: buffered, state: state, anonymous: isAuthenticated ? 0 : buffered + state + shared)
     }
+
+    var anonymousBytes: Int { isAuthenticated ? 0 : bufferedBytes + stateBytes + sharedBytes }
+
+    package func markAuthenticated() {
+        if isAuthenticated { return }
+        budget.charge(anonymous: -anonymousBytes)
+        isAuthenticated = true
+        group?.carrier?.markAuthenticated()
+    }
+
+    /// Records bytes that the client has sent or read.
+    package func recordTransfer(_ bytes: Int) { pace.transferredBytes &+= bytes }
 
     package func close() {
-        addBuffered(-bufferedBytes)
-        addState(-stateBytes)
-        isClosed = true
-        evict = nil
-        budget.unregister(self)
+        add(buffered: -bufferedBytes, state: -stateBytes, shared: -sharedBytes)
+        (isClosed, owner) = (true, nil)
+        budget.accounts[ObjectIdentifier(self)] = nil
     }
 
     // MARK: Admission
 
-    var backlogBytes: Int { bufferedBytes + sharedBytes }
-    private var connectionBacklogBytes: Int { group?.backlogBytes ?? backlogBytes }
+    private var backlogBytes: Int { group?.backlogBytes ?? bufferedBytes + sharedBytes }
 
     /// Whether this many additional request bytes may be buffered.
-    package func mayBuffer(_ bytes: Int) -> Bool {
-        !budget.isExhausted || connectionBacklogBytes + bytes <= Self.smallBacklogBytes
-    }
+    package func mayBuffer(_ bytes: Int) -> Bool { !budget.isOverdrawn || backlogBytes + bytes <= Self.smallBacklogBytes }
 
-    /// Whether a response may be queued. A client without a backlog may overdraw the budget by a quarter for a single value.
+    /// Whether a response without a reservation may be queued. The result of a write cannot wait for one.
     package func maySend(_ bytes: Int) -> Bool {
-        if bytes <= Self.tinyResponseBytes || !budget.isExhausted { return true }
-        guard connectionBacklogBytes <= Self.smallBacklogBytes else { return false }
-        if bytes <= Self.smallResponseBytes { return true }
-        return bytes <= Self.ordinaryResponseBytes && budget.usedBytes <= budget.maxBytes / 4 * 5
+        bytes <= Self.tinyResponseBytes || !budget.isOverdrawn || bytes <= HTTPServerLimits.maxSmallMessageBytes && mayBuffer(0)
     }
 
     /// Whether a stream may produce its next message, whose size is not known yet. If not, see `MemoryBudget.retryLater`.
-    package var mayStream: Bool { maySend(Self.ordinaryResponseBytes) }
-
-    // MARK: Progress
-
-    /// Records bytes that the client has sent or read.
-    package func recordTransfer(_ bytes: Int) { transferredBytes &+= bytes }
-
-    var isStalled: Bool { slowSeconds >= Self.stalledAfterSeconds }
-
-    func resetProgress() { (transferredBytes, slowSeconds) = (0, 0) }
-
-    /// Called once a second while memory is short.
-    func measureProgress() {
-        slowSeconds = backlogBytes / max(1, transferredBytes) > Self.maxDrainSeconds ? slowSeconds + 1 : 0
-        transferredBytes = 0
-    }
+    package var mayStream: Bool { !budget.isExhausted || backlogBytes <= Self.smallBacklogBytes && !budget.isOverdrawn }
 }

@@ -1,69 +1,116 @@
-import NIOCore
+import Fairness
+import NIOConcurrencyHelpers
 import Synchronization
 
-/// Joins the `MemoryBudget`s of several event loops into one limit. Each budget keeps its own accounts and waiters, and reports
-/// its totals here.
-///
-/// Reservations and waiters are reported at once. Other charges change with every request, so a budget reports them only when
-/// they have moved by `maxUnreportedBytes`.
+/// The part of the client memory budget that all event loops share: their totals, and the queues for reservations.
 package final class MemoryPool: Sendable {
     struct Usage: Sendable {
-        var bufferedBytes = 0
+        var usedBytes = 0
+        /// Calls and watches.
         var stateBytes = 0
-        /// Indexed by the raw value of the purpose.
-        var grantedBytes = MemoryReservation.Purpose.allCases.map { _ in 0 }
-        /// When the first waiter for each purpose arrived; `distantFuture` if there is none.
-        var waitingSince = MemoryReservation.Purpose.allCases.map { _ in NIODeadline.distantFuture }
-
-        var usedBytes: Int { bufferedBytes + stateBytes + grantedBytes.reduce(0, +) }
+        /// Everything that connections without credentials hold.
+        var anonymousBytes = 0
     }
 
-    /// One budget's handle. Confined to its event loop.
-    struct Membership {
-        private let pool: MemoryPool
-        private let index: Int
-        private var reportedUsedBytes = 0
-        private var reportedChargedBytes = 0
-
-        /// - Parameter wake: Asks the budget to look at its waiters and at the pressure. Called on any thread.
-        init(of pool: MemoryPool, wake: @escaping @Sendable () -> Void) {
-            self.pool = pool
-            index = pool.members.withLock {
-                $0.append((Usage(), wake))
-                return $0.count - 1
-            }
-        }
-
-        /// Takes no lock.
-        var othersUsedBytes: Int { pool.usedBytes.load(ordering: .relaxed) - reportedUsedBytes }
-
-        var others: [Usage] { pool.members.withLock { all in all.indices.filter { $0 != index }.map { all[$0].usage } } }
-
-        /// - Parameter chargedBytes: The buffered bytes and the state.
-        func isReportDue(chargedBytes: Int) -> Bool { abs(chargedBytes - reportedChargedBytes) > MemoryPool.maxUnreportedBytes }
-
-        mutating func report(_ usage: Usage) {
-            pool.members.withLock { [index] in $0[index].usage = usage }
-            pool.usedBytes.add(usage.usedBytes - reportedUsedBytes, ordering: .relaxed)
-            (reportedUsedBytes, reportedChargedBytes) = (usage.usedBytes, usage.bufferedBytes + usage.stateBytes)
-        }
-
-        func wakeOthers(where isAffected: (Usage) -> Bool = { _ in true }) {
-            for (position, member) in pool.members.withLock({ $0 }).enumerated() where position != index {
-                if isAffected(member.usage) { member.wake() }
-            }
-        }
-
-        /// Makes the check and the grant of a reservation one step for the other loops.
-        func admitting(_ body: () -> Void) { pool.admission.withLock { _ in body() } }
+    /// A request to enlarge a reservation to `bytes`.
+    struct Claim: Sendable {
+        let id: ObjectIdentifier
+        let bytes: Int
+        /// Called on any thread.
+        let onGrant: @Sendable () -> Void
     }
 
-    static let maxUnreportedBytes = 128 << 10
+    /// The reservations for one purpose.
+    private struct Share {
+        var granted: [ObjectIdentifier: Int] = [:]
+        var grantedBytes = 0
+        /// Claims of reservations that already hold memory. They come first, because finishing them frees it.
+        var growing: [Claim] = []
+        var waiting = FairQueue<[UInt8], Claim>()
+        var tickets: [ObjectIdentifier: FairQueue<[UInt8], Claim>.Ticket] = [:]
+        /// The one reservation that may exceed the share. Otherwise those that grow could wait for each other forever.
+        var overdrawing: ObjectIdentifier?
 
-    private let members = Mutex<[(usage: Usage, wake: @Sendable () -> Void)]>([])
-    private let usedBytes = Atomic(0)
-    /// Taken before `members`.
-    private let admission = Mutex(())
+        /// Returns the claims that are granted now.
+        mutating func admit(maxBytes: Int) -> [Claim] {
+            var admitted: [Claim] = []
+            while let claim = growing.first ?? waiting.first {
+                // However large a claim is, it leaves a part of the share to others.
+                let addedBytes = max(0, min(claim.bytes, maxBytes / 4 * 3) - granted[claim.id, default: 0])
+                if grantedBytes + addedBytes > maxBytes, overdrawing != claim.id {
+                    guard !growing.isEmpty, overdrawing == nil else { break }
+                    overdrawing = claim.id
+                }
+                if growing.isEmpty { _ = waiting.popFirst() } else { growing.removeFirst() }
+                tickets[claim.id] = nil
+                granted[claim.id, default: 0] += addedBytes
+                grantedBytes += addedBytes
+                admitted.append(claim)
+            }
+            return admitted
+        }
+    }
 
-    package init() {}
+    let maxBytes: Int
+    /// The sum of the reported `Usage.usedBytes`, which each request reads.
+    let usedBytes = Atomic(0)
+    /// Whether authentication is on.
+    let expectsCredentials = Atomic(false)
+    private let loops = NIOLockedValueBox<[ObjectIdentifier: (usage: Usage, wake: @Sendable () -> Void)]>([:])
+    private let shares = NIOLockedValueBox(MemoryReservation.Purpose.allCases.map { _ in Share() })
+
+    package init(maxBytes: Int) { self.maxBytes = maxBytes }
+
+    // MARK: Totals
+
+    var usages: [Usage] { loops.withLockedValue { $0.values.map(\.usage) } }
+
+    /// - Parameter wake: Makes the loop look for connections to close. Called on any thread.
+    func report(_ usage: Usage, of id: ObjectIdentifier, wake: @escaping @Sendable () -> Void) {
+        let previous = loops.withLockedValue { $0.updateValue((usage, wake), forKey: id)?.usage }
+        usedBytes.add(usage.usedBytes - (previous?.usedBytes ?? 0), ordering: .relaxed)
+    }
+
+    func wakeLoops() { for wake in loops.withLockedValue({ $0.values.map(\.wake) }) { wake() } }
+
+    // MARK: Reservations
+
+    /// - Parameter purpose: Nil for any.
+    func hasWaiters(for purpose: MemoryReservation.Purpose? = nil) -> Bool {
+        shares.withLockedValue { all in
+            (purpose.map { [all[$0.rawValue]] } ?? all).contains { !$0.growing.isEmpty || !$0.waiting.isEmpty }
+        }
+    }
+
+    /// Returns true if the claim is granted at once; `onGrant` is then not called.
+    func submit(_ claim: Claim, for purpose: MemoryReservation.Purpose, from caller: [UInt8]) -> Bool {
+        update(purpose, for: claim.id) { share in
+            if share.granted[claim.id] == nil {
+                share.tickets[claim.id] = share.waiting.append(claim, from: caller)
+            } else {
+                share.growing.insert(claim, at: share.overdrawing == claim.id ? 0 : share.growing.count)
+            }
+        }
+    }
+
+    /// Frees a reservation's memory and withdraws its claim.
+    func release(_ id: ObjectIdentifier, for purpose: MemoryReservation.Purpose) {
+        _ = update(purpose, for: id) { share in
+            if let ticket = share.tickets.removeValue(forKey: id) { share.waiting.remove(ticket) }
+            share.growing.removeAll { $0.id == id }
+            share.grantedBytes -= share.granted.removeValue(forKey: id) ?? 0
+            if share.overdrawing == id { share.overdrawing = nil }
+        }
+    }
+
+    /// Changes a share and grants what fits then. Returns whether that includes the claim of `id`.
+    private func update(_ purpose: MemoryReservation.Purpose, for id: ObjectIdentifier, _ change: (inout Share) -> Void) -> Bool {
+        let freeBytes = max(maxBytes / 4, usages.reduce(maxBytes) { $0 - $1.stateBytes })
+        let admitted = shares.withLockedValue { all in
+            change(&all[purpose.rawValue])
+            return all[purpose.rawValue].admit(maxBytes: purpose.share(of: freeBytes))
+        }
+        for claim in admitted where claim.id != id { claim.onGrant() }
+        return admitted.contains { $0.id == id }
+    }
 }

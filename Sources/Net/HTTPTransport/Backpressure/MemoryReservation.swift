@@ -1,46 +1,68 @@
-/// Memory of the `MemoryBudget` set aside for work that is about to allocate it. Released with the last reference.
+/// Admission for work that is about to allocate much. Releasing the last reference frees it, or ends its wait.
 ///
 /// Confined to the event loop.
 package final class MemoryReservation {
-    /// Each purpose has its own first-come, first-served queue, so that ordinary requests do not wait behind huge ones.
+    /// Each purpose has its own share and queue, so ordinary requests and huge ones cannot starve each other.
     package enum Purpose: Int, CaseIterable {
-        /// The copies that are made of an HTTP request body between its first byte and its response.
+        /// A request, from its first byte to its response.
         case requestBody, largeRequestBody
         /// Conversion between JSON and protobuf.
         case requestDecoding, responseEncoding
-        /// A list that is being assembled. gRPC sends the length first, so all of it is in memory before any is sent.
+        /// A response, until its last byte is sent. Its length comes first, so all of it is in memory before any is sent.
         case response, largeResponse
 
         /// The largest body that a request within etcd's default size limit can have, even as JSON.
         static let maxOrdinaryBodyBytes = 3 << 20
 
-        static func forRequestBody(bytes: Int) -> Purpose { bytes <= maxOrdinaryBodyBytes ? .requestBody : .largeRequestBody }
+        package static func forRequestBody(bytes: Int) -> Purpose { bytes <= maxOrdinaryBodyBytes ? .requestBody : .largeRequestBody }
 
         /// A page of a Kubernetes list counts as an ordinary response.
-        package static func forResponse(bytes: Int) -> Purpose { bytes <= 16 << 20 ? .response : .largeResponse }
+        package static func forResponse(bytes: Int) -> Purpose { bytes <= 8 << 20 ? .response : .largeResponse }
+
+        /// - Parameter bytes: The client memory that calls and watches leave free.
+        func share(of bytes: Int) -> Int {
+            switch self {
+            case .requestBody: bytes / 16
+            case .largeRequestBody: bytes / 8
+            case .requestDecoding, .responseEncoding, .response: bytes / 4
+            case .largeResponse: bytes / 8 * 5
+            }
+        }
     }
 
-    let purpose: Purpose
     private let budget: MemoryBudget
-    private var bytes: Int
+    private let purpose: Purpose
+    private let caller: [UInt8]
+    private var bytes = 0
+    private var resume: (() -> Void)?
 
-    init(_ budget: MemoryBudget, _ purpose: Purpose, bytes: Int) {
-        self.budget = budget
-        self.purpose = purpose
-        self.bytes = budget.cappedCharge(bytes)
-        budget.addReserved(self.bytes, for: purpose)
+    /// Creates an empty reservation. Waiting callers take turns: users or, without one, hosts.
+    ///
+    /// - Parameter address: As from `ClientAddress.text`.
+    package init(in budget: MemoryBudget, for purpose: Purpose, user: [UInt8]? = nil, address: [UInt8]) {
+        (self.budget, self.purpose) = (budget, purpose)
+        caller = user ?? Array(address.prefix(address.lastIndex(of: UInt8(ascii: ":")) ?? 0))
     }
 
-    deinit { budget.addReserved(-bytes, for: purpose) }
+    deinit { budget.pool.release(ObjectIdentifier(self), for: purpose) }
 
-    /// Enlarges the reservation of a response that was underestimated.
+    package var isWaiting: Bool { resume != nil }
+    package var delaysOthers: Bool { !isWaiting && budget.pool.hasWaiters(for: purpose) }
+
+    /// Enlarges the reservation, which must not be waiting.
     ///
-    /// - Returns: False if other responses need the memory; `resume` is called when the reservation has grown.
+    /// - Returns: False if it has to wait, which has no timeout. `resume` is retained, and called in a later tick.
     package func grow(to count: Int, resume: @escaping () -> Void) -> Bool {
         guard count > bytes else { return true }
-        let charge = budget.cappedCharge(count)
-        budget.addReserved(charge - bytes, for: purpose)
-        bytes = charge
-        return true
+        bytes = count
+        let onGrant = budget.onLoop { [weak self] in
+            let resume = self?.resume.take()
+            resume?()
+        }
+        let claim = MemoryPool.Claim(id: ObjectIdentifier(self), bytes: count, onGrant: onGrant)
+        if budget.pool.submit(claim, for: purpose, from: caller) { return true }
+        self.resume = resume
+        budget.checkPressure()
+        return false
     }
 }

@@ -45,7 +45,7 @@ struct PendingWrites {
             // The start of the buffer, not of its unsent part, which differs between the streams that share an event.
             let start = buffer.withVeryUnsafeBytes { UInt(bitPattern: $0.baseAddress) }
             account.budget.retainShared(at: start, bytes: bytes)
-            account.sharedBytes += bytes
+            account.add(shared: bytes)
             address = start
         } else {
             unsharedBytes += bytes
@@ -68,7 +68,7 @@ struct PendingWrites {
             count += 1
             if let address = write.sharedAddress {
                 account.budget.releaseShared(at: address)
-                account.sharedBytes -= write.allocatedBytes
+                account.add(shared: -write.allocatedBytes)
             } else {
                 unsharedBytes -= write.allocatedBytes
             }

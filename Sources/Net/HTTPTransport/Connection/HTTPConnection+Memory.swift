@@ -1,7 +1,13 @@
 import NIOCore
 
 /// Charges the connection's buffers to the memory budget, and applies backpressure.
-extension HTTPConnection {
+extension HTTPConnection: MemoryOwner {
+    var isWaitingForClient: Bool {
+        pendingWrites.unsentBytes > 0 || account.bufferedBytes > 0 && !isAwaitingBodyReservation && (isUpgraded || !isResponding)
+    }
+
+    var delaysOthers: Bool { responseReservation?.delaysOthers == true }
+
     /// Every write to the channel goes through here, so that it is accounted for.
     func enqueueWrite(_ bytes: ByteBuffer, to context: ChannelHandlerContext, promise: EventLoopPromise<Void>? = nil) {
         pendingWrites.append(bytes)
@@ -23,6 +29,7 @@ extension HTTPConnection {
             let unsent = currentUnsentBytes
             pendingWrites.update(unsent: unsent, second: listener.second)
         }
+        if pendingWrites.isEmpty, !isResponding { responseReservation = nil }
         var bytes = pendingWrites.allocatedBytes + requestBytes.head + responderCharge.buffered + body.allocatedBytes
         if input.readableBytes > 0 { bytes += input.storageCapacity }
         if bodyReservation == nil { bytes += requestBytes.body }
@@ -31,7 +38,7 @@ extension HTTPConnection {
 
     /// Releases the charges of the request that has just completed.
     func releaseRequest() {
-        releaseBodyReservation()
+        (bodyReservation, repeatableRequest) = (nil, nil)
         let wasCharged = requestBytes.head + responderCharge.buffered > 0
         account.addState(-responderCharge.state)
         (requestBytes, responderCharge) = ((0, 0), (0, 0))
@@ -54,9 +61,9 @@ extension HTTPConnection {
         return input.readableBytes > 0 && isBlockedOnWrites
     }
 
-    /// A large request is arriving while the budget is exhausted.
+    /// A large request is arriving while the budget is overdrawn.
     var isRequestOverBudget: Bool {
-        guard input.readableBytes + body.readableBytes > HTTPServerLimits.maxSmallMessageBytes, listener.budget.isExhausted else {
+        guard input.readableBytes + body.readableBytes > HTTPServerLimits.maxSmallMessageBytes, listener.budget.isOverdrawn else {
             return false
         }
         return switch phase {
@@ -65,50 +72,50 @@ extension HTTPConnection {
         }
     }
 
-    // MARK: Large request bodies
+    // MARK: Reservations
+
+    /// Returns false if the response has to wait. The exchange then ends, and `request` is served again on its turn.
+    func reserveResponseMemory(bytes: Int, orRepeat request: HTTPRequest) -> Bool {
+        let reservation = MemoryReservation(in: listener.budget, for: .forResponse(bytes: bytes), address: remoteAddress)
+        responseReservation = reservation
+        let isGranted = reservation.grow(to: bytes) { [self] in
+            listener.responder.respond(to: request, on: HTTPExchange(connection: self, generation: generation))
+        }
+        if !isGranted { (generation, onClose, onInputClosed) = (generation &+ 1, nil, nil) }
+        return isGranted
+    }
+
+    var isAwaitingBodyReservation: Bool { bodyReservation?.reservation.isWaiting == true }
 
     /// Reserves memory for a large body. Until it is granted the socket is not read, so the client waits as on a slow network.
     func reserveBodyMemory(bytes: Int) {
-        let requestGeneration = generation
-        let reservation = listener.budget.reserve(
-            bytes, for: .forRequestBody(bytes: bytes), timeout: .seconds(Int64(listener.limits.largeBodyWaitTimeoutSeconds)),
-            isWanted: { [weak self] in self?.generation == requestGeneration },
-            resume: { [weak self] reservation in self?.resumeBody(with: reservation) })
-        isAwaitingBodyReservation = reservation == nil
-        if let reservation { bodyReservation = (reservation, listener.second) } else { deadline = Int.max }
-    }
-
-    /// - Parameter reservation: nil when the wait has timed out.
-    private func resumeBody(with reservation: MemoryReservation?) {
-        isAwaitingBodyReservation = false
-        if let reservation {
-            bodyReservation = (reservation, listener.second)
+        let reservation = MemoryReservation(in: listener.budget, for: .forRequestBody(bytes: bytes), address: remoteAddress)
+        bodyReservation = (reservation, listener.second)
+        let isGranted = reservation.grow(to: bytes) { [self] in
+            bodyReservation?.since = listener.second
             deadline = listener.second + listener.limits.bodyTimeoutSeconds
-        } else {
-            reject(.overloaded)
+            processSoon()
         }
-        processSoon()
-    }
-
-    func releaseBodyReservation() {
-        isAwaitingBodyReservation = false
-        bodyReservation = nil
+        if !isGranted { deadline = Int.max }
     }
 
     /// If other requests are queued, revokes the reservation of a body that arrives too slowly or of a request that waits for a
     /// lock.
     func revokeBodyReservationIfSlow() {
-        guard let (reservation, since) = bodyReservation, listener.budget.hasWaiters(for: reservation.purpose) else { return }
+        guard let (reservation, since) = bodyReservation, reservation.delaysOthers else { return }
         let silentSeconds = listener.second - max(since, lastReceived)
         let isSilent = isReceivingBody && silentSeconds > HTTPServerLimits.largeBodyIdleTimeoutSeconds
         guard isSilent || listener.second - since > listener.limits.largeBodyTimeoutSeconds else { return }
-        if isReceivingBody { close() } else { releaseBodyReservation() }
+        if isReceivingBody { close() } else { bodyReservation = nil }
     }
 }
 
 extension HTTPExchange {
     /// The connection's memory account, which decides whether more may be buffered or sent.
     package var account: MemoryAccount { connection.account }
+
+    /// Keeps the reservation of the coming response until that is sent.
+    package func hold(_ reservation: MemoryReservation?) { if isOpen { connection.responseReservation = reservation } }
 
     /// Charges buffers that the responder holds for this request; negative to release. The end of the exchange releases the rest.
     package func chargeBuffered(_ bytes: Int) {

@@ -176,7 +176,8 @@ extension HTTPConnection {
         if let tlsSession { (request.isEncrypted, request.connectionCommonName) = (true, tlsSession.commonName) }
         if let carrier { (request.isEncrypted, request.connectionCommonName) = (carrier.isEncrypted, carrier.commonName) }
         // Only PUT and POST complete in bounded time; other requests must not hold a reservation.
-        if request.verb != .put, request.verb != .post { releaseBodyReservation() }
+        if request.verb != .put, request.verb != .post { bodyReservation = nil }
+        (responseReservation, repeatableRequest) = (nil, request.verb == .get ? request : nil)
         let isSmall = request.byteCount <= HTTPServerLimits.maxUnchargedRequestBytes
         requestBytes = isSmall ? (0, 0) : (request.head.bytes.readableBytes, request.body.readableBytes)
         // This is the last request of a half-closed connection.

@@ -16,9 +16,14 @@ extension HTTPConnection {
         defer { sent?() }
         guard let context else { return }
         // One HTTP/2 connection can leave thousands of small responses unread.
-        if !isHead, isHTTP2 || body.readableBytes > HTTPServerLimits.maxSmallMessageBytes, !account.maySend(body.readableBytes) {
-            closeAfterResponse()
-            return respond(.serviceUnavailable, .text, body: HTTPConnection.overloadedBody, fields: { _ in })
+        let maxUncheckedBytes = isHTTP2 ? MemoryAccount.tinyResponseBytes : HTTPServerLimits.maxSmallMessageBytes
+        if !isHead, body.readableBytes > maxUncheckedBytes, responseReservation == nil, listener.budget.isHalfUsed {
+            if let repeatableRequest {
+                guard reserveResponseMemory(bytes: body.readableBytes, orRepeat: repeatableRequest) else { return }
+            } else if !account.maySend(body.readableBytes) {
+                closeAfterResponse()
+                return respond(.serviceUnavailable, .text, body: HTTPConnection.overloadedBody, fields: { _ in })
+            }
         }
         var response = encodeHead(
             status, type, contentLength: status.hasNoBody ? nil : UInt64(body.readableBytes), fields: fields)

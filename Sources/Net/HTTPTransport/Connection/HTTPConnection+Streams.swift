@@ -6,8 +6,8 @@ extension HTTPConnection {
         _ status: HTTPStatus, _ type: HTTPContentType?, contentLength: UInt64?, fields: (inout ByteBuffer) -> Void
     ) {
         guard let context else { return }
-        // A stream may never end, so it must not hold a body reservation.
-        releaseBodyReservation()
+        // A stream may never end, so it must not hold a reservation.
+        (bodyReservation, responseReservation, repeatableRequest) = (nil, nil, nil)
         let hasBody = !isHead && !status.hasNoBody
         streamIsChunked = contentLength == nil && hasBody && !isHTTP10 && !isHTTP2
         // Without chunked encoding, only closing the connection ends the body.

@@ -82,7 +82,10 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     var isAwaitingTimeSlice = false
     /// The reservation for a large body, with the `Listener.second` in which it was granted.
     var bodyReservation: (reservation: MemoryReservation, since: Int)?
-    var isAwaitingBodyReservation = false
+    /// The reservation for the current response, until it is sent.
+    var responseReservation: MemoryReservation?
+    /// The request in service, if it is a GET. It can be served again, so its response need not be kept while it waits for memory.
+    var repeatableRequest: HTTPRequest?
     /// The `Listener.second` in which bytes last arrived.
     private(set) var lastReceived = 0
     /// The length of a large body of which no byte has arrived yet.
@@ -137,7 +140,8 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
-        listener.budget.register(account) { [weak self] in self?.closeImmediately() }
+        account.register(self)
+        if (tlsSession?.commonName ?? carrier?.commonName)?.isEmpty == false { account.markAuthenticated() }
         deadline = listener.second + listener.limits.headTimeoutSeconds
         // On a port with two protocols, this handler is added only after the first bytes have arrived.
         if context.channel.isActive { recordRemoteAddress(context) }
@@ -151,7 +155,7 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     }
 
     private func closeAccount() {
-        releaseBodyReservation()
+        (bodyReservation, responseReservation) = (nil, nil)
         pendingWrites.update(unsent: 0, second: listener.second)
         account.close()
     }

@@ -22,8 +22,8 @@ package struct HTTPExchange {
         if isOpen { connection.commonFields = lines }
     }
 
-    /// Sends a complete response. A large one is replaced by a 503 while the memory budget is exhausted
-    /// (`MemoryAccount.maySend`).
+    /// Sends a complete response. While memory is short, a large one without a reservation may be discarded: a GET is then
+    /// passed to the responder again later, and another request gets a 503 (`MemoryAccount.maySend`).
     ///
     /// - Parameters:
     ///   - type: Nil omits `Content-Type`.

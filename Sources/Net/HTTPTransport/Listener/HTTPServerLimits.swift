@@ -28,11 +28,6 @@ package struct HTTPServerLimits: Sendable {
     package var maxUnsentStreamBytes = 512 << 10
     /// The size of the `MemoryBudget` that a listener creates if it is not given one.
     package var maxBufferedBytes = MemoryBudget.defaultMaxBytes
-    /// Limit on the total size of the large request bodies (above `maxSmallMessageBytes`) in service, from their first byte to
-    /// their response. Further bodies wait. Bodies of up to 3 MiB have a separate share of half this size.
-    package var maxTotalLargeBodyBytes = MemoryBudget.defaultMaxBodyBytes
-    /// Time a large body may wait for memory before the request is rejected with 503.
-    package var largeBodyWaitTimeoutSeconds = 60
     /// Time a large body may take to arrive while others are waiting.
     package var largeBodyTimeoutSeconds = 10
 

@@ -85,7 +85,7 @@ package final class Listener {
         self.loop = loop
         scheduler = FairScheduler(loop: loop)
         self.budget =
-            budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes, maxBodyBytes: limits.maxTotalLargeBodyBytes, loop: loop)
+            budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes, loop: loop)
         scratch = ByteBufferAllocator().buffer(capacity: 2048)
     }
 

@@ -72,6 +72,9 @@ package final class ClientRouter: HTTPResponder {
         }
         if let services {
             if let listener { services.context.budget = listener.budget }
+            services.context.budget.expectsCredentials = { [backend = services.context.authorizer.backend] in
+                backend.isV3AuthEnabled || backend.isV2AuthEnabled
+            }
             grpc.startServing(services)
             metrics.services = services
             requests.slowRequests = (services.context.metrics.slowRequests, replica)

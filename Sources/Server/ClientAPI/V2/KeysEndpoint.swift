@@ -79,7 +79,9 @@ final class KeysEndpoint {
         let user: AuthName?
         switch verdict {
         case .guest: user = nil
-        case .user(let name): user = name
+        case .user(let name):
+            user = name
+            exchange.account.markAuthenticated()
         case .rejected: return reject(.unauthorized, on: exchange)
         }
         guard policy.allows(.keys(.v2), in: replica.authStore) else { return reject(.unauthorized, on: exchange) }

@@ -41,6 +41,11 @@ package final class GRPCRouter: GRPCResponder {
         if latest?.path != call.path { latest = (call.path, services.methods[call.path]) }
         guard let method = latest?.method else { return call.reject(.unknownMethod(call.path)) }
         let caller = caller(of: call)
+        if !caller.token.isEmpty, !call.account.isAuthenticated {
+            // Otherwise the connection would count as anonymous while a large first request arrives.
+            let (authorizer, probe) = (services.context.authorizer, self.caller(of: call))
+            if !authorizer.needsVerification(probe) { try? authorizer.identify(probe) }
+        }
         call.onEnd = { caller.cancel() }
         switch method.handler {
         case .unary(let serve):
@@ -73,12 +78,14 @@ package final class GRPCRouter: GRPCResponder {
             caller.clearCancelHandlers()
             switch result {
             case .success(let response):
+                let reservation = caller.reservation.take()
                 // The request may have taken effect, which a timeout error allows for.
-                guard call.hasCapacity(for: response.readableBytes) else {
+                guard reservation != nil || call.account.maySend(response.readableBytes) else {
                     caller.report?.error = V3Error.timedOut.message
                     return call.reject(.timedOut)
                 }
                 call.respond(response)
+                if !call.isClosed { call.reservation = reservation }
                 if !call.isClosed, let report = caller.report.take() { call.onSent = report.finish }
             case .failure(let error): call.reject(error)
             }
@@ -97,7 +104,7 @@ package final class GRPCRouter: GRPCResponder {
         let caller = V3Caller(
             address: client.address, commonName: call.commonName, token: token.map { Array($0.utf8) } ?? [],
             requiresLeader: call.hasLeader == "true")
-        caller.apiVersion = call.clientAPIVersion
+        (caller.apiVersion, caller.account) = (call.clientAPIVersion, call.account)
         return caller
     }
 

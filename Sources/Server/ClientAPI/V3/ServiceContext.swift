@@ -80,13 +80,15 @@ final class ServiceContext {
         withdraw(token, onCancelOf: caller)
     }
 
-    /// Reserves memory for a response that is about to be built.
+    /// Reserves memory for a response that is about to be built. The transport keeps the reservation until the response is sent.
     ///
     /// - Returns: Nil if the call has to wait. `resume` is then called on its turn, unless the caller cancels first.
     func reserveResponse(bytes: Int, for caller: V3Caller, resume: @escaping (MemoryReservation) -> Void) -> MemoryReservation? {
-        budget.reserve(
-            bytes, for: .forResponse(bytes: bytes), timeout: .hours(24), isWanted: { !caller.isCancelled },
-            resume: { if let reservation = $0 { resume(reservation) } })
+        if caller.isCancelled { return nil }
+        let reservation = MemoryReservation(
+            in: budget, for: .forResponse(bytes: bytes), user: caller.identity?.user, address: caller.address)
+        caller.reservation = reservation
+        return reservation.grow(to: bytes) { [weak reservation] in reservation.map(resume) } ? reservation : nil
     }
 
     /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch up with.

@@ -26,9 +26,13 @@ final class V3Caller {
     }
 
     /// The v3 user as of the last authorization; nil without credentials or while authentication is off.
-    var identity: Identity?
+    var identity: Identity? { didSet { if identity != nil { account?.markAuthenticated() } } }
     /// The authenticated v2 user; set only for calls that a v2 user may make.
-    var v2Identity: Identity?
+    var v2Identity: Identity? { didSet { if v2Identity != nil { account?.markAuthenticated() } } }
+    /// The account of the call's connection.
+    var account: MemoryAccount?
+    /// The reservation for the response, until the transport takes it.
+    var reservation: MemoryReservation?
     /// Whether `token` is a correctly signed JWT; nil until that is known.
     var tokenVerdict: JWTWorker.Verdict?
 
@@ -99,6 +103,7 @@ final class V3Caller {
         case .failure(let error): report = end(error)
         }
         completion(result)
+        reservation = nil
         report.take()?.finish()
     }
 
@@ -146,7 +151,7 @@ final class V3Caller {
 
     /// Cancels the call when the client of `exchange` disconnects.
     func follow(_ exchange: HTTPExchange) {
-        self.exchange = exchange
+        (self.exchange, account) = (exchange, exchange.account)
         exchange.onClose { self.cancel() }
     }
 
@@ -185,6 +190,7 @@ final class V3Caller {
 
     func cancel() {
         slot = nil
+        reservation = nil
         if isCancelled { return }
         isCancelled = true
         recordEnd(V3Error.cancelled)

@@ -99,6 +99,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var tokens = TokenOptions()
     /// The TTL of an unused simple token.
     package var tokenSeconds: UInt32 = 300
+    var memory = MemoryPlan()
     package var limits = ConnectionLimits()
     package var clientTLS = TLSSettings()
     package var peerTLS = TLSSettings()
@@ -277,6 +278,7 @@ extension ServerConfiguration {
         history.archiveInterval = GoLiteral.duration(text("archive-interval")) ?? 0
         tokens = (try? TokenOptions(settings.text("auth-token"))) ?? TokenOptions()
         tokenSeconds = UInt32(clamping: settings.unsigned("auth-token-ttl"))
+        memory = settings.isGiven("memory-budget") ? MemoryPlan(budgetBytes: count("memory-budget")) : MemoryPlan(read: hostEnvironment.readText)
         limits.maxConnections = count("max-connections")
         limits.ioThreads = Int(text("io-threads"))
         limits.maxRequestBodyBytes = count("max-request-body-bytes")

@@ -8,20 +8,9 @@ struct UsableCores {
     /// - Parameter read: Returns a file's contents.
     init(read: (String) -> String?) {
         var count = read("/proc/self/status").flatMap(Self.affinity) ?? 1
-        // Each line is `ID:CONTROLLERS:PATH`, without controllers in version 2 (cgroups(7)).
-        for line in (read("/proc/self/cgroup") ?? "").split(separator: "\n") {
-            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-            guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains("cpu") else { continue }
-            // Every ancestor's quota applies. A container may see its own cgroup as the root.
-            let names = fields[2].split(separator: "/")
-            for depth in 0...names.count {
-                let path = names.prefix(depth).map { "/" + $0 }.joined()
-                let files =
-                    fields[1].isEmpty
-                    ? ["/sys/fs/cgroup\(path)/cpu.max"]
-                    : ["quota", "period"].map { "/sys/fs/cgroup/cpu\(path)/cpu.cfs_\($0)_us" }
-                if let cores = Self.cores(inQuota: files.compactMap(read).joined(separator: " ")) { count = min(count, cores) }
-            }
+        for directory in Cgroup.directories(of: "cpu", read: read) {
+            let quota = ["max", "cfs_quota_us", "cfs_period_us"].compactMap { read("\(directory)/cpu.\($0)") }
+            if let cores = Self.cores(inQuota: quota.joined(separator: " ")) { count = min(count, cores) }
         }
         self.count = count
     }
@@ -41,6 +30,23 @@ struct UsableCores {
     }
 }
 
+/// The control groups of this process, in versions 1 and 2 (cgroups(7)).
+enum Cgroup {
+    /// The directories whose limits apply: those of the group and of its ancestors. A container may see its own group as the root.
+    static func directories(of controller: Substring, read: (String) -> String?) -> [String] {
+        (read("/proc/self/cgroup") ?? "").split(separator: "\n").flatMap { line -> [String] in
+            // Each line is `ID:CONTROLLERS:PATH`, without controllers in version 2.
+            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+            guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains(controller) else { return [] }
+            let root = fields[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
+            let names = fields[2].split(separator: "/")
+            return (0...names.count).map { depth in root + names.prefix(depth).map { "/\($0)" }.joined() }
+        }
+    }
+}
+
 extension HostEnvironment {
-    var usableCores: UsableCores { UsableCores { if case .text(let text) = readFile($0) { text } else { nil } } }
+    var usableCores: UsableCores { UsableCores(read: readText) }
+
+    func readText(_ path: String) -> String? { if case .text(let text) = readFile(path) { text } else { nil } }
 }

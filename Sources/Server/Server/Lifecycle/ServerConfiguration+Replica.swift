@@ -12,6 +12,8 @@ extension ServerConfiguration {
         // In etcd, 0 selects the default.
         if tokenSeconds > 0 { settings.tokenSeconds = tokenSeconds }
         settings.maxPendingProposals = limits.maxPendingProposals
+        (settings.maxPendingProposalBytes, settings.maxResponseBytes) = (memory.writeBytes, memory.writeBytes)
+        (settings.machineSettings.maxCacheBytes, settings.v2CacheBytes) = (memory.entryCacheBytes, memory.v2CacheBytes)
         settings.heartbeatMilliseconds = UInt64(clamping: heartbeatMilliseconds)
         settings.electionMilliseconds = UInt64(clamping: electionMilliseconds)
         settings.serverVersion = BuildVersion.etcdCompatibility

@@ -226,9 +226,8 @@ final class ServerLifecycle: @unchecked Sendable {
         limits.maxConnections = maxConnections
         let v3 = api.v3
         if servesV3 { limits.largerBodies = (Array("/v3".utf8), v3.maxJSONBytes) }
-        // The largest request must fit: its buffer, which grows by doubling, and its reservation.
-        limits.maxBufferedBytes = Failpoint.limit(
-            "ETCLITE_CLIENT_MEMORY_BYTES", otherwise: max(limits.maxBufferedBytes, 3 * v3.maxJSONBytes))
+        // The largest request must fit: its buffer, which grows by doubling, and a copy.
+        limits.maxBufferedBytes = max(configuration.memory.clientBytes, 3 * v3.maxJSONBytes)
         return limits
     }
 

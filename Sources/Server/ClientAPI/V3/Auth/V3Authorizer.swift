@@ -186,6 +186,7 @@ final class V3Authorizer {
     func makeToken(
         for user: AuthName, revision: UInt64, _ caller: V3Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
     ) {
+        caller.account?.markAuthenticated()
         if let jwt {
             // The claims are fixed before the wait, so a password change during it invalidates the token.
             let claims = jwt.provider.makeClaims(

@@ -26,6 +26,7 @@ final class JSONGateway {
         guard request.verb == .post else {
             if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
                 let caller = Self.caller(request, token: socket.token)
+                caller.follow(exchange)
                 return admit(caller, on: exchange) { [self] in upgradeToWebSocket(method, open, socket, caller, on: exchange) }
             }
             return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
@@ -47,7 +48,6 @@ final class JSONGateway {
 
     private func admit(_ caller: V3Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {
         guard let calls = services.context.shared.jsonCalls else { return start() }
-        caller.follow(exchange)
         let wait = caller.waitForTurn(at: calls, on: exchange.eventLoop) { permit in
             caller.slot = permit
             start()
@@ -136,24 +136,25 @@ final class JSONGateway {
         let count = response.readableBytes
         if count <= Self.maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
         // The request may have taken effect, which a timeout error allows for.
-        guard exchange.account.maySend(count) else { return reject(exchange, .timedOut) }
+        guard caller.reservation != nil || exchange.account.maySend(count) else { return reject(exchange, .timedOut) }
+        exchange.hold(caller.reservation.take())
         // The response exists now, so a half-close no longer needs to cancel the call.
         exchange.onInputClosed {}
         let report = caller.report.take()
         // The report must not keep the response, which the memory budget stops counting once it is converted.
         report?.summarize()
-        exchange.onClose { report?.finish() }
+        exchange.onClose {
+            caller.cancel()
+            report?.finish()
+        }
         let charge = exchange.account.budget.cappedCharge(response.allocatedBytes)
         exchange.chargeBuffered(charge)
         // The decoded message, and two copies of its base64.
-        exchange.runOffLoop(reserving: 4 * count, for: .responseEncoding) {
+        exchange.runOffLoop(reserving: 4 * count, for: .responseEncoding, of: caller) {
             json.encodeResponse(response)
         } then: { text in
             exchange.chargeBuffered(-charge)
-            if let text { return exchange.respond(.ok, .json, body: text, sent: { report?.finish() }) }
-            report?.error = V3Error.timedOut.message
-            report?.finish()
-            self.reject(exchange, .timedOut)
+            exchange.respond(.ok, .json, body: text, sent: { report?.finish() })
         }
     }
 
@@ -181,7 +182,6 @@ final class JSONGateway {
     ) {
         let context = services.context
         if context.authorizer.needsVerification(caller) {
-            caller.follow(exchange)
             return context.authorizer.verifyToken(of: caller) { [self] in
                 guard exchange.isOpen else { return }
                 upgradeToWebSocket(method, open, socket, caller, on: exchange)

@@ -57,10 +57,10 @@ struct JSONRequestDecoder {
         let (json, isStream, limits) = (json, isStream, context.limits)
         // Copies of the text, and the objects of its tokens.
         let bytes = 4 * text.readableBytes + min(64 * text.readableBytes, 80 * limits.maxJSONTokens)
-        exchange.runOffLoop(reserving: bytes, for: .requestDecoding) {
+        exchange.runOffLoop(reserving: bytes, for: .requestDecoding, of: caller) {
             Self.parse(text, json, isStream: isStream, limits)
         } then: { decoded in
-            then(decoded ?? .failure(.tooManyRequests))
+            then(decoded)
         }
     }
 
@@ -85,19 +85,20 @@ struct JSONRequestDecoder {
 extension HTTPExchange {
     /// Runs `work` on the thread pool as soon as the memory budget has `bytes` for it.
     ///
-    /// - Parameter then: Called on the event loop, unless the exchange has ended; with nil if `work` could not be run in time.
+    /// - Parameter then: Called on the event loop, unless the exchange has ended.
     func runOffLoop<Value: Sendable>(
-        reserving bytes: Int, for purpose: MemoryReservation.Purpose, _ work: @escaping @Sendable () -> Value,
-        then: @escaping (Value?) -> Void
+        reserving bytes: Int, for purpose: MemoryReservation.Purpose, of caller: V3Caller, _ work: @escaping @Sendable () -> Value,
+        then: @escaping (Value) -> Void
     ) {
-        let run = { (reservation: MemoryReservation?) in
-            guard let reservation else { return then(nil) }
-            var held: MemoryReservation? = reservation
+        var reservation = Optional(MemoryReservation(in: account.budget, for: purpose, user: caller.identity?.user, address: caller.address))
+        let wait = caller.beginWait { reservation = nil }
+        let run = {
+            caller.endWait(wait)
             BackgroundPool.requests.run(on: eventLoop, work) { result in
-                _ = held.take()
+                reservation = nil
                 if isOpen { then(result.get()) }
             }
         }
-        if let reservation = account.budget.reserve(bytes, for: purpose, isWanted: { isOpen }, resume: run) { run(reservation) }
+        if reservation?.grow(to: bytes, resume: run) == true { run() }
     }
 }

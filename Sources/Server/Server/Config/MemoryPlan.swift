@@ -1,0 +1,29 @@
+/// The sizes that follow from `--memory-budget`. See docs/limits.md.
+struct MemoryPlan: Equatable, Sendable {
+    var budgetBytes = 512 << 20
+
+    static let allowedBytes = (16 << 20)...(1 << 50)
+
+    var clientBytes: Int { budgetBytes / 2 }
+    /// The limit for each of: pending writes, and the data that one write returns.
+    var writeBytes: Int { budgetBytes / 4 }
+    var entryCacheBytes: Int { budgetBytes / 16 }
+    var v2CacheBytes: Int { budgetBytes / 64 }
+}
+
+extension MemoryPlan {
+    /// The default: half of the usable memory up to 512 MiB, or a 32nd if that is more. On a large machine the kernel's page cache
+    /// makes better use of the rest.
+    ///
+    /// - Parameter read: Returns a file's contents.
+    init(read: (String) -> String?) {
+        func firstNumber(in path: String) -> Int? { read(path)?.split(whereSeparator: \.isWhitespace).compactMap { Int($0) }.first }
+        let files = Cgroup.directories(of: "memory", read: read).flatMap { directory in
+            ["max", "high", "limit_in_bytes"].map { "\(directory)/memory.\($0)" }
+        }
+        // The first line is `MemTotal`, in KiB.
+        let machineBytes = min(firstNumber(in: "/proc/meminfo") ?? 1 << 20, 1 << 40) << 10
+        let usableBytes = files.compactMap(firstNumber).reduce(machineBytes, min)
+        self.init(budgetBytes: max(min(usableBytes / 2, 512 << 20), usableBytes / 32, Self.allowedBytes.lowerBound))
+    }
+}
