@@ -122,7 +122,7 @@ extension HTTPConnection {
         if isAwaitingBodyReservation { return false }
         switch reader {
         case .bytes(let remaining):
-            if body.capacity == 0 {
+            if body.capacity == 0, input.readableBytes > 0 {
                 body = context?.channel.allocator.buffer(capacity: min(body.readableBytes + remaining, 1 << 20)) ?? ByteBuffer()
             }
             guard let part = withInput({ $0.readSlice(length: min(remaining, $0.readableBytes)) }), part.readableBytes > 0 else {
