@@ -92,7 +92,9 @@ struct MemoryBudgetTests {
             try client.send(0, 0, stream, [0, 0, 0x10, 0, 0])
             for _ in 0..<9 { try client.send(0, 0, stream, [UInt8](repeating: 0, count: 16_000)) }
         }
-        func updatedStreams() throws -> [UInt32] { try client.frames().filter { $0.type == 8 && $0.stream > 0 }.map(\.stream) }
+        func updatedStreams() throws -> [UInt32] {
+            try client.frames(all: true).filter { $0.type == 8 && $0.stream > 0 }.map(\.stream)
+        }
         #expect(try updatedStreams() == [1])
         // The first call stalls and loses its reservation.
         client.channel.embeddedEventLoop.advanceTime(by: .seconds(15))

@@ -77,7 +77,9 @@ struct MemoryPoolTests {
 
     @Test func connectionWithTheMostStateIsEvictedWhenAnotherLoopFillsTheBudget() {
         withBudgets { first, second, loop in
-            let connections = [FakeConnection(first, state: 50), FakeConnection(first, state: 440), FakeConnection(second, state: 300)]
+            let connections = [
+                FakeConnection(first, state: 50), FakeConnection(first, state: 440), FakeConnection(second, state: 300),
+            ]
             loop.advanceTime(by: .seconds(1))
             #expect(connections.map(\.isEvicted) == [false, true, false])
         }

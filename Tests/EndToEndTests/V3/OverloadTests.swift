@@ -4,7 +4,7 @@ import Testing
 
 @Suite("More demand than the memory budget allows", .blocking)
 struct OverloadTests {
-    private static let environment = ["ETCD_MEMORY_BUDGET": "\(24 << 20)", "ETCLITE_CLIENT_MEMORY_BYTES": "\(12 << 20)"]
+    private static let environment = ["ETCD_MEMORY_BUDGET": "\(24 << 20)"]
 
     private static func post(_ path: String, _ json: String, fields: String = "") -> String {
         "POST /v3/\(path) HTTP/1.1\r\nHost: x\r\n\(fields)Content-Length: \(json.utf8.count)\r\n\r\n\(json)"
@@ -21,7 +21,8 @@ struct OverloadTests {
         var clients = try (0..<24).map { _ in try RawClient(port: Int(server.port), seconds: 60, receiveBytes: 65_536) }
         for client in clients {
             client.send(
-                api == "v2" ? "GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n" : Self.post("kv/range", #"{"key":"YQ==","range_end":"Yg=="}"#))
+                api == "v2"
+                    ? "GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n" : Self.post("kv/range", #"{"key":"YQ==","range_end":"Yg=="}"#))
         }
         while !clients.isEmpty {
             try #require(eventually(within: 120) { clients.contains { $0.isReadable } })

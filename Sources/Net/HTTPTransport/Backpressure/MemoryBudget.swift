@@ -101,7 +101,9 @@ package final class MemoryBudget {
     /// Closes stalled connections whose memory others need. Runs once a second while memory is short.
     private func monitor() {
         for account in accounts.values {
-            guard let owner = account.owner, account.pace.isStalled(isWaitingForClient: owner.isWaitingForClient) else { continue }
+            guard let owner = account.owner, account.pace.isStalled(isWaitingForClient: owner.isWaitingForClient) else {
+                continue
+            }
             // Two responses with the capped charge fill the budget exactly.
             if usedBytes >= maxBytes || owner.delaysOthers { evict(account) }
         }

@@ -14,7 +14,9 @@ package final class MemoryReservation {
         /// The largest body that a request within etcd's default size limit can have, even as JSON.
         static let maxOrdinaryBodyBytes = 3 << 20
 
-        package static func forRequestBody(bytes: Int) -> Purpose { bytes <= maxOrdinaryBodyBytes ? .requestBody : .largeRequestBody }
+        package static func forRequestBody(bytes: Int) -> Purpose {
+            bytes <= maxOrdinaryBodyBytes ? .requestBody : .largeRequestBody
+        }
 
         /// A page of a Kubernetes list counts as an ordinary response.
         package static func forResponse(bytes: Int) -> Purpose { bytes <= 8 << 20 ? .response : .largeResponse }

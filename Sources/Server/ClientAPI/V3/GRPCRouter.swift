@@ -133,7 +133,9 @@ private final class GRPCResponseStream: ResponseStream {
     func send(_ message: ByteBuffer) {
         caller.recordSent(message)
         // The transport ends the call if its client stalls while it holds a reservation.
-        if let reservation = caller.reservation, call.reservation !== reservation, !call.isClosed { call.reservation = reservation }
+        if let reservation = caller.reservation, call.reservation !== reservation, !call.isClosed {
+            call.reservation = reservation
+        }
         call.send(message)
     }
     /// Messages are flushed at the end of the event-loop tick.

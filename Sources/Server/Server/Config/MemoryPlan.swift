@@ -17,7 +17,9 @@ extension MemoryPlan {
     ///
     /// - Parameter read: Returns a file's contents.
     init(read: (String) -> String?) {
-        func firstNumber(in path: String) -> Int? { read(path)?.split(whereSeparator: \.isWhitespace).compactMap { Int($0) }.first }
+        func firstNumber(in path: String) -> Int? {
+            read(path)?.split(whereSeparator: \.isWhitespace).compactMap { Int($0) }.first
+        }
         let files = Cgroup.directories(of: "memory", read: read).flatMap { directory in
             ["max", "high", "limit_in_bytes"].map { "\(directory)/memory.\($0)" }
         }

@@ -134,7 +134,8 @@ enum StartupChecks {
         guard ioThreads == "auto" || Int(ioThreads).map({ (1...64).contains($0) }) == true else {
             throw .verification("--io-threads must be auto or between 1 and 64 (set to \(ioThreads))")
         }
-        if settings.isGiven("memory-budget"), !MemoryPlan.allowedBytes.contains(Int(clamping: settings.unsigned("memory-budget"))) {
+        if settings.isGiven("memory-budget"), !MemoryPlan.allowedBytes.contains(Int(clamping: settings.unsigned("memory-budget")))
+        {
             throw .verification("--memory-budget must be between 16 MiB and 1 PiB; give it in bytes, such as 1073741824")
         }
         let bounds: [(name: String, values: ClosedRange<UInt64>)] = [

@@ -42,7 +42,9 @@ struct ClientLoops: Sendable {
     ///
     /// - Parameter count: The number of connection loops.
     init(count: Int, replicaLoop: any EventLoop, api: ClientAPIConfiguration, limits: HTTPServerLimits) throws {
-        let (shared, pool) = (SharedClientState(loopCount: count, maxJSONCalls: api.v3.maxJSONCalls), MemoryPool(maxBytes: limits.maxBufferedBytes))
+        let (shared, pool) = (
+            SharedClientState(loopCount: count, maxJSONCalls: api.v3.maxJSONCalls), MemoryPool(maxBytes: limits.maxBufferedBytes)
+        )
         let makeBudget = { @Sendable (loop: any EventLoop) in MemoryBudget(pool: pool, loop: loop) }
         let budget = try replicaLoop.submit { NIOLoopBound(makeBudget(replicaLoop), eventLoop: replicaLoop) }.wait()
         group = MultiThreadedEventLoopGroup(numberOfThreads: count, metricsDelegate: api.loopTurns)

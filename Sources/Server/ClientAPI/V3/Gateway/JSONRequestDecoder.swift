@@ -87,10 +87,12 @@ extension HTTPExchange {
     ///
     /// - Parameter then: Called on the event loop, unless the exchange has ended.
     func runOffLoop<Value: Sendable>(
-        reserving bytes: Int, for purpose: MemoryReservation.Purpose, of caller: V3Caller, _ work: @escaping @Sendable () -> Value,
+        reserving bytes: Int, for purpose: MemoryReservation.Purpose, of caller: V3Caller,
+        _ work: @escaping @Sendable () -> Value,
         then: @escaping (Value) -> Void
     ) {
-        var reservation = Optional(MemoryReservation(in: account.budget, for: purpose, user: caller.identity?.user, address: caller.address))
+        var reservation = Optional(
+            MemoryReservation(in: account.budget, for: purpose, user: caller.identity?.user, address: caller.address))
         let wait = caller.beginWait { reservation = nil }
         let run = {
             caller.endWait(wait)
